@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from kstore._native.codec import produce_fetch
-from kstore._native.codec.produce_fetch import FetchResult, ProduceResult
+from kstore._native.codec.produce_fetch import FetchResult
 from kstore.protocol.headers import encode_request_header
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
@@ -58,8 +58,8 @@ def test_produce_decode_by_hand(benchmark: Any, partitions: int) -> None:
 @pytest.mark.benchmark(group="wire: produce")
 @pytest.mark.parametrize("partitions", [1, 100])
 def test_produce_answer_by_hand(benchmark: Any, partitions: int) -> None:
-    topics = [("orders", [ProduceResult(index, 0, 1 << 33, -1, 0, None, None, None) for index in range(partitions)])]
-    benchmark.pedantic(produce_fetch.encode_produce_response, (77, 9, topics), **ROUNDS)
+    frame, body = produce_frame(partitions)
+    benchmark.pedantic(produce_fetch.decode_produce(frame, body, len(frame), 9).encode_response, (77,), **ROUNDS)
 
 
 @pytest.mark.benchmark(group="wire: produce")

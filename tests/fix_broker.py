@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
-import uvloop
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
@@ -30,6 +29,7 @@ from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.network.event_loop import BrokerLoop
 from tests.judge.frames import FramedConnection
 from tests.judge.java import wait_until
 
@@ -212,7 +212,7 @@ class Broker:
         ready = threading.Event()
 
         def run() -> None:
-            self._loop = loop = uvloop.new_event_loop()
+            self._loop = loop = BrokerLoop()
             try:
                 self.app = App(self.config, clock=self._clock)
                 loop.run_until_complete(self.app.start())

@@ -41,6 +41,12 @@ cdef struct Writer:
     # The bytes object that `data` lies in, or NULL while the scratch buffer is enough.
     PyObject* owner
 
+# The elements of a decoded array. Its owner frees `items` with PyMem_Free.
+cdef struct Array:
+    void* items
+    Py_ssize_t count
+    Py_ssize_t capacity
+
 
 # --- faults: cold, and all InvalidRequestError
 
@@ -50,9 +56,10 @@ cdef int refuse_allowance(Cursor* c) except -1
 cdef str decode_text(Cursor* c, bytes_ptr p, Py_ssize_t size)
 cdef int64_t read_tag_count(Cursor* c) except -1
 cdef int64_t read_tag_size(Cursor* c) except -1
-cdef int skip_tags(Cursor* c) except -1
+cdef int skip_some_tags(Cursor* c) except -1
 cdef int expect_end(Cursor* c) except -1
 cdef object uuid_bytes(bytes_ptr p)
+cdef void* extend_array(Cursor* c, Array* array, Py_ssize_t count, Py_ssize_t item_size) except? NULL
 
 
 cdef inline void cursor_init(
@@ -156,6 +163,14 @@ cdef inline int64_t read_uvarint(Cursor* c) except -1:
     if value >> 32:
         refuse(c, "a varint of more than 32 bits")
     return <int64_t>value
+
+
+cdef inline int skip_tags(Cursor* c) except -1:
+    """Skips a tagged-field section, which is nearly always empty."""
+    if c.p >= c.end or c.p[0] != 0:
+        return skip_some_tags(c)
+    c.p += 1
+    return 0
 
 
 cdef inline Py_ssize_t read_count(Cursor* c, bint compact, Py_ssize_t min_size) except? FAILED:

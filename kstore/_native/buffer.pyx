@@ -6,6 +6,7 @@ message codec (`wire`) uses the same cursors in C. These classes are for structs
 
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.mem cimport PyMem_Realloc
 from cpython.object cimport PyObject
 from cpython.ref cimport Py_XDECREF
 from cpython.unicode cimport PyUnicode_DecodeUTF8
@@ -21,6 +22,8 @@ cdef extern from "Python.h":
     int resize_bytes "_PyBytes_Resize"(PyObject** owner, Py_ssize_t size) except -1
 
 cdef bytes zero_uuid = ZERO_UUID
+# The last id with each last byte.
+cdef list known_uuids = [zero_uuid] * 256
 
 
 cdef int refuse(Cursor* c, str problem) except -1:
@@ -60,7 +63,7 @@ cdef int64_t read_tag_size(Cursor* c) except -1:
     return size
 
 
-cdef int skip_tags(Cursor* c) except -1:
+cdef int skip_some_tags(Cursor* c) except -1:
     """Skips a tagged-field section, without creating objects for its fields."""
     cdef int64_t _, size
     for _ in range(read_tag_count(c)):
@@ -78,9 +81,28 @@ cdef int expect_end(Cursor* c) except -1:
 
 
 cdef object uuid_bytes(bytes_ptr p):
-    if memcmp(p, <const char*>zero_uuid, 16) == 0:
-        return zero_uuid
-    return PyBytes_FromStringAndSize(<const char*>p, 16)
+    """Mostly returns the same object for the same id, which dictionaries then find without computing its hash."""
+    cdef bytes known = <bytes>known_uuids[p[15]]
+    if memcmp(p, <const char*>known, 16) != 0:
+        known = zero_uuid if memcmp(p, <const char*>zero_uuid, 16) == 0 else PyBytes_FromStringAndSize(<char*>p, 16)
+        known_uuids[p[15]] = known
+    return known
+
+
+cdef void* extend_array(Cursor* c, Array* array, Py_ssize_t count, Py_ssize_t item_size) except? NULL:
+    """Adds `count` elements with undefined content, and returns the first. They count for the message's allowance."""
+    cdef Py_ssize_t capacity = max(array.count + count, 2 * array.capacity)
+    cdef void* items
+    if count <= 0:
+        return NULL
+    if array.count + count > array.capacity:
+        charge(c, (capacity - array.capacity) * item_size)
+        items = PyMem_Realloc(array.items, capacity * item_size)
+        if items == NULL:
+            raise MemoryError
+        array.items, array.capacity = items, capacity
+    array.count += count
+    return <char*>array.items + (array.count - count) * item_size
 
 
 cdef int writer_grow(Writer* w, Py_ssize_t size) except -1:

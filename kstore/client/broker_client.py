@@ -12,13 +12,15 @@ import socket
 import ssl
 from asyncio.tasks import sleep
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from struct import Struct
 from typing import TYPE_CHECKING, Self, TypeAlias, cast
 
+from kstore._native.codec.client_connection import Requester, SeriesCore
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
+from kstore._native.system_clock import LoopTime
 from kstore.client.connection import ClientConnection, Response
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
@@ -37,7 +39,7 @@ CurrentSecurity: TypeAlias = "Callable[[], ClientSecurity | None]"
 
 # Includes the TLS handshake and the login.
 CONNECT_TIMEOUT_S = 10
-# The clock of the event loop is coarse, so a timer may end a little early.
+# The clock of an event loop may be coarse, so a timer may end a little early.
 CLOCK_MARGIN_S = 0.02
 # Value of SO_LINGER (on, for 0 seconds): close resets the connection, and the system sends nothing more.
 DISCARD_UNSENT = Struct("ii").pack(1, 0)
@@ -46,28 +48,27 @@ DISCARD_UNSENT = Struct("ii").pack(1, 0)
 AnyRequest = Message | FollowerFetchRequest
 
 
-class Series:
-    """Requests of which each is sent as soon as the one before has its response. `sent_s` is the time of the last.
+class Series(SeriesCore):
+    """Requests of which each is sent as soon as the one before has its response.
 
     `on_timeout` is called if a request has no response for `timeout_s`. All requests share one timer.
     """
 
-    __slots__ = ("_loop", "_on_timeout", "_timeout_s", "next_request", "sent_s", "timer", "unsent", "version")
+    __slots__ = ("_loop", "_on_timeout", "_timeout_s", "timer")
 
     def __init__(
         self,
-        next_request: Callable[[Response], AnyRequest | None],
+        requester: Requester,
         version: int,
         timeout_s: float,
         on_timeout: Callable[[], None],
     ) -> None:
-        self.next_request = next_request
+        self.requester = requester
         self.version = version
-        # The next request, while it waits for the renewal of the session.
-        self.unsent: AnyRequest | None = None
         self._timeout_s = timeout_s
         self._on_timeout = on_timeout
         self._loop = asyncio.get_running_loop()
+        self.time = LoopTime(self._loop)
         self.sent_s = self._loop.time()
         self.timer = self._loop.call_later(timeout_s, self._check, self.sent_s)
 
@@ -79,16 +80,15 @@ class Series:
             self.timer = self._loop.call_later(left_s, self._check, self.sent_s)
 
 
-class _Link(asyncio.BufferedProtocol):
+class Link(asyncio.BufferedProtocol):
     """An open socket, which receives into the connection's buffer."""
 
     def __init__(self, client_id: str, address: str = "") -> None:
         self._address = address
-        self._connection = ClientConnection(client_id)
+        self.connection = ClientConnection(client_id)
         self._transport: asyncio.Transport | None = None
         self._waiting: deque[asyncio.Future[Response]] = deque()
         self._loop = asyncio.get_running_loop()
-        self._series: Series | None = None
         self.is_open = True
         self._login: tuple[str, Login] | None = None
         self._renewing = asyncio.Lock()
@@ -103,39 +103,20 @@ class _Link(asyncio.BufferedProtocol):
         self._set_option(socket.SO_KEEPALIVE, 1)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        return self._connection.receive_buffer()
+        return self.connection.receive_buffer()
 
     def buffer_updated(self, nbytes: int) -> None:
         try:
-            for response in self._connection.bytes_received(nbytes):
-                if self._series is None or not self._continue(self._series, response):
-                    self._end_request(response)
+            self.end_requests(self.connection.bytes_received(nbytes))
         except KstoreError as error:
             self.close(str(error))
 
-    def _continue(self, series: Series, response: Response) -> bool:
-        """Sends the next request of a series. False if there is none."""
-        try:
-            request = series.next_request(response)
-        except Exception as error:
-            if self._waiting and not self._waiting[0].done():
-                self._waiting[0].set_exception(error)
-            return False
-        if request is None or not self.is_open:
-            return False
-        assert self._transport is not None
-        series.sent_s = self._loop.time()
-        if series.sent_s >= self._renewal_due_s:
-            series.unsent = request
-            return False
-        self._transport.write(self._connection.request(request, series.version))
-        return True
-
-    def _end_request(self, response: Response) -> None:
-        self._series = None
-        waiting = self._waiting.popleft() if self._waiting else None
-        if waiting is not None and not waiting.done():
-            waiting.set_result(response)
+    def end_requests(self, responses: list[Response]) -> None:
+        for response in responses:
+            self.connection.series = None
+            waiting = self._waiting.popleft() if self._waiting else None
+            if waiting is not None and not waiting.done():
+                waiting.set_result(response)
 
     def connection_lost(self, exc: Exception | None) -> None:
         if isinstance(exc, ssl.SSLError):
@@ -151,10 +132,12 @@ class _Link(asyncio.BufferedProtocol):
         if not self.is_open:
             raise BrokerUnreachableError("the connection was closed")
         waiting: asyncio.Future[Response] = self._loop.create_future()
-        assert not self._waiting or (series is None and self._series is None), "a series needs the connection alone"
-        self._series = series
+        assert not self._waiting or not (series or self.connection.series), "a series needs the connection alone"
+        if series is not None:
+            series.transport, series.renewal_due_s = self._transport, self._renewal_due_s
+        self.connection.series = series
         self._waiting.append(waiting)
-        self._transport.write(self._connection.request(request, version))
+        self._transport.write(self.connection.request(request, version))
         return waiting
 
     async def log_in(self, mechanism: str, login: "Login") -> None:
@@ -222,7 +205,7 @@ class _Link(asyncio.BufferedProtocol):
 
     def close(self, reason: str) -> None:
         self.is_open = False
-        self._series = None
+        self.connection.series = None
         if self._transport is not None:
             if self._waiting:
                 # Discard unsent bytes, because the caller may retry elsewhere. A late WriteTxnMarkers request could end
@@ -236,8 +219,18 @@ class _Link(asyncio.BufferedProtocol):
                 waiting.set_exception(BrokerUnreachableError(reason))
 
 
+# Connects a link to host and port, with TLS if there is a context. Raises OSError.
+Connect = Callable[[Link, str, int, ssl.SSLContext | None], Awaitable[object]]
+
+
+def connect_in_loop(link: Link, host: str, port: int, tls: ssl.SSLContext | None) -> Awaitable[object]:
+    return asyncio.get_running_loop().create_connection(lambda: link, host, port, ssl=tls)
+
+
 class BrokerClient:
-    def __init__(self, host: str, port: int, *, client_id: str, receive_buffer: int = -1) -> None:
+    def __init__(
+        self, host: str, port: int, *, client_id: str, receive_buffer: int = -1, connect: Connect = connect_in_loop
+    ) -> None:
         """Creates a client that is not connected yet.
 
         `receive_buffer` is the size of the socket's buffer in bytes, -1 for the system's default.
@@ -246,16 +239,25 @@ class BrokerClient:
         self.port = port
         self._receive_buffer = receive_buffer
         self._client_id = client_id
+        self._connect_link = connect
         self._find_security: CurrentSecurity = lambda: None
-        self._link: _Link | None = None
+        self._link: Link | None = None
         self._close_count = 0
         self._connecting = asyncio.Lock()
-        self._attempt: asyncio.Future[_Link] | None = None
+        self._attempt: asyncio.Future[Link] | None = None
 
     @classmethod
-    def to(cls, endpoint: BrokerEndpoint, security: FindSecurity, *, client_id: str, receive_buffer: int = -1) -> Self:
+    def to(
+        cls,
+        endpoint: BrokerEndpoint,
+        security: FindSecurity,
+        *,
+        client_id: str,
+        receive_buffer: int = -1,
+        connect: Connect = connect_in_loop,
+    ) -> Self:
         """A client with TLS and SASL as needed. Each connection calls `security`, because certificates change."""
-        client = cls(endpoint.host, endpoint.port, client_id=client_id, receive_buffer=receive_buffer)
+        client = cls(endpoint.host, endpoint.port, client_id=client_id, receive_buffer=receive_buffer, connect=connect)
         client._find_security = lambda: security(endpoint.listener)
         return client
 
@@ -277,13 +279,11 @@ class BrokerClient:
         finally:
             timer.cancel()
 
-    async def ask_series(
-        self, first: AnyRequest, version: int, next_request: Callable[[Response], AnyRequest | None], *, timeout_ms: int
-    ) -> None:
-        """Sends `first`, and then what `next_request` returns for each response, until that is None.
+    async def ask_series(self, first: AnyRequest, version: int, requester: Requester, *, timeout_ms: int) -> None:
+        """Sends `first`, and then what the requester returns for each response, until that is None.
 
         This needs no future, timer or turn of the event loop per request. No other request may be under way meanwhile.
-        Raises as `ask`, and the errors of `next_request`.
+        Raises as `ask`, and the errors of the requester.
         """
         link = self._link
         if link is None or not link.is_open:
@@ -293,7 +293,7 @@ class BrokerClient:
         while request is not None:
             if link.should_reconnect(self._find_security):
                 link = await self._connected()
-            series = Series(next_request, version, timeout_ms / 1000, partial(link.close, timed_out))
+            series = Series(requester, version, timeout_ms / 1000, partial(link.close, timed_out))
             try:
                 await link.renew_session(self._find_security)
                 await link.ask(request, version, series)
@@ -302,9 +302,11 @@ class BrokerClient:
                 raise
             finally:
                 series.timer.cancel()
+            if series.error is not None:
+                raise series.error
             request = series.unsent
 
-    async def _connected(self) -> _Link:
+    async def _connected(self) -> Link:
         close_count = self._close_count
         async with self._connecting:
             if self._link is not None and self._link.should_reconnect(self._find_security):
@@ -320,7 +322,7 @@ class BrokerClient:
                     link.close("closed")
             raise BrokerUnreachableError(f"{self.host}:{self.port} was closed while connecting")
 
-    async def _connect(self) -> _Link | None:
+    async def _connect(self) -> Link | None:
         """Opens a connection. Returns None if `close` is called meanwhile."""
         attempt = self._attempt = asyncio.ensure_future(self._open())
         try:
@@ -343,14 +345,10 @@ class BrokerClient:
             link.set_receive_buffer(self._receive_buffer)
         return link
 
-    async def _open(self) -> _Link:
+    async def _open(self) -> Link:
         security = self._find_security()
-        _, link = await asyncio.get_running_loop().create_connection(
-            lambda: _Link(self._client_id, f"{self.host}:{self.port}"),
-            self.host,
-            self.port,
-            ssl=security.tls if security else None,
-        )
+        link = Link(self._client_id, f"{self.host}:{self.port}")
+        await self._connect_link(link, self.host, self.port, security.tls if security else None)
         if security is not None and security.login is not None:
             await link.log_in(security.mechanism, security.login)
         return link

@@ -344,7 +344,7 @@ class BrokerHost(Guard):
 class RecordWait:
     """Waits in the purgatory until the record of a reader is visible, or the leader changes."""
 
-    __slots__ = ("_arrived", "_fetches", "_is_visible", "partitions", "timer")
+    __slots__ = ("_arrived", "_fetches", "_is_visible", "partitions", "waiter")
 
     def __init__(
         self,
@@ -354,7 +354,7 @@ class RecordWait:
         arrived: Callable[[], object],
     ) -> None:
         self.partitions = {partition.topic_partition: None}
-        self.timer = None
+        self.waiter = None
         self._fetches = fetches
         self._is_visible = is_visible
         self._arrived = arrived

@@ -41,7 +41,7 @@ from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.replica.effects import NO_EFFECTS, Effect
+from kstore.replica.effects import NO_EFFECTS, Effect, HighWatermarkAdvanced
 from kstore.replica.one_source import CopyDroppedError, prepare_copy
 from kstore.replica.partition import Partition
 from kstore.replica.suspicions import AfterGap, FirstOfEpoch, Suspicion
@@ -101,7 +101,7 @@ class Fetcher(FetcherCore):
     `partitions` returns the replica of a partition, or None if it is gone.
     """
 
-    __slots__ = ("_cleared", "_quotas", "_rarely", "_truncations", "failed_partitions", "leader_id", "suspicions")
+    __slots__ = ("_cleared", "_quotas", "_rarely", "_truncations", "failed_partitions", "leader_id")
 
     def __init__(
         self,
@@ -435,10 +435,12 @@ class Fetcher(FetcherCore):
         kept, state.kept = state.kept, None
         if error is not None or partition.leader_epoch != state.leader_epoch:
             return NO_EFFECTS
-        effect = self.apply(partition, state, kept, now_ms, monotonic_ms)
-        if self.has_other_work:  # it may begin only after the next response
+        has_committed = self.apply(partition, state, kept, now_ms, monotonic_ms)
+        if self.has_other_work():  # it may begin only after the next response
             self.short_waits_until_ms = max(self.short_waits_until_ms, monotonic_ms + self.limits.wait_max_ms)
-        return NO_EFFECTS if effect is None else (effect,)
+        if not has_committed:
+            return NO_EFFECTS
+        return (HighWatermarkAdvanced(partition.topic_partition, partition.log.high_watermark),)
 
     def on_debt_paid(self, debtor: Debtor, *, monotonic_ms: int) -> None:
         for partition in debtor.partitions:

@@ -9,6 +9,7 @@ rely on that.
 import logging
 from collections.abc import Callable, Iterable, Iterator
 
+from kstore._native.replica.leader import FollowerTraffic
 from kstore.errors import KafkaError, KafkaStorageError, NotLeaderOrFollowerError, UnknownTopicOrPartitionError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
@@ -28,6 +29,8 @@ class ReplicaManager:
         self.broker_id = broker_id
         # A plain (topic, partition) tuple finds a partition too, because it equals the TopicPartition.
         self.partitions: dict[tuple[str, int], Partition] = {}
+        # The same partitions by topic and number, for requests that name many.
+        self.topics: dict[str, dict[int, Partition]] = {}
         # Partition -> why it is offline.
         self.offline: dict[tuple[str, int], str] = {}
         # Partitions that another broker is to lead, for a repair.
@@ -43,11 +46,15 @@ class ReplicaManager:
         self.isr_expands = 0
         self.isr_shrinks = 0
         self.failed_isr_updates = 0
-        # Size of the records sent to followers.
-        self.bytes_out = 0
+        self.to_followers = FollowerTraffic()
 
     def __iter__(self) -> Iterator[Partition]:
         return iter(self.partitions.values())
+
+    @property
+    def bytes_out(self) -> int:
+        """Size of the records sent to followers."""
+        return self.to_followers.bytes_out
 
     @property
     def without_log(self) -> list[tuple[str, int]]:
@@ -112,7 +119,8 @@ class ReplicaManager:
             )
         except (KafkaError, OSError) as error:
             return self._go_offline(topic_partition, error)
-        return self._add(partition, effects)
+        self.add(partition)
+        return effects
 
     def become_follower(
         self,
@@ -136,12 +144,24 @@ class ReplicaManager:
             effects = partition.become_follower(leader_id=leader_id, epoch=epoch)
         except (KafkaError, OSError) as error:
             return self._go_offline(topic_partition, error)
-        return self._add(partition, effects)
-
-    def _add(self, partition: Partition, effects: tuple[Effect, ...]) -> tuple[Effect, ...]:
-        self.partitions[partition.topic_partition] = partition
-        self.offline.pop(partition.topic_partition, None)
+        self.add(partition)
         return effects
+
+    def add(self, partition: Partition) -> None:
+        topic, number = key = partition.topic_partition
+        self.partitions[key] = partition
+        self.offline.pop(key, None)
+        self.topics.setdefault(topic, {})[number] = partition
+
+    def remove(self, topic_partition: TopicPartition) -> Partition | None:
+        """The caller lets the partition resign."""
+        partition = self.partitions.pop(topic_partition, None)
+        if partition is not None:
+            topic, number = topic_partition
+            del self.topics[topic][number]
+            if not self.topics[topic]:
+                del self.topics[topic]
+        return partition
 
     def _go_offline(self, topic_partition: TopicPartition, error: Exception) -> tuple[Effect, ...]:
         logger.error("%s: offline: %s", topic_partition, error)
@@ -149,16 +169,14 @@ class ReplicaManager:
 
     def stop(self, topic_partition: TopicPartition) -> tuple[Effect, ...]:
         """Ends the role of this replica and keeps the log."""
-        partition = self.partitions.pop(topic_partition, None)
+        partition = self.remove(topic_partition)
         return NO_EFFECTS if partition is None else partition.resign()
 
     def take_offline(self, topic_partitions: Iterable[TopicPartition], reason: str) -> tuple[Effect, ...]:
         effects: list[Effect] = []
         for topic_partition in topic_partitions:
             self.offline[topic_partition] = reason
-            partition = self.partitions.pop(topic_partition, None)
-            if partition is not None:
-                effects += partition.resign()
+            effects += self.stop(topic_partition)
         return tuple(effects)
 
     def refuse(self, topic_partition: TopicPartition, reason: str) -> tuple[Effect, ...]:
@@ -175,8 +193,7 @@ class ReplicaManager:
         The partition is removed even if that fails. The next start then finds a directory that belongs to no topic.
         """
         self.offline.pop(topic_partition, None)
-        partition = self.partitions.pop(topic_partition, None)
-        effects = NO_EFFECTS if partition is None else partition.resign()
+        effects = self.stop(topic_partition)
         try:
             self.logs.delete(topic_partition, now_ms=now_ms)
         except KafkaStorageError as error:

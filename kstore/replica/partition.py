@@ -164,9 +164,9 @@ class Partition(PartitionCore):
 
     # --- follower ---
 
-    def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int, wait: bool) -> bool:
+    def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int) -> bool:
         """True if the append that has raised `error` can be repeated."""
-        return restart_at_first_batch(self.log, error, leader_start_offset, now_ms=now_ms, wait=wait)
+        return restart_at_first_batch(self.log, error, leader_start_offset, now_ms=now_ms, wait=False)
 
     def truncate_to_diverging(self, leader_end: EpochEndOffset, *, now_ms: int, wait: bool = True) -> int:
         """Truncates what the leader does not have, and returns the new log end (rule truncation-point)."""

@@ -37,6 +37,13 @@ MOST_CLEANERS = 64
 # Checkpoints and deletions that are completed in one turn of the event loop.
 WORK_AT_ONCE = 256
 CLEANER_CHECK_MS = 250
+# Tasks wake at multiples of this time. A wake-up with cold caches costs more than most tasks, so they share one.
+BEAT_MS = 250
+
+
+def pause_ms(now_ms: float, interval_ms: int) -> float:
+    """The time to the beat that is nearest to the end of the interval."""
+    return interval_ms if interval_ms < BEAT_MS else round((now_ms + interval_ms) / BEAT_MS) * BEAT_MS - now_ms
 
 
 def space_checks(context: Context) -> list[SpaceCheck]:
@@ -282,7 +289,7 @@ class Tasks:
         said = ""
         while not self._stopping:
             self._asleep[this] = None
-            await sleep(interval_ms / 1000)
+            await sleep(pause_ms(self._context.loop.time() * 1000, interval_ms) / 1000)
             self._asleep.pop(this, None)
             try:
                 await task()

@@ -5,6 +5,7 @@ from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING
 
 from kstore._native.durations import Durations
+from kstore._native.requests.context import ContextCore
 from kstore.clock import Clock
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.endpoints import Endpoint
@@ -25,11 +26,12 @@ from kstore.server.requests.log_starts import LogStarts
 from kstore.server.topic_stats import Traffic
 
 if TYPE_CHECKING:
+    from kstore._native.network.poller import Poller
     from kstore.security.client_security import ClientSecurity
     from kstore.server.authentication.secured_listeners import SecuredListeners
 
 
-class CoreContext:
+class CoreContext(ContextCore):
     """Every attribute is set once, at the start. Only `config` is replaced later."""
 
     __slots__ = (
@@ -39,7 +41,6 @@ class CoreContext:
         "clock",
         "cluster_id",
         "cold_reads",
-        "config",
         "damage",
         "disk_threads",
         "effects",
@@ -51,6 +52,7 @@ class CoreContext:
         "loop",
         "loop_delays",
         "node_id",
+        "poller",
         "producer_ids",
         "replicas",
         "secured_listeners",
@@ -80,6 +82,8 @@ class CoreContext:
     # How late the event loop runs a timer. It is measured only with --metrics-port.
     loop_delays: Durations
     node_id: int
+    # Returns the poller for the sockets of followers, if there is one.
+    poller: "Callable[[], Poller | None]"
     producer_ids: ProducerIds
     replicas: ReplicaManager
     # None if all listeners are PLAINTEXT.

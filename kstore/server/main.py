@@ -147,8 +147,7 @@ def print_check(config: ServerConfig) -> None:
 def open_standard_streams() -> None:
     """Opens /dev/null for each of descriptors 0 to 2 that is closed.
 
-    The next file would get the descriptor: a log would hold what libraries write to standard error, and uvloop aborts
-    when it closes such a file.
+    The next file would get the descriptor: a log would hold what libraries write to standard error.
     """
     for descriptor in range(3):
         try:

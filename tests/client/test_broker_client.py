@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import uvloop
 
-from kstore.client.broker_client import BrokerClient, _Link
+from kstore.client.broker_client import BrokerClient, Link
 from kstore.errors import BrokerUnreachableError
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 
@@ -17,7 +17,7 @@ def test_request_on_a_closed_connection_raises_broker_unreachable() -> None:
 
         server = await asyncio.start_server(hang_up, "127.0.0.1", 0)
         port = server.sockets[0].getsockname()[1]
-        _, link = await asyncio.get_running_loop().create_connection(lambda: _Link("test"), "127.0.0.1", port)
+        _, link = await asyncio.get_running_loop().create_connection(lambda: Link("test"), "127.0.0.1", port)
         while link.is_open:
             await asyncio.sleep(0.001)
         with pytest.raises(BrokerUnreachableError):

@@ -22,6 +22,8 @@ import pytest
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.checksum import crc32c
+from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_fetch_response
+from kstore._native.codec.produce_fetch import decode_fetch, decode_produce
 from kstore._native.compression import compress
 from kstore._native.decompression import decompress
 from kstore._native.log.producers import BatchMetadata
@@ -50,6 +52,7 @@ from kstore.log.producers.producer_snapshots import decode_snapshot, encode_snap
 from kstore.log.segment.transaction_index import TransactionIndex
 from kstore.log.storage.checkpoint_file import read_offsets
 from kstore.log.storage.directory import parse_partition_metadata
+from kstore.protocol.api_keys import Api
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.protocol.messages.control_records import decode_control_record
@@ -87,6 +90,30 @@ def request(api_key: int, version: int) -> Target:
     rng = random.Random(f"{api_key} {version}")
     seeds = [random_message(kind, version, rng).encode(version) for _ in range(SEEDS)]
     return Target(seeds, lambda data: kind.decode(data, 0, len(data), version), (InvalidRequestError,))
+
+
+def native_produce(version: int) -> Target:
+    def parse(data: bytes) -> None:
+        payload = decode_produce(data, 0, len(data), version)
+        payload.encode_response(1)
+        if version < 13:  # Later versions have no names yet.
+            assert all(position + size <= len(data) for _, _, position, size in payload)
+
+    return request(Api.PRODUCE, version)._replace(parse=parse)
+
+
+def native_fetch(version: int) -> Target:
+    def parse(data: bytes) -> object:
+        payload = decode_fetch(data, 0, len(data), version)
+        return payload.topics, payload.forgotten
+
+    return request(Api.FETCH, version)._replace(parse=parse)
+
+
+def native_fetch_response() -> Target:
+    rng, version = random.Random(0), FOLLOWER_FETCH_VERSION
+    seeds = [random_message(schema(Api.FETCH)[1], version, rng).encode(version) for _ in range(SEEDS)]
+    return Target(seeds, lambda data: decode_fetch_response(data, 0, len(data)).partitions, (InvalidRequestError,))
 
 
 def responses() -> Target:
@@ -247,6 +274,9 @@ QUORUM_STATE = (
 )
 
 OTHERS: dict[str, Callable[[Path], Target]] = {
+    **{f"native-produce-{version}": lambda path, v=version: native_produce(v) for version in (3, 9, 13)},
+    **{f"native-fetch-{version}": lambda path, v=version: native_fetch(v) for version in (4, 11, 12, 13, 18)},
+    "native-fetch-response": lambda path: native_fetch_response(),
     "responses": lambda path: responses(),
     **{f"decompress-{CODECS[codec]}": lambda path, c=codec: decompressor(c) for codec in range(1, 5)},
     **{f"batches-{CODECS[codec]}": lambda path, c=codec: batches(c) for codec in range(5)},

@@ -9,7 +9,7 @@ from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
-from kstore.replica.effects import LowWatermarkMoved
+from kstore.replica.effects import HighWatermarkAdvanced, LowWatermarkMoved
 from kstore.replica.fetcher import Fetcher, FetchLimits
 from kstore.replica.partition import Partition
 
@@ -127,6 +127,8 @@ class Broker:
                 broker_epoch=broker_epoch,
                 monotonic_ms=monotonic_ms,
             )
+            if leader.log.high_watermark != data.high_watermark:
+                effects += (HighWatermarkAdvanced(KEY, leader.log.high_watermark),)
             found = partition.log.read(asked.fetch_offset, max_bytes=1 << 20)
             data.records = found.records if isinstance(found.records, bytes) else found.records.read()
         self.answer(data, monotonic_ms)
@@ -134,9 +136,10 @@ class Broker:
 
     def answer(self, data: Any, monotonic_ms: int = START) -> tuple:
         topic = FetchResponse.FetchableTopicResponse(topic_id=ID, partitions=[data])
-        effects = self.fetcher.on_fetch_response(
+        committed = self.fetcher.on_fetch_response(
             as_received(FetchResponse(responses=[topic])), now_ms=NOW, monotonic_ms=monotonic_ms
         )
+        effects = tuple(HighWatermarkAdvanced(KEY, each.log.high_watermark) for each in committed)
         effects += sync_blocked(self.fetcher, monotonic_ms)
         if data.diverging_epoch.epoch >= 0:
             sync(self.log)  # The next append would wait for it, and need another fetch.

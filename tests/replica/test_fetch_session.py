@@ -51,7 +51,7 @@ def ask(fetcher: Fetcher, monotonic_ms: int = START) -> Any:
     return as_message(fetcher.fetch_request(broker_epoch=9, monotonic_ms=monotonic_ms))
 
 
-def answer(fetcher: Fetcher, *parts: Any, session_id: int = SESSION, error_code: int = 0) -> tuple:
+def answer(fetcher: Fetcher, *parts: Any, session_id: int = SESSION, error_code: int = 0) -> list:
     topics = [FetchResponse.FetchableTopicResponse(topic_id=ID, partitions=list(parts))] if parts else []
     response = FetchResponse(error_code=error_code, session_id=session_id, responses=topics)
     return fetcher.on_fetch_response(as_received(response), now_ms=NOW, monotonic_ms=START)
@@ -181,9 +181,9 @@ def test_damaged_records_and_full_disk_are_retried_but_failed_disk_is_not(
         def append(*_arguments: Any, **_options: Any) -> None:
             raise error
 
-        monkeypatch.setattr(Partition, "append_as_follower", append)
+        monkeypatch.setattr(PartitionLog, "prepare_append", append)
         assert ask(fetcher, START + fetcher.limits.backoff_ms) is not None
-        answer(fetcher, part(0, records=b"x"), session_id=0)
+        answer(fetcher, part(0, records=bytes(batch(leader_epoch=4))), session_id=0)
 
     fail(CorruptRecordError("a bit was flipped"))
     assert fetcher.fetch_states[KEYS[0]].delayed_until_ms > START
@@ -206,9 +206,9 @@ def test_fetch_offset_follows_log_end_after_failed_append(
         log.truncate_fully_and_start_at(7, now_ms=NOW)
         raise error
 
-    monkeypatch.setattr(Partition, "append_as_follower", append)
+    monkeypatch.setattr(PartitionLog, "prepare_append", append)
     ask(fetcher)
-    answer(fetcher, part(0, records=b"x"))
+    answer(fetcher, part(0, records=bytes(batch(leader_epoch=4))))
     monkeypatch.undo()
     ((asked,),) = (topic.partitions for topic in ask(fetcher, START + fetcher.limits.backoff_ms).topics)
     assert (asked.partition, asked.fetch_offset) == (0, 7)

@@ -19,7 +19,7 @@ from kstore.replica.effects import (
 )
 from kstore.replica.truncation import truncation_offset
 from kstore.steps import finish
-from tests.replica.pair import ID, KEY, LAG, NOW, START, Broker, as_message, as_received
+from tests.replica.pair import ID, KEY, LAG, NOW, START, Broker, as_message, as_received, sync_blocked
 
 
 @pytest.fixture
@@ -485,3 +485,15 @@ def test_partition_that_is_removed_between_the_steps_keeps_its_log(one: Broker, 
     two.fetcher.remove(KEY)
     list(steps)
     assert two.log.log_end_offset == 0
+
+
+def test_partition_that_a_faulty_leader_names_twice_is_appended_once(one: Broker, two: Broker) -> None:
+    one.lead(0, isr=(1, 2))
+    two.follow(one, 0)
+    one.append(b"a")
+    assert two.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START) is not None
+    data = FetchResponse.PartitionData(partition_index=0, high_watermark=0, log_start_offset=0, records=one.content())
+    topic = FetchResponse.FetchableTopicResponse(topic_id=ID, partitions=[data, data])
+    two.fetcher.on_fetch_response(as_received(FetchResponse(responses=[topic])), now_ms=NOW, monotonic_ms=START)
+    sync_blocked(two.fetcher)
+    assert two.content() == one.content()

@@ -6,8 +6,7 @@ always a fetch behind. Here it asks its leader instead, by epoch, and keeps what
 
 from pathlib import Path
 
-from kstore.replica.effects import HighWatermarkAdvanced
-from tests.replica.pair import KEY, START, Broker, as_message
+from tests.replica.pair import START, Broker, as_message
 
 
 def values_in(broker: Broker) -> bytes:
@@ -31,10 +30,10 @@ def test_restarted_follower_with_old_high_watermark_loses_nothing(tmp_path: Path
     # Its next fetch says so: m2 is committed and acknowledged. The answer of that fetch never arrives.
     request = as_message(b.fetcher.fetch_request(broker_epoch=50, monotonic_ms=START))
     (asked,) = request.topics[0].partitions
-    effects = a.partition.leader.on_follower_fetch(
+    a.partition.leader.on_follower_fetch(
         2, asked.fetch_offset, log_start_offset=0, leader_end=2, broker_epoch=50, monotonic_ms=START
     )
-    assert HighWatermarkAdvanced(KEY, 2) in effects
+    assert a.log.high_watermark == 2
 
     # Broker 2 restarts with an old high watermark in its checkpoint.
     b.restart(high_watermark=1)

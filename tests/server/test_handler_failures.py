@@ -41,7 +41,7 @@ def test_every_api_has_a_place_for_the_error(api_key):
 
 
 def test_each_partition_gets_the_error(client, monkeypatch, caplog):
-    monkeypatch.setattr(produce.ProduceOperation, "start", fail)
+    monkeypatch.setattr(produce.ProduceOperation, "on_refusal", fail)
     response = client.ask(produce_request({("t", 0): batch(b"x"), ("t", 4): batch(b"y")}), 9)
     assert [(each.index, each.error_code) for each in response.responses[0].partition_responses] == [
         (0, CODE),
@@ -73,7 +73,7 @@ def test_connection_of_a_coordinator_is_closed_so_that_it_repeats_its_markers(st
 @pytest.mark.parametrize("api_key", [Api.METADATA, Api.PRODUCE])
 def test_connection_is_closed_if_the_response_has_no_place_for_the_error(start_broker, monkeypatch, api_key):
     monkeypatch.setattr(metadata, "handle", fail)
-    monkeypatch.setattr(produce.ProduceOperation, "start", fail)
+    monkeypatch.setattr(produce.ProduceOperation, "on_refusal", fail)
     client = start_broker().connect()
     request = MetadataRequest(topics=None) if api_key == Api.METADATA else produce_request({("t", 0): b""}, acks=0)
     client.send(request, 9)

@@ -12,7 +12,7 @@ from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.replica.fetcher import Fetcher, FetchLimits
-from kstore.server.handlers.fetch import FetchHandler
+from kstore.server.handlers.fetch import create_handler
 from tests.fix_broker import Broker, batch, records_in
 
 NONE, TOO_LARGE, NOT_ENOUGH_REPLICAS, INVALID_TIMESTAMP, INVALID_RECORD, POLICY_VIOLATION = 0, 10, 19, 32, 87, 44
@@ -433,7 +433,7 @@ def test_leader_throttled_replicas_selects_the_throttled_partitions(topic):
         app.context.replicas.quotas.leader.record(10_000, app.clock.monotonic_ms())
         config = app.context.config
         config.leader_replication_throttled_rate = 100
-        return FetchHandler(app.context).is_throttled(partition, 2)
+        return create_handler(app.context).is_throttled(partition, 2)
 
     assert not topic.broker.call(held_back)
     topic.set("leader.replication.throttled.replicas", "0:9")

@@ -90,6 +90,9 @@ disks: Disks | None = None
 class SimRecords(FileRecords):
     """A segment file that records how many of its bytes are synced."""
 
+    def takes_direct_append(self, size: int) -> bool:
+        return not (disks is not None and (disks.failed or disks.full)) and super().takes_direct_append(size)
+
     def append(self, buffer: Any, position: int = 0, size: int = -1) -> int:
         if disks is not None and disks.failed:
             disks.check(str(self.path))

@@ -37,6 +37,9 @@ class SimListeners(Listeners):
         self.process = process
         self.endpoints = list(self.config.listeners)
 
+    def poller(self) -> None:
+        """A follower's connections are transports of the simulated network."""
+
     def accept_all(self) -> None:
         assert network is not None
         for endpoint in self.endpoints:

@@ -120,7 +120,7 @@ def test_waiting_fetch_carries_no_records_past_a_new_fault(kstore_broker, raw):
     kstore_broker.create_topic("t")
     raw.put(*fetch([0], max_wait_ms=100_000))
     purgatory = kstore_broker._node.context.effects.fetches
-    wait_until(lambda: purgatory.watched, timeout=60, what="the fetch waits")
+    wait_until(lambda: len(purgatory), timeout=60, what="the fetch waits")
     kstore_broker.faults.error(CODE, api="Fetch")
     kstore_broker.fill("t", ["v"])
     assert not raw.get().responses[0].partitions[0].records

@@ -1,4 +1,4 @@
 """Record batches in memory: reading, checking and building them.
 
-In dependency order: dates, record, batch, replicated, builder.
+In dependency order: dates, record, batch, builder.
 """

@@ -27,6 +27,7 @@ cdef class RecordBatch:
     cdef readonly int32_t size_in_bytes
 
     cdef int bind(self, object buffer, Py_ssize_t position, Py_ssize_t limit) except -1
+    cdef void unbind(self) noexcept
     cdef int require_writable(self) except -1
     cdef uint32_t compute_crc(self) except? 0
     cdef object packed(self)
@@ -36,6 +37,7 @@ cdef class RecordBatch:
     cpdef int ensure_valid(self) except -1
     cpdef int stamp(self, int64_t base_offset, int32_t leader_epoch) except -1
     cpdef int set_timestamps(self, int timestamp_type, int64_t max_timestamp) except -1
+    cdef int check_all(self, ks_records_walk *walk, object max_bytes, bint consecutive) except -1
     cpdef RecordsSummary check_records(self, object max_bytes=*, bint consecutive=*)
     cpdef object find_timestamp(self, int64_t timestamp, int64_t start_offset, object max_bytes=*)
 

@@ -150,6 +150,12 @@ cdef class RecordBatch:
         self.size_in_bytes = <int32_t> size
         return 0
 
+    cdef void unbind(self) noexcept:
+        """Lets `bind` use this object for the next batch. Only for an object that Python has not got."""
+        self.data, self.size_in_bytes, self.buffer = NOTHING, 0, None
+        PyBuffer_Release(&self._view)
+        self._view.buf = NULL
+
     @property
     def base_offset(self):
         return ks_load64(self.data + KS_BATCH_BASE_OFFSET)
@@ -282,12 +288,20 @@ cdef class RecordBatch:
         """The bytes of the records as the batch stores them, without decompression."""
         return self.memoryview()[KS_BATCH_HEADER_SIZE:]
 
+    cdef int check_all(self, ks_records_walk *walk, object max_bytes, bint consecutive) except -1:
+        """Checks all records, and leaves the fields of RecordsSummary in `walk`."""
+        start_check(self, walk, consecutive)
+        self.walk_records(walk, max_bytes)
+        if ks_records_finish(walk) < 0:
+            raise record_error(self, walk)
+        if walk.index == 0 or ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_LOG_APPEND_TIME:
+            walk.min_timestamp = walk.max_timestamp = ks_load64(self.data + KS_BATCH_MAX_TIMESTAMP)
+            walk.max_timestamp_offset_delta = ks_load32(self.data + KS_BATCH_LAST_OFFSET_DELTA)
+        return 0
+
     cpdef RecordsSummary check_records(self, object max_bytes=None, bint consecutive=True):
         cdef ks_records_walk walk
-        start_check(self, &walk, consecutive)
-        self.walk_records(&walk, max_bytes)
-        if ks_records_finish(&walk) < 0:
-            raise record_error(self, &walk)
+        self.check_all(&walk, max_bytes, consecutive)
         return summary_of(self, &walk)
 
     cpdef object find_timestamp(self, int64_t timestamp, int64_t start_offset, object max_bytes=None):
@@ -432,15 +446,11 @@ cdef RecordsSummary summary_of(RecordBatch batch, const ks_records_walk *walk):
     summary.count = walk.index
     summary.size_in_bytes = walk.size
     summary.has_null_key = walk.null_keys != 0
-    if walk.index == 0 or ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_LOG_APPEND_TIME:
-        summary.min_timestamp = summary.max_timestamp = ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP)
-        summary.offset_of_max_timestamp = ks_batch_last_offset(batch.data)
-    else:
-        summary.min_timestamp = walk.min_timestamp
-        summary.max_timestamp = walk.max_timestamp
-        summary.offset_of_max_timestamp = ks_add64(
-            ks_load64(batch.data + KS_BATCH_BASE_OFFSET), walk.max_timestamp_offset_delta
-        )
+    summary.min_timestamp = walk.min_timestamp
+    summary.max_timestamp = walk.max_timestamp
+    summary.offset_of_max_timestamp = ks_add64(
+        ks_load64(batch.data + KS_BATCH_BASE_OFFSET), walk.max_timestamp_offset_delta
+    )
     return summary
 
 

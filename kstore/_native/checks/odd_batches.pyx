@@ -17,9 +17,9 @@ from kstore._native.libkstore cimport (
 )
 
 
-cpdef Py_ssize_t plain_bytes(
+def plain_bytes(
     object records, Py_ssize_t position, Py_ssize_t size, int64_t next_offset, int32_t epoch, int64_t high_watermark
-) except -1:
+):
     """The number of bytes before the first odd batch, or `size`. The records continue `next_offset` and `epoch`."""
     cdef Py_buffer view
     PyObject_GetBuffer(records, &view, PyBUF_SIMPLE)
@@ -34,6 +34,7 @@ cpdef Py_ssize_t plain_bytes(
 cdef Py_ssize_t find_odd(
     const uint8_t *data, Py_ssize_t size, int64_t last_offset, int32_t epoch, int64_t high_watermark
 ) noexcept:
+    """`plain_bytes` for records that follow `last_offset`."""
     cdef Py_ssize_t start = 0, previous = 0
     cdef bint follows_gap = False, begins_epoch = False
     cdef int64_t base_offset, batch_size = ks_batch_size(data, size)

@@ -3,6 +3,7 @@ from typing import Any
 
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
 from kstore._native.receive_buffer import ReceiveBuffer
+from kstore._native.system_clock import LoopTime
 from kstore.client.connection import Response
 from kstore.protocol.schema import Message
 
@@ -13,7 +14,23 @@ BUFFER_SIZE: int
 class RequestKind:
     def __init__(self, api_key: int, version: int, header: bytes, response_header_size: int) -> None: ...
 
+class Transport: ...
+
+class Requester:
+    def next_request(self, response: Response) -> Message | FollowerFetchRequest | None: ...
+
+class SeriesCore:
+    requester: Requester
+    version: int
+    transport: object
+    time: LoopTime
+    sent_s: float
+    renewal_due_s: float
+    unsent: Message | FollowerFetchRequest | None
+    error: Exception | None
+
 class ClientConnectionCore:
+    series: SeriesCore | None
     def request(self, request: Message | FollowerFetchRequest, version: int) -> bytes: ...
     def receive_buffer(self) -> memoryview: ...
     def bytes_received(self, count: int) -> list[Any]: ...

@@ -10,15 +10,14 @@ previous one still exist.
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport INT32_MAX, int32_t
+from libc.stdint cimport INT32_MAX, int32_t, int64_t
 from libc.string cimport memmove
 
 from kstore._native.buffer cimport load_u32, store_u32
 from kstore._native.codec.follower_fetch cimport FollowerFetchRequest, decode_fetch_response
 from kstore._native.codec.produce_fetch cimport FETCH_KEY
+from kstore._native.lists cimport push, take
 from kstore._native.receive_buffer cimport ReceiveBuffer
-
-from collections import deque
 
 from kstore.errors import InvalidRequestError
 
@@ -41,13 +40,6 @@ cdef enum:
 cdef class RequestKind:
     """An API in one version. `header` is that of its requests, with any correlation id."""
 
-    cdef int api_key
-    cdef int version
-    # Its response has a decoder of its own, which leaves out the fields that a follower does not need.
-    cdef bint is_follower_fetch
-    cdef bytes header
-    cdef Py_ssize_t response_header_size
-
     def __cinit__(self, int api_key, int version, bytes header not None, Py_ssize_t response_header_size):
         if len(header) < CORRELATION_ID + ID_SIZE or response_header_size < ID_SIZE:
             raise ValueError("each header has a correlation id")
@@ -57,47 +49,76 @@ cdef class RequestKind:
         self.response_header_size = response_header_size
 
 
-cdef class ClientConnectionCore:
-    cdef ReceiveBuffer buffer
-    cdef Py_ssize_t filled
-    # True if earlier responses may still have views of the buffer.
-    cdef bint has_response_views
-    # (correlation id, RequestKind) of the requests without a response.
-    cdef object sent
-    cdef int32_t last_correlation_id
-    cdef dict kinds
+cdef class Transport:
+    """A transport that native code writes to. Those of asyncio have the same method."""
 
+    cpdef write(self, bytes frame):
+        raise NotImplementedError
+
+
+cdef class Requester:
+    """The source of the requests of a series."""
+
+    cpdef object next_request(self, object response):
+        """Returns the request that follows the response, or None."""
+        raise NotImplementedError
+
+
+cdef class SeriesCore:
+    """Requests of which each is sent as soon as the one before has its response (`client/broker_client.py`)."""
+
+
+cdef class ClientConnectionCore:
     def __cinit__(self):
         self.buffer = ReceiveBuffer(BUFFER_SIZE)
-        self.sent = deque()
+        self.sent = []
         self.kinds = {}
 
-    def request(self, request, int version):
+    cpdef bytes request(self, request, int version):
         """The frame of a request."""
-        key = (type(request), version)
-        cdef RequestKind kind = self.kinds.get(key)
-        if kind is None:
-            kind = self.kinds[key] = self.request_kind(type(request).api_key, version)
-            kind.is_follower_fetch = isinstance(request, FollowerFetchRequest)
-        self.last_correlation_id = 0 if self.last_correlation_id == INT32_MAX else self.last_correlation_id + 1
+        cdef RequestKind kind = self.last_kind
+        if kind is None or kind.request_type is not type(request) or kind.version != version:
+            key = (type(request), version)
+            if key not in self.kinds:
+                self.kinds[key] = self.request_kind(type(request).api_key, version)
+            kind = self.last_kind = self.kinds[key]
+            kind.request_type, kind.is_follower_fetch = type(request), isinstance(request, FollowerFetchRequest)
+        cdef int32_t correlation_id = (<int64_t>self.last_correlation_id + 1) & INT32_MAX
         cdef bytes header = PyBytes_FromStringAndSize(kind.header, len(kind.header))
-        store_u32(<unsigned char *>header + CORRELATION_ID, self.last_correlation_id)
-        frame = request.encode_frame(version, header)
-        self.sent.append((self.last_correlation_id, kind))
+        store_u32(<unsigned char *>header + CORRELATION_ID, correlation_id)
+        if kind.is_follower_fetch:
+            frame = (<FollowerFetchRequest>request).encode_frame(version, header)
+        else:
+            frame = request.encode_frame(version, header)
+        self.last_correlation_id = correlation_id
+        push(self.sent, kind)
         return frame
 
-    def receive_buffer(self):
-        """The memory for the next received bytes; never empty."""
+    cdef int prepare_buffer(self) except -1:
+        """Afterwards the next received bytes go to `buffer`, from `filled` on."""
         if self.has_response_views:
             self.has_response_views = False
             if self.buffer._views:
                 self.buffer = ReceiveBuffer(self.buffer.size)
+        return 0
+
+    def receive_buffer(self):
+        """The memory for the next received bytes; never empty."""
+        self.prepare_buffer()
         view = memoryview(self.buffer)
         return view[self.filled :] if self.filled else view
 
     def bytes_received(self, Py_ssize_t count):
-        """Returns the responses that the next `count` bytes complete. Raises InvalidRequestError for an invalid one."""
-        cdef list responses = []
+        """Returns the responses that the next `count` bytes complete, except one after which a series goes on.
+
+        Raises InvalidRequestError for an invalid one.
+        """
+        return self.take_bytes(count) or []
+
+    cdef list take_bytes(self, Py_ssize_t count):
+        """`bytes_received`, with None for no responses."""
+        cdef list responses = None
+        cdef object response = None
         cdef Py_ssize_t size, position = 0, wanted = BUFFER_SIZE
         cdef bint holds_views = False
         if not 0 <= count <= self.buffer.size - self.filled:
@@ -109,28 +130,52 @@ cdef class ClientConnectionCore:
                 # Round up, so that a slightly larger response fits too.
                 wanted = (size + BUFFER_SIZE - 1) // BUFFER_SIZE * BUFFER_SIZE
                 break
-            holds_views |= (<RequestKind>self.sent[0][1]).is_follower_fetch
-            responses.append(self.decode_response(position + LENGTH_SIZE, position + size))
+            holds_views |= (<RequestKind>self.sent[0]).is_follower_fetch
+            if response is not None:
+                responses = responses or []
+                responses.append(response)
+            response = self.decode_response(position + LENGTH_SIZE, position + size)
             position += size
         if position or wanted > self.buffer.size:
             self.start_buffer(position, wanted, holds_views)
-        return responses
+        if response is None or (self.series is not None and self.continue_series(self.series, response)):
+            return responses
+        return [*(responses or ()), response]
+
+    cdef bint continue_series(self, SeriesCore series, object response) except -1:
+        """Sends the next request of a series. False if there is none."""
+        try:
+            request = series.requester.next_request(response)
+        except Exception as error:
+            series.error = error
+            return False
+        if request is None or self.series is not series:
+            return False
+        series.sent_s = series.time.now()
+        if series.sent_s >= series.renewal_due_s:
+            series.unsent = request
+            return False
+        frame = self.request(request, series.version)
+        if isinstance(series.transport, Transport):
+            (<Transport>series.transport).write(frame)
+        else:
+            series.transport.write(frame)
+        return True
 
     cdef Py_ssize_t frame_size(self, Py_ssize_t position) except -1:
         """The size of the next response. It is limited, because its buffer is allocated before it arrives."""
         cdef int32_t size = <int32_t>load_u32(self.buffer._data + position)
         if not self.sent:
             raise InvalidRequestError("a response arrived without a request")
-        cdef RequestKind kind = self.sent[0][1]
+        cdef RequestKind kind = self.sent[0]
         cdef Py_ssize_t max_size = MAX_FETCH if kind.api_key == FETCH_KEY else MAX_OTHER
         if not 0 <= size <= max_size:
             self.refuse_frame(self.buffer._data[position : position + LENGTH_SIZE], max_size)
         return size
 
     cdef object decode_response(self, Py_ssize_t position, Py_ssize_t limit):
-        cdef RequestKind kind
-        cdef int32_t expected, correlation_id
-        expected, kind = self.sent.popleft()
+        cdef int32_t correlation_id, expected = (self.last_correlation_id - len(self.sent) + 1) & INT32_MAX
+        cdef RequestKind kind = take(self.sent, 0)
         cdef Py_ssize_t body = position + kind.response_header_size
         if body > limit:
             raise InvalidRequestError(f"response of {limit - position} bytes to request {expected}")

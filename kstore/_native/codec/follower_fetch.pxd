@@ -1,5 +1,7 @@
 from libc.stdint cimport int16_t, int32_t, int64_t
 
+from kstore._native.buffer cimport Array
+
 cpdef enum:
     FOLLOWER_FETCH_VERSION = 17
 
@@ -22,36 +24,47 @@ cdef class FollowerFetchRequest:
     cdef int32_t partition_max_bytes
     cdef int32_t session_id
     cdef int32_t session_epoch
-    # Topic id -> list of RequestedPartition.
-    cdef dict topics
-    cdef dict forgotten
-    # The entry of `topics` that has got the last partition.
-    cdef bytes last_topic_id
-    cdef list last_topic
+    # The elements are RequestedPartition. `forgotten` is None if it would be empty.
+    cdef list named
+    cdef list forgotten
 
     cdef int name(self, RequestedPartition partition) except -1
     cdef int forget(self, RequestedPartition partition) except -1
+    cpdef bytes encode_frame(self, int version, bytes header)
 
 
-cdef class FetchedPartition:
-    cdef readonly bytes topic_id
-    cdef readonly int32_t partition_index
-    cdef readonly int16_t error_code
-    cdef readonly int64_t high_watermark
-    cdef readonly int64_t log_start_offset
+# The fields of one partition in a response that a follower needs.
+cdef struct FetchedFields:
+    int64_t high_watermark
+    int64_t log_start_offset
+    # The place of the records in the receive buffer.
+    Py_ssize_t position
+    Py_ssize_t size
     # Both are -1 if the logs do not diverge.
-    cdef readonly int32_t diverging_epoch
-    cdef readonly int64_t diverging_end_offset
-    # The place of the records.
-    cdef object buffer
-    cdef Py_ssize_t position
-    cdef Py_ssize_t size
+    int64_t diverging_end_offset
+    int32_t diverging_epoch
+    int32_t partition
+    # Its place in `FollowerFetchResponse.topic_ids`.
+    int32_t topic
+    int16_t error_code
 
 
 cdef class FollowerFetchResponse:
     cdef readonly int16_t error_code
     cdef readonly int32_t session_id
-    cdef readonly list partitions
+    cdef list topic_ids
+    # The elements are FetchedFields.
+    cdef Array fetched
+    cdef object buffer
+    cdef Py_buffer view
+
+    cdef int hold(self, object buffer) except -1
+    cdef FetchedPartition partition_of(self, FetchedFields *fields)
+
+
+cdef class FetchedPartition:
+    cdef FollowerFetchResponse response
+    cdef FetchedFields fields
 
 
 cpdef FollowerFetchResponse decode_fetch_response(object buffer, Py_ssize_t position, Py_ssize_t limit)

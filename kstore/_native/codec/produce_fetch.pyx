@@ -8,6 +8,7 @@ hints (KIP-951) and other fields that a version lacks are left out of its answer
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.mem cimport PyMem_Free
 from cpython.object cimport PyObject
 from cpython.ref cimport Py_INCREF, Py_XDECREF
 from cpython.unicode cimport PyUnicode_DecodeUTF8
@@ -15,10 +16,10 @@ from libc.stdint cimport int16_t, int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memcmp
 
 from kstore._native.buffer cimport (
-    INT_COST, LIST_COST, TEXT_COST, Cursor, Writer, bytes_ptr, charge, cursor_init, decode_text,
+    LIST_COST, TEXT_COST, Array, Cursor, Writer, bytes_ptr, charge, cursor_init, decode_text, extend_array,
     load_u64, need, read_count, read_int8, read_int16, read_int32, read_int64, read_size, read_tag_count, read_tag_size,
-    read_uvarint, refuse, reserve, skip_tags, store_u32, uuid_bytes, write_count, write_int8, write_int16, write_int32,
-    write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
+    read_uvarint, refuse, reserve, skip_tags, store_u16, store_u32, store_u64, uuid_bytes, write_count, write_int8,
+    write_int16, write_int32, write_int64, write_raw, write_uvarint, writer_finish, writer_free, writer_init,
 )
 
 from kstore.errors import InvalidRequestError, UnsupportedVersionError
@@ -38,14 +39,13 @@ cdef enum:
     FETCH_MIN = 4
     FETCH_MAX = 18
     FETCH_FLEXIBLE = 12
-    # Python objects for one topic and one partition, for the allowance: tuples, their ints, the topic's name.
+    FETCH_BY_ID = 13
+    # For the allowance: the Python objects that a topic and a partition may need while the request is handled.
     TOPIC_COST = 256
-    PRODUCE_PARTITION_COST = 160
+    PRODUCE_PARTITION_COST = 96
     FETCH_PARTITION_COST = 240
-    # Records up to this size are copied into the response, because one `send` costs less than `send` and `sendfile`.
-    COPIED_RECORDS = 16 * 1024
-    # Enough for the usual fields of a Fetch response, of one of its topics, or of one partition.
-    FETCH_FIELDS_SIZE = 48
+    # The size of a partition without errors in a Produce response, at most.
+    PRODUCE_RESULT_SIZE = 36
 
 
 # --- short texts that come again and again: one str a topic or client, found by its bytes
@@ -213,22 +213,99 @@ cdef int check_range(Py_buffer* view, Py_ssize_t position, Py_ssize_t limit) exc
 
 # --- Produce
 
+@cython.final
 @cython.freelist(16)
 cdef class ProducePayload:
-    pass
+    """A decoded Produce request, and the results of its batches."""
+
+    def __dealloc__(self):
+        PyMem_Free(self.batches.items)
+
+    def __len__(self):
+        return self.batches.count
+
+    cdef ProducedBatch *at(self, Py_ssize_t slot) except NULL:
+        if not 0 <= slot < self.batches.count:
+            raise IndexError(f"the request has {self.batches.count} batches, and no slot {slot}")
+        return <ProducedBatch *>self.batches.items + slot
+
+    def __getitem__(self, Py_ssize_t slot):
+        """Topic, partition, position and size of a batch."""
+        cdef ProducedBatch *batch = self.at(slot)
+        return self.names[batch.topic], batch.partition, batch.position, batch.size
+
+    def fail(self, Py_ssize_t slot, ProduceResult result not None):
+        """Makes the response have this result for a batch, which it then does not wait for."""
+        self.at(slot).end_offset = 0
+        if self.failures is None:
+            self.failures = {}
+        self.failures[slot] = result
+
+    cpdef bytes encode_response(self, int32_t correlation_id, int32_t throttle_time_ms=0, node_endpoints=()):
+        """Encodes the response as a whole frame."""
+        cdef Writer w
+        cdef unsigned char scratch[2048]
+        cdef bint compact = self.version >= PRODUCE_FLEXIBLE
+        cdef ProducedBatch *batches = <ProducedBatch *>self.batches.items
+        cdef Py_ssize_t topic, slot, first, end = 0
+        writer_init(&w, scratch, sizeof(scratch))
+        try:
+            write_response_header(&w, correlation_id, compact)
+            reserve(&w, self.batches.count * PRODUCE_RESULT_SIZE)
+            write_count(&w, compact, len(self.keys))
+            for topic in range(len(self.keys)):
+                first = end
+                while end < self.batches.count and batches[end].topic == topic:
+                    end += 1
+                write_topic(&w, compact, self.version >= PRODUCE_BY_ID, self.keys[topic], end - first)
+                for slot in range(first, end):
+                    failure = None if self.failures is None else self.failures.get(slot)
+                    write_produce_partition(&w, self.version, &batches[slot], <ProduceResult>failure)
+                if compact:
+                    write_int8(&w, 0)
+            write_int32(&w, throttle_time_ms)
+            if compact:
+                write_node_endpoints(&w, node_endpoints if self.version >= 10 else None)
+            store_u32(w.data, <uint32_t>(w.size - 4))
+            return writer_finish(&w)
+        finally:
+            writer_free(&w)
+
+
+cdef int read_batches(Cursor* c, bint compact, ProducePayload payload) except -1:
+    """Reads the partitions of the last topic in `payload.keys`."""
+    c.field = b"topic_data.partition_data"
+    cdef Py_ssize_t _, count = read_elements(c, compact, 6 if compact else 8)
+    charge(c, count * PRODUCE_PARTITION_COST)
+    cdef ProducedBatch *batch = <ProducedBatch *>extend_array(c, &payload.batches, count, sizeof(ProducedBatch))
+    for _ in range(count):
+        batch.topic = <int32_t>len(payload.keys) - 1
+        batch.base_offset = batch.log_append_time_ms = batch.log_start_offset = -1
+        batch.end_offset = 0
+        c.field = b"topic_data.partition_data.index"
+        batch.partition = read_int32(c)
+        c.field = b"topic_data.partition_data.records"
+        batch.size = read_size(c, compact, False)
+        batch.position = c.p - c.start
+        c.p += max(batch.size, 0)
+        if compact:
+            c.field = b"topic_data.partition_data tagged fields"
+            skip_tags(c)
+        batch += 1
+    return 0
 
 
 cdef ProducePayload read_produce(bytes_ptr data, Py_ssize_t position, Py_ssize_t limit, int version):
     cdef Cursor c
-    cdef Py_ssize_t topics, partitions, size
-    cdef int32_t partition
+    cdef Py_ssize_t _
     cdef bint compact = version >= PRODUCE_FLEXIBLE
-    cdef list topic_list, partition_list
     cdef ProducePayload payload
     if not PRODUCE_MIN <= version <= PRODUCE_MAX:
         raise UnsupportedVersionError(f"Produce v{version} is not in [{PRODUCE_MIN}, {PRODUCE_MAX}]")
     cursor_init(&c, data, position, limit, b"ProduceRequest", version)
     payload = ProducePayload.__new__(ProducePayload)
+    payload.version = version
+    payload.names = payload.keys = []
     c.field = b"transactional_id"
     payload.transactional_id = read_nullable_text(&c, compact)
     c.field = b"acks"
@@ -236,41 +313,21 @@ cdef ProducePayload read_produce(bytes_ptr data, Py_ssize_t position, Py_ssize_t
     c.field = b"timeout_ms"
     payload.timeout_ms = read_int32(&c)
     c.field = b"topic_data"
-    topics = read_elements(&c, compact, 18 if version >= PRODUCE_BY_ID else 3 if compact else 6)
-    topic_list = []
-    while topics > 0:
-        topics -= 1
+    for _ in range(read_elements(&c, compact, 18 if version >= PRODUCE_BY_ID else 3 if compact else 6)):
         charge(&c, TOPIC_COST)
         if version >= PRODUCE_BY_ID:
             c.field = b"topic_data.topic_id"
-            name = read_uuid(&c)
+            payload.keys.append(read_uuid(&c))
         else:
             c.field = b"topic_data.name"
-            name = read_text(&c, compact)
-        c.field = b"topic_data.partition_data"
-        partitions = read_elements(&c, compact, 6 if compact else 8)
-        partition_list = []
-        while partitions > 0:
-            partitions -= 1
-            charge(&c, PRODUCE_PARTITION_COST)
-            c.field = b"topic_data.partition_data.index"
-            partition = read_int32(&c)
-            c.field = b"topic_data.partition_data.records"
-            size = read_size(&c, compact, False)
-            partition_list.append((partition, c.p - c.start, size))
-            if size > 0:
-                c.p += size
-            if compact:
-                c.field = b"topic_data.partition_data tagged fields"
-                skip_tags(&c)
-        topic_list.append((name, partition_list))
+            payload.keys.append(read_text(&c, compact))
+        read_batches(&c, compact, payload)
         if compact:
             c.field = b"topic_data tagged fields"
             skip_tags(&c)
     if compact:
         c.field = b"tagged fields"
         skip_tags(&c)
-    payload.topics = topic_list
     return payload
 
 
@@ -287,13 +344,32 @@ def decode_produce(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
 
 # --- Fetch
 
+@cython.final
 @cython.freelist(16)
 cdef class FetchPayload:
-    cdef tuple replica(self):
-        """Broker id and broker epoch of a follower, (-1, -1) for a consumer."""
-        if self.replica_id < 0:
-            return (-1, -1)
-        return (self.replica_id, self.replica_epoch)
+    """A decoded Fetch request."""
+
+    def __dealloc__(self):
+        PyMem_Free(self.partitions.items)
+        PyMem_Free(self.forgotten_partitions.items)
+
+    @property
+    def topics(self):
+        """(name or id, partitions) of each topic. A partition is a dictionary with the members of FetchFields."""
+        cdef FetchFields fields
+        cdef list topics = [(key, []) for key in self.keys]
+        for fields in (<FetchFields *>self.partitions.items)[: self.partitions.count]:
+            topics[fields.topic][1].append(fields)
+        return topics
+
+    @property
+    def forgotten(self):
+        """(name or id, numbers of the partitions) of each topic that is to leave the session."""
+        cdef FetchFields fields
+        cdef list topics = [(key, []) for key in self.forgotten_keys or ()]
+        for fields in (<FetchFields *>self.forgotten_partitions.items)[: self.forgotten_partitions.count]:
+            topics[fields.topic][1].append(fields.partition)
+        return topics
 
 
 cdef int read_replica_state(Cursor* c, FetchPayload payload) except -1:
@@ -335,7 +411,7 @@ cdef int skip_fetch_partition_tags(Cursor* c) except -1:
     1, from 18 on, KIP-1166): only a leader of the metadata log looks at them."""
     cdef int64_t _, tag, size
     c.field = b"topics.partitions tagged fields"
-    if c.version < 17:
+    if c.version < 17 or (c.p < c.end and c.p[0] == 0):
         return skip_tags(c)
     for _ in range(read_tag_count(c)):
         tag = read_uvarint(c)
@@ -348,40 +424,7 @@ cdef int skip_fetch_partition_tags(Cursor* c) except -1:
     return 0
 
 
-@cython.final
-@cython.no_gc
-@cython.freelist(128)
-cdef class FetchFields:
-    """The fields of one partition in a Fetch request. A field that the version does not have is -1."""
-
-    def __init__(
-        self, int32_t partition, int32_t current_leader_epoch, int64_t fetch_offset, int32_t last_fetched_epoch,
-        int64_t log_start_offset, int32_t max_bytes,
-    ):
-        self.partition = partition
-        self.current_leader_epoch = current_leader_epoch
-        self.fetch_offset = fetch_offset
-        self.last_fetched_epoch = last_fetched_epoch
-        self.log_start_offset = log_start_offset
-        self.max_bytes = max_bytes
-
-
-cdef FetchFields read_fetch_partition(Cursor* c):
-    cdef FetchFields fields = FetchFields.__new__(FetchFields)
-    charge(c, FETCH_PARTITION_COST)
-    c.field = b"topics.partitions"
-    fields.partition = read_int32(c)
-    fields.current_leader_epoch = read_int32(c) if c.version >= 9 else -1
-    fields.fetch_offset = read_int64(c)
-    fields.last_fetched_epoch = read_int32(c) if c.version >= 12 else -1
-    fields.log_start_offset = read_int64(c) if c.version >= 5 else -1
-    fields.max_bytes = read_int32(c)
-    if c.version >= FETCH_FLEXIBLE:
-        skip_fetch_partition_tags(c)
-    return fields
-
-
-cdef list read_fetch_partitions(Cursor* c, bint compact):
+cdef int read_fetch_partitions(Cursor* c, bint compact, int32_t topic, Array* partitions) except -1:
     cdef Py_ssize_t partition_min = 16
     if c.version >= 5:
         partition_min += 8
@@ -391,39 +434,55 @@ cdef list read_fetch_partitions(Cursor* c, bint compact):
         partition_min += 5
     c.field = b"topics.partitions"
     cdef Py_ssize_t _, count = read_elements(c, compact, partition_min)
-    return [read_fetch_partition(c) for _ in range(count)]
+    charge(c, count * FETCH_PARTITION_COST)
+    cdef FetchFields *fields = <FetchFields *>extend_array(c, partitions, count, sizeof(FetchFields))
+    for _ in range(count):
+        c.field = b"topics.partitions"
+        fields.topic = topic
+        fields.partition = read_int32(c)
+        fields.current_leader_epoch = read_int32(c) if c.version >= 9 else -1
+        fields.fetch_offset = read_int64(c)
+        fields.last_fetched_epoch = read_int32(c) if c.version >= 12 else -1
+        fields.log_start_offset = read_int64(c) if c.version >= 5 else -1
+        fields.max_bytes = read_int32(c)
+        if compact:
+            skip_fetch_partition_tags(c)
+        fields += 1
+    return 0
 
 
-cdef list read_forgotten_partitions(Cursor* c, bint compact):
+cdef int read_forgotten_partitions(Cursor* c, bint compact, int32_t topic, Array* partitions) except -1:
     c.field = b"forgotten_topics_data.partitions"
-    cdef Py_ssize_t _, count = read_elements(c, compact, 4)
-    charge(c, count * (INT_COST + 12))
-    return [read_int32(c) for _ in range(count)]
+    cdef Py_ssize_t number, count = read_elements(c, compact, 4)
+    cdef FetchFields *fields = <FetchFields *>extend_array(c, partitions, count, sizeof(FetchFields))
+    for number in range(count):
+        fields[number].topic, fields[number].partition = topic, read_int32(c)
+    return 0
 
 
-cdef list read_fetch_topics(Cursor* c, bint forgotten):
-    """The topics to fetch, or the topics to remove from the session: (name, id, partitions) of each."""
+cdef list read_fetch_topics(Cursor* c, bint forgotten, Array* partitions):
+    """The names or ids of the topics to fetch, or to remove from the session. Their partitions go to the array."""
     cdef bint compact = c.version >= FETCH_FLEXIBLE
-    cdef bint by_id = c.version >= 13
-    cdef list topic_list = []
+    cdef bint by_id = c.version >= FETCH_BY_ID
+    cdef list keys = []
+    cdef int32_t topic
     c.field = b"forgotten_topics_data" if forgotten else b"topics"
-    cdef Py_ssize_t topics = read_elements(c, compact, 18 if by_id else 3 if compact else 6)
-    while topics > 0:
-        topics -= 1
+    for topic in range(read_elements(c, compact, 18 if by_id else 3 if compact else 6)):
         charge(c, TOPIC_COST)
-        name = topic_id = None
         if by_id:
             c.field = b"forgotten_topics_data.topic_id" if forgotten else b"topics.topic_id"
-            topic_id = read_uuid(c)
+            keys.append(read_uuid(c))
         else:
             c.field = b"forgotten_topics_data.topic" if forgotten else b"topics.topic"
-            name = read_text(c, compact)
-        partitions = read_forgotten_partitions(c, compact) if forgotten else read_fetch_partitions(c, compact)
+            keys.append(read_text(c, compact))
+        if forgotten:
+            read_forgotten_partitions(c, compact, topic, partitions)
+        else:
+            read_fetch_partitions(c, compact, topic, partitions)
         if compact:
             c.field = b"forgotten_topics_data tagged fields" if forgotten else b"topics tagged fields"
             skip_tags(c)
-        topic_list.append((name, topic_id, partitions))
-    return topic_list
+    return keys
 
 
 cdef FetchPayload read_fetch(bytes_ptr data, Py_ssize_t position, Py_ssize_t limit, int version):
@@ -455,8 +514,10 @@ cdef FetchPayload read_fetch(bytes_ptr data, Py_ssize_t position, Py_ssize_t lim
         payload.session_id = read_int32(&c)
         c.field = b"session_epoch"
         payload.session_epoch = read_int32(&c)
-    payload.topics = read_fetch_topics(&c, forgotten=False)
-    payload.forgotten = read_fetch_topics(&c, forgotten=True) if version >= 7 else []
+    payload.uses_topic_ids = version >= FETCH_BY_ID
+    payload.keys = read_fetch_topics(&c, False, &payload.partitions)
+    if version >= 7:
+        payload.forgotten_keys = read_fetch_topics(&c, True, &payload.forgotten_partitions)
     if version >= 11:
         c.field = b"rack_id"
         payload.rack_id = read_text(&c, compact)
@@ -482,7 +543,7 @@ def decode_fetch(buffer, Py_ssize_t position, Py_ssize_t limit, int version):
 @cython.no_gc
 @cython.freelist(64)
 cdef class ProduceResult:
-    """The result of one partition in a Produce response. produce_fetch.pxd explains the fields."""
+    """The result of a batch that has failed. produce_fetch.pxd explains the fields."""
 
     def __init__(
         self, int32_t partition, int16_t error_code=0, int64_t base_offset=-1, int64_t log_append_time_ms=-1,
@@ -502,7 +563,7 @@ cdef class ProduceResult:
 @cython.no_gc
 @cython.freelist(64)
 cdef class FetchResult:
-    """The result of one partition in a Fetch response. produce_fetch.pxd explains the fields."""
+    """A partition of a Fetch response with more than FetchOffsets. produce_fetch.pxd explains the fields."""
 
     def __init__(
         self, int32_t partition, int16_t error_code=0, int64_t high_watermark=-1, int64_t last_stable_offset=-1,
@@ -583,70 +644,45 @@ cdef bint is_given(object pair) except -1:
     return pair is not None and pair != (-1, -1)
 
 
-cdef int write_produce_partition(Writer* w, int version, ProduceResult result) except -1:
-    cdef bint compact = version >= PRODUCE_FLEXIBLE
-    write_int32(w, result.partition)
-    write_int16(w, result.error_code)
-    write_int64(w, result.base_offset)
-    write_int64(w, result.log_append_time_ms)
+cdef int write_produce_partition(Writer* w, int version, ProducedBatch *batch, ProduceResult failure) except -1:
+    """`failure` may be None."""
+    cdef bint compact = version >= PRODUCE_FLEXIBLE, has_failed = failure is not None
+    write_int32(w, batch.partition)
+    write_int16(w, failure.error_code if has_failed else 0)
+    write_int64(w, failure.base_offset if has_failed else batch.base_offset)
+    write_int64(w, failure.log_append_time_ms if has_failed else batch.log_append_time_ms)
     if version >= 5:
-        write_int64(w, result.log_start_offset)
+        write_int64(w, failure.log_start_offset if has_failed else batch.log_start_offset)
     if version >= 8:
-        if result.record_errors is None:
-            write_count(w, compact, 0)
-        else:
-            write_count(w, compact, len(result.record_errors))
-            for batch_index, message in result.record_errors:
-                write_int32(w, batch_index)
-                write_text(w, compact, message)
-                if compact:
-                    write_int8(w, 0)
-        write_text(w, compact, result.error_message)
-    if compact:
-        if version >= 10 and is_given(result.current_leader):
-            write_int8(w, 1)
-            write_int32_pair(w, 0, result.current_leader)
-        else:
+        write_record_errors(w, compact, failure.record_errors if has_failed else None)
+        write_text(w, compact, failure.error_message if has_failed else None)
+    if version >= 10 and has_failed and is_given(failure.current_leader):
+        write_int8(w, 1)
+        return write_int32_pair(w, 0, failure.current_leader)
+    return write_int8(w, 0) if compact else 0
+
+
+cdef int write_record_errors(Writer* w, bint compact, object errors) except -1:
+    if errors is None:
+        return write_count(w, compact, 0)
+    write_count(w, compact, len(errors))
+    for batch_index, message in errors:
+        write_int32(w, batch_index)
+        write_text(w, compact, message)
+        if compact:
             write_int8(w, 0)
     return 0
 
 
-cdef int write_uuid(Writer* w, object topic_id) except -1:
-    if type(topic_id) is not bytes or len(<bytes>topic_id) != 16:
-        raise ValueError(f"an id of 16 bytes wanted, not {topic_id!r}")
-    return write_raw(w, <const char*><bytes>topic_id, 16)
-
-
-cpdef bytes encode_produce_response(
-    int32_t correlation_id, int version, topics, int32_t throttle_time_ms=0, node_endpoints=()
-):
-    """Encodes a Produce response as a whole frame."""
-    cdef Writer w
-    cdef unsigned char scratch[1024]
-    cdef bint compact = version >= PRODUCE_FLEXIBLE
-    if not PRODUCE_MIN <= version <= PRODUCE_MAX:
-        raise UnsupportedVersionError(f"Produce v{version} is not in [{PRODUCE_MIN}, {PRODUCE_MAX}]")
-    writer_init(&w, scratch, sizeof(scratch))
-    try:
-        write_response_header(&w, correlation_id, compact)
-        write_count(&w, compact, len(topics))
-        for name, partitions in topics:
-            if version >= PRODUCE_BY_ID:
-                write_uuid(&w, name)
-            else:
-                write_text(&w, compact, name)
-            write_count(&w, compact, len(partitions))
-            for result in partitions:
-                write_produce_partition(&w, version, <ProduceResult?>result)
-            if compact:
-                write_int8(&w, 0)
-        write_int32(&w, throttle_time_ms)
-        if compact:
-            write_node_endpoints(&w, node_endpoints if version >= 10 else None)
-        store_u32(w.data, <uint32_t>(w.size - 4))
-        return writer_finish(&w)
-    finally:
-        writer_free(&w)
+cdef int write_topic(Writer* w, bint compact, bint by_id, object key, Py_ssize_t partition_count) except -1:
+    """Begins a topic of a response with its name or id."""
+    if not by_id:
+        write_text(w, compact, key)
+    elif type(key) is bytes and len(<bytes>key) == 16:
+        write_raw(w, <const char*><bytes>key, 16)
+    else:
+        raise ValueError(f"an id of 16 bytes wanted, not {key!r}")
+    return write_count(w, compact, partition_count)
 
 
 cdef int write_offset_and_epoch(
@@ -691,18 +727,85 @@ cdef Py_ssize_t size_of(object records) except -1:
     return records.size
 
 
-cdef class Pieces:
-    """The parts of a response: the written bytes, and between them the slices of files that `sendfile` sends."""
+@cython.final
+@cython.freelist(4)
+cdef class FetchResponseWriter:
+    """Encodes a Fetch response as the parts of a frame: bytes, and between them the records that are not copied."""
 
-    cdef list cuts  # (position in the written bytes, records)
-    cdef Py_ssize_t outside
+    def __dealloc__(self):
+        writer_free(&self.w)
 
-    def __cinit__(self):
-        self.cuts = []
-        self.outside = 0
+    cdef int begin(
+        self, int32_t correlation_id, int version, int32_t throttle_time_ms, int16_t error_code, int32_t session_id,
+        Py_ssize_t topic_count, Py_ssize_t expected_size,
+    ) except -1:
+        """`expected_size` is about the size in memory, so that the records are not copied again as that grows."""
+        if not FETCH_MIN <= version <= FETCH_MAX:
+            raise UnsupportedVersionError(f"Fetch v{version} is not in [{FETCH_MIN}, {FETCH_MAX}]")
+        self.version, self.compact = version, version >= FETCH_FLEXIBLE
+        reserve(&self.w, expected_size + (1 + topic_count) * FETCH_FIELDS_SIZE)
+        write_response_header(&self.w, correlation_id, self.compact)
+        write_int32(&self.w, throttle_time_ms)
+        if version >= 7:
+            write_int16(&self.w, error_code)
+            write_int32(&self.w, session_id)
+        return write_count(&self.w, self.compact, topic_count)
 
-    cdef int add_records(self, Writer* w, object records, Py_ssize_t size) except -1:
+    cdef int begin_topic(self, object key, Py_ssize_t partition_count) except -1:
+        return write_topic(&self.w, self.compact, self.version >= FETCH_BY_ID, key, partition_count)
+
+    cdef int end_topic(self) except -1:
+        return write_int8(&self.w, 0) if self.compact else 0
+
+    cdef unsigned char *add_partition(self, int32_t partition, FetchOffsets *offsets, bint lists_aborted) except NULL:
+        """Adds a partition without an error. Returns the room for its records, which is valid until the next call."""
+        self.write_offsets(partition, 0, offsets)
+        write_count(&self.w, self.compact, 0 if lists_aborted else -1)
+        self.write_size(-1, offsets.size)
+        reserve(&self.w, offsets.size + 1)
+        cdef unsigned char *room = self.w.data + self.w.size
+        room[offsets.size] = 0  # no tagged fields
+        self.w.size += offsets.size + self.compact
+        return room
+
+    cdef int add_result(self, FetchResult result) except -1:
+        cdef FetchOffsets offsets = FetchOffsets(
+            result.high_watermark, result.last_stable_offset, result.log_start_offset, result.size
+        )
+        self.write_offsets(result.partition, result.error_code, &offsets)
+        aborted = result.aborted_transactions
+        write_count(&self.w, self.compact, -1 if aborted is None else len(aborted))
+        for producer_id, first_offset in aborted or ():
+            write_int64(&self.w, producer_id)
+            write_int64(&self.w, first_offset)
+            if self.compact:
+                write_int8(&self.w, 0)
+        self.write_size(result.preferred_read_replica, result.size)
+        self.add_records(result.records, result.size)
+        if self.compact:
+            write_fetch_partition_tags(&self.w, result.diverging_epoch, result.current_leader, result.snapshot_id)
+        return 0
+
+    cdef int write_offsets(self, int32_t partition, int16_t error_code, FetchOffsets *offsets) except -1:
+        reserve(&self.w, 30)
+        cdef unsigned char *p = self.w.data + self.w.size
+        store_u32(p, partition)
+        store_u16(p + 4, error_code)
+        store_u64(p + 6, offsets.high_watermark)
+        store_u64(p + 14, offsets.last_stable_offset)
+        store_u64(p + 22, offsets.log_start_offset)
+        self.w.size += 30 if self.version >= 5 else 22
+        return 0
+
+    cdef int write_size(self, int32_t preferred_read_replica, Py_ssize_t size) except -1:
+        if self.version >= 11:
+            write_int32(&self.w, preferred_read_replica)
+        # Empty records are empty, never null: librdkafka treats null as a malformed answer.
+        return write_count(&self.w, self.compact, size)
+
+    cdef int add_records(self, object records, Py_ssize_t size) except -1:
         cdef Py_buffer view
+        cdef Writer* w = &self.w
         if size == 0:
             return 0
         if size < 0 or (type(records) is bytes and len(<bytes>records) < size):
@@ -721,17 +824,21 @@ cdef class Pieces:
                 finally:
                     PyBuffer_Release(&view)
                 return 0
+        if self.cuts is None:
+            self.cuts = []
         self.cuts.append((w.size, records))
         self.outside += size
         return 0
 
-    cdef list parts(self, Writer* w):
-        cdef Py_ssize_t start = 0
-        cdef Py_ssize_t end
+    cdef list finish(self, object node_endpoints):
+        cdef Writer* w = &self.w
+        cdef Py_ssize_t end, start = 0
+        if self.compact:
+            write_node_endpoints(w, node_endpoints if self.version >= 16 else None)
         if w.size - 4 + self.outside > 0x7FFFFFFF:
             raise OverflowError(f"a frame of {w.size - 4 + self.outside} bytes does not fit the wire")
         store_u32(w.data, <uint32_t>(w.size - 4 + self.outside))
-        if not self.cuts:
+        if self.cuts is None:
             return [writer_finish(w)]
         parts = []
         for end, records in self.cuts:
@@ -744,78 +851,16 @@ cdef class Pieces:
         return parts
 
 
-cdef int write_fetch_partition(Writer* w, int version, FetchResult result, Pieces pieces) except -1:
-    cdef bint compact = version >= FETCH_FLEXIBLE
-    write_int32(w, result.partition)
-    write_int16(w, result.error_code)
-    write_int64(w, result.high_watermark)
-    write_int64(w, result.last_stable_offset)
-    if version >= 5:
-        write_int64(w, result.log_start_offset)
-    if result.aborted_transactions is None:
-        write_count(w, compact, -1)
-    else:
-        write_count(w, compact, len(result.aborted_transactions))
-        for producer_id, first_offset in result.aborted_transactions:
-            write_int64(w, producer_id)
-            write_int64(w, first_offset)
-            if compact:
-                write_int8(w, 0)
-    if version >= 11:
-        write_int32(w, result.preferred_read_replica)
-    # Empty records are empty, never null: librdkafka treats null as a malformed answer.
-    write_count(w, compact, result.size)
-    pieces.add_records(w, result.records, result.size)
-    if compact:
-        write_fetch_partition_tags(w, result.diverging_epoch, result.current_leader, result.snapshot_id)
-    return 0
-
-
-cdef Py_ssize_t expected_size(topics) except -1:
-    """About the bytes that a Fetch response needs in memory, so that its records are not copied again as it grows."""
-    cdef Py_ssize_t size = FETCH_FIELDS_SIZE, records
-    for _, _, partitions in topics:
-        size += FETCH_FIELDS_SIZE
-        for result in partitions:
-            records = (<FetchResult?>result).size
-            size += FETCH_FIELDS_SIZE
-            if 0 < records <= COPIED_RECORDS or type((<FetchResult>result).records) is bytes:
-                size += max(0, min(records, COPIED_RESPONSE - size))
-    return size
-
-
 cpdef list encode_fetch_response(
     int32_t correlation_id, int version, int32_t throttle_time_ms, int16_t error_code, int32_t session_id,
     topics, node_endpoints=()
 ):
-    """Encodes a Fetch response as the parts of a frame: bytes, and between them the records that are not copied."""
-    cdef Writer w
-    cdef unsigned char scratch[1024]
-    cdef bint compact = version >= FETCH_FLEXIBLE
-    cdef Pieces pieces = Pieces.__new__(Pieces)
-    if not FETCH_MIN <= version <= FETCH_MAX:
-        raise UnsupportedVersionError(f"Fetch v{version} is not in [{FETCH_MIN}, {FETCH_MAX}]")
-    writer_init(&w, scratch, sizeof(scratch))
-    try:
-        reserve(&w, expected_size(topics))
-        write_response_header(&w, correlation_id, compact)
-        write_int32(&w, throttle_time_ms)
-        if version >= 7:
-            write_int16(&w, error_code)
-            write_int32(&w, session_id)
-        write_count(&w, compact, len(topics))
-        for name, topic_id, partitions in topics:
-            if version >= 13:
-                write_uuid(&w, topic_id)
-            else:
-                write_text(&w, compact, name)
-            write_count(&w, compact, len(partitions))
-            for result in partitions:
-                write_fetch_partition(&w, version, <FetchResult?>result, pieces)
-            if compact:
-                write_int8(&w, 0)
-        if compact:
-            write_node_endpoints(&w, node_endpoints if version >= 16 else None)
-        return pieces.parts(&w)
-    finally:
-        writer_free(&w)
+    """Encodes a Fetch response from (name, id, FetchResults) of each topic."""
+    cdef FetchResponseWriter response = FetchResponseWriter.__new__(FetchResponseWriter)
+    response.begin(correlation_id, version, throttle_time_ms, error_code, session_id, len(topics), 0)
+    for name, topic_id, partitions in topics:
+        response.begin_topic(topic_id if version >= FETCH_BY_ID else name, len(partitions))
+        for result in partitions:
+            response.add_result(<FetchResult?>result)
+        response.end_topic()
+    return response.finish(node_endpoints)

@@ -9,7 +9,7 @@ the CRC does not cover base offset and leader epoch (rule stamp-in-place).
 
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
-from kstore._native.batches.batch cimport RecordBatch, RecordsSummary
+from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_BASE_OFFSET,
@@ -24,10 +24,11 @@ from kstore._native.libkstore cimport (
     ks_load16,
     ks_load32,
     ks_load64,
+    ks_records_walk,
 )
 
-from kstore._native.batches.batch import CREATE_TIME, LOG_APPEND_TIME
-from kstore._native.compression_types import PRODUCER_COMPRESSION
+from kstore._native import compression_types
+from kstore._native.batches import batch as batches
 from kstore.errors import (
     CorruptRecordError,
     DecompressionLimitError,
@@ -50,6 +51,8 @@ cdef enum:
     QUICK_RECORDS = 4096
 
 cdef object QUICK_DECOMPRESSED_BYTES = 2 * 1024 * 1024
+cdef int CREATE_TIME = batches.CREATE_TIME, LOG_APPEND_TIME = batches.LOG_APPEND_TIME
+cdef int PRODUCER_COMPRESSION = compression_types.PRODUCER_COMPRESSION
 
 
 cpdef RecordBatch single_batch(object buffer, Py_ssize_t position, Py_ssize_t size):
@@ -58,6 +61,13 @@ cpdef RecordBatch single_batch(object buffer, Py_ssize_t position, Py_ssize_t si
     Raises InvalidProduceError if there is no complete batch of format 2, CorruptRecordError if it is damaged.
     """
     cdef RecordBatch batch = RecordBatch.__new__(RecordBatch)
+    bind_single_batch(batch, buffer, position, size)
+    return batch
+
+
+cdef int bind_single_batch(RecordBatch batch, object buffer, Py_ssize_t position, Py_ssize_t size) except -1:
+    """`single_batch` with an object that may have shown another batch before."""
+    batch.unbind()
     if size <= 0:
         raise InvalidProduceError("there is no record batch for this partition")
     try:
@@ -69,11 +79,11 @@ cpdef RecordBatch single_batch(object buffer, Py_ssize_t position, Py_ssize_t si
             raise InvalidProduceError(f"there is no whole record batch in {size} bytes") from error
         raise
     if batch.size_in_bytes == size:
-        return batch
+        return 0
     try:
         RecordBatch(buffer, position + batch.size_in_bytes, position + size)
     except CorruptRecordError:
-        return batch
+        return 0
     raise InvalidProduceError("a produce request may hold only one record batch for each partition")
 
 
@@ -97,7 +107,7 @@ cdef class AppendRulesCore:
         Raises MessageTooLargeError, CorruptRecordError, InvalidRecordError, InvalidTimestampError, and without `wait`
         SlowBatchError.
         """
-        cdef RecordsSummary summary
+        cdef ks_records_walk records
         cdef bint is_from_client = origin == CLIENT
         cdef int attributes = ks_load16(batch.data + KS_BATCH_ATTRIBUTES)
         cdef int compression = attributes & KS_CODEC_MASK
@@ -124,20 +134,20 @@ cdef class AppendRulesCore:
             self.check_header(batch)
         # Offset deltas other than 0, 1, 2 ... are refused. Kafka corrects some of them for clients older than format 2.
         try:
-            summary = batch.check_records(None if wait else QUICK_DECOMPRESSED_BYTES)
+            batch.check_all(&records, None if wait else QUICK_DECOMPRESSED_BYTES, consecutive=True)
         except DecompressionLimitError:
             raise self.slow_error(batch, now_ms, origin) from None
-        if not wait and not in_place and summary.size_in_bytes > QUICK_RECOMPRESSED_BYTES:
+        if not wait and not in_place and records.size > QUICK_RECOMPRESSED_BYTES:
             raise self.slow_error(batch, now_ms, origin)
-        if self.may_refuse_records(batch, summary, now_ms):
-            if not wait and summary.count > QUICK_RECORDS:
+        if self.may_refuse_records(batch, &records, now_ms):
+            if not wait and records.index > QUICK_RECORDS:
                 raise self.slow_error(batch, now_ms, origin)
             self.check_each_record(batch, now_ms)
         if not in_place:
             batch = self.recompress(batch)
         if not self.log_append_time:
             # Recomputes the CRC only if a field changes.
-            batch.set_timestamps(CREATE_TIME, summary.max_timestamp)
+            batch.set_timestamps(CREATE_TIME, records.max_timestamp)
         return batch
 
     cdef int check_header(self, RecordBatch batch) except -1:
@@ -155,15 +165,15 @@ cdef class AppendRulesCore:
             return 0
         raise InvalidRecordError(f"the batch for {self.topic_partition} {fault}")
 
-    cdef bint may_refuse_records(self, RecordBatch batch, RecordsSummary summary, int64_t now_ms) noexcept:
-        """False if the summary shows that all records are allowed."""
+    cdef bint may_refuse_records(self, RecordBatch batch, ks_records_walk *records, int64_t now_ms) noexcept:
+        """False if the walk over the records shows that all records are allowed."""
         return (
-            (self.compact and summary.has_null_key)
+            (self.compact and records.null_keys != 0)
             or ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_LOG_APPEND_TIME != 0
-            or is_later_by(summary.max_timestamp, now_ms, self.timestamp_after_max_ms)
+            or is_later_by(records.max_timestamp, now_ms, self.timestamp_after_max_ms)
             or (
                 self.timestamp_before_max_ms != INT64_MAX
-                and is_later_by(now_ms, summary.min_timestamp, self.timestamp_before_max_ms)
+                and is_later_by(now_ms, records.min_timestamp, self.timestamp_before_max_ms)
             )
         )
 

@@ -2,42 +2,44 @@
 
     log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset        (rule offset-order)
 
-Order of an append (rule append-order):
+An append has three passes, so that a request can make each for all its logs (rule append-order):
 
-1. Check the batch.
-2. Record the leader epoch, and assign the offsets.
-3. Roll the segment if it is full.
-4. Check the producer state, which finds duplicates.
-5. Write the batch.
-6. Update log end, indexes, producer state, transaction index and first unstable offset.
+1. `plan_as_leader` or `plan_as_follower`: check the batch, record the leader epoch, assign the offsets, roll the
+   segment if it is full, and check the producer state, which finds duplicates.
+2. Write the batch. `write_together` in `appends.pyx` does that for many logs, and otherwise the next pass does.
+3. `finish_append`: update log end, indexes, producer state, transaction index and first unstable offset.
 
 An append that fails changes nothing, except that the log may have rolled. `log/partition/log_state.py` explains the
 fields, and `PartitionLog` has the methods for the rare steps.
 """
 
 cimport cython
-from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
+from cpython.object cimport PyObject
+from libc.stdint cimport INT32_MAX, INT64_MAX, int32_t, int64_t, uint8_t
 
-from kstore._native.batches.batch cimport RecordBatch
-from kstore._native.batches.replicated cimport ReplicatedBatches
+from kstore._native.batches.batch cimport RecordBatch, has_valid_crc
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_BASE_SEQUENCE,
     KS_BATCH_LAST_OFFSET_DELTA,
+    KS_BATCH_LEADER_EPOCH,
     KS_BATCH_MAX_TIMESTAMP,
     KS_BATCH_PRODUCER_EPOCH,
     KS_BATCH_PRODUCER_ID,
     KS_CONTROL,
+    KS_ETRUNCATED,
     KS_TRANSACTIONAL,
     ks_batch_last_offset,
+    ks_batch_size,
     ks_load16,
     ks_load32,
     ks_load64,
     ks_sequence_add,
 )
-from kstore._native.log.append_rules cimport single_batch
-from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn
+from kstore._native.log.append_rules cimport AppendRulesCore, bind_single_batch
+from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn, ProducerStateCore
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.storage.file_records cimport FileRecords
@@ -63,6 +65,9 @@ TXN_COMMITTED = "txn_committed"
 cdef enum:
     # The last page of a log is taken to be in the page cache for so long after an append.
     WARM_END_MS = 500
+
+# Native code finds these without a look-up.
+cdef str to_log_end = LOG_END, to_stable_offset = TXN_COMMITTED
 
 cdef object change_hook = None
 
@@ -115,9 +120,24 @@ cdef object find_batch(LogCore log, SegmentCore segment, int64_t offset, bint wa
         raise log.on_failed_read(segment.base_offset, error) from None
 
 
-cdef int32_t last_sequence(RecordBatch batch) noexcept:
-    cdef int32_t first = ks_load32(batch.data + KS_BATCH_BASE_SEQUENCE)
-    return -1 if first < 0 else ks_sequence_add(first, ks_load32(batch.data + KS_BATCH_LAST_OFFSET_DELTA))
+cdef int32_t last_sequence(const uint8_t *batch) noexcept:
+    cdef int32_t first = ks_load32(batch + KS_BATCH_BASE_SEQUENCE)
+    return -1 if first < 0 else ks_sequence_add(first, ks_load32(batch + KS_BATCH_LAST_OFFSET_DELTA))
+
+
+cdef inline Py_ssize_t size_of_checked(const uint8_t *batch, Py_ssize_t available) except -1:
+    cdef int64_t size = ks_batch_size(batch, available)
+    if size <= 0:
+        raise AssertionError("batches were changed after their check")
+    return size
+
+
+cdef int check_marker(LogCore log, RecordBatch batch) except -1:
+    try:
+        batch.control_record()
+    except InvalidRecordError as error:
+        raise CorruptRecordError(f"{log.topic_partition}, offset {batch.base_offset}: {error}") from error
+    return 0
 
 
 @cython.final
@@ -273,44 +293,61 @@ cdef class LogCore:
         RecordListTooLargeError, OutOfOrderSequenceError, InvalidProducerEpochError, InvalidTxnStateError,
         UnsupportedForMessageFormatError, NotLeaderOrFollowerError, KafkaStorageError.
         """
-        cdef RecordBatch batch
-        cdef BatchMetadata duplicate
-        cdef int64_t first_offset = self.log_end_offset
+        cdef Append append
+        cdef RecordBatch batch = RecordBatch.__new__(RecordBatch)
+        batch = self.check_batch(batch, records, position, size, now_ms, origin, wait, checked)
+        self.plan_as_leader(
+            &append, batch, leader_epoch, now_ms, origin == CLIENT, previous_leader_may_hold_batches, wait
+        )
+        self.finish_append(&append, batch.buffer, now_ms)
+        return self.info_of(&append)
+
+    cdef RecordBatch check_batch(
+        self, RecordBatch view, object records, Py_ssize_t position, Py_ssize_t size, int64_t now_ms, str origin,
+        bint wait, object checked,
+    ):
+        """Returns the batch to append. That is `view`, unless it was `checked` before or has another compression."""
         self.check_online()
-        if checked is None or checked.rules is not self._rules:
-            batch = self._rules.check(single_batch(records, position, size), now_ms, origin, wait)
-        else:
-            batch = checked.batch
+        if checked is not None and checked.rules is self._rules:
+            return checked.batch
+        bind_single_batch(view, records, position, size)
+        return AppendRulesCore.check(self._rules, view, now_ms, origin, wait)
+
+    cdef int begin_plan(self, Append *append, const uint8_t *data, Py_ssize_t position) except -1:
+        if self.is_planned:
+            raise AssertionError(f"{self.topic_partition}: an append began before the end of the previous one")
+        append[0] = Append(<PyObject *>self, data, position, 0, -1, -1, -1, -1, -1, False, NOT_WRITTEN)
+        return 0
+
+    cdef int plan_as_leader(
+        self, Append *append, RecordBatch batch, int32_t leader_epoch, int64_t now_ms, bint is_from_client,
+        bint previous_leader_may_hold_batches, bint wait,
+    ) except -1:
+        """Prepares the append of a checked batch. Unless this raises, `finish_append` has to follow."""
+        cdef BatchMetadata duplicate
+        self.begin_plan(append, batch.data, batch.position)
         if not wait:
-            self.check_end(now_ms)
+            LogCore.check_end(self, now_ms)
         if self._unsynced or leader_epoch != self.leader_epoch_cache.latest_epoch:
             # This comes before the buffer is changed, because the batch is checked again after a DiskWaitError.
-            self.prepare_append(leader_epoch, first_offset, wait)
-        self._rules.stamp(batch, first_offset, leader_epoch, now_ms)
-        cdef LogAppendInfo info = self.new_info(
-            first_offset, ks_batch_last_offset(batch.data), batch.size_in_bytes,
-            ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP),
-        )
-        cdef SegmentCore segment = self.segment_for(
-            info.size_in_bytes, first_offset, info.last_offset, info.max_timestamp, now_ms
-        )
-        cdef bint has_producer = ks_load64(batch.data + KS_BATCH_PRODUCER_ID) >= 0
-        if has_producer:
-            duplicate = self.check_producer(batch, origin == CLIENT, previous_leader_may_hold_batches)
-            if duplicate is not None:
-                info.first_offset = duplicate.last_offset - duplicate.offset_delta
-                info.last_offset = duplicate.last_offset
-                info.log_append_time = duplicate.timestamp
-                info.is_duplicate = True
-                return info
-        cdef int64_t start = self.write(segment, batch.buffer, batch.position, batch.data, info)
-        if has_producer:
-            self.add_to_producer(batch, segment, start, now_ms)
-        self.producer_state.map_end_offset = self.log_end_offset
+            self.prepare_append(leader_epoch, self.log_end_offset, wait)
+        AppendRulesCore.stamp(self._rules, batch, self.log_end_offset, leader_epoch, now_ms)
+        append.size = batch.size_in_bytes
+        append.first_offset, append.last_offset = self.log_end_offset, ks_batch_last_offset(batch.data)
+        append.max_timestamp = ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP)
         if self._rules.log_append_time:
-            info.log_append_time = now_ms
-        self.report_change()
-        return info
+            append.log_append_time = now_ms
+        if not SegmentCore.fits(self._active, append.size, append.last_offset, append.max_timestamp, now_ms):
+            self.roll_for(append.size, append.first_offset, now_ms)
+        if ks_load64(batch.data + KS_BATCH_PRODUCER_ID) >= 0:
+            duplicate = self.check_producer(batch, is_from_client, previous_leader_may_hold_batches)
+            if duplicate is not None:
+                append.first_offset = duplicate.last_offset - duplicate.offset_delta
+                append.last_offset = duplicate.last_offset
+                append.log_append_time = duplicate.timestamp
+                append.is_duplicate = True
+        self.is_planned = True
+        return 0
 
     cdef BatchMetadata check_producer(
         self, RecordBatch batch, bint is_from_client, bint previous_leader_may_hold_batches
@@ -328,7 +365,9 @@ cdef class LogCore:
                 self.producer_state.check_marker(producer_id, epoch, coordinator_epoch, self.log_end_offset)
             return None
         if is_from_client:
-            duplicate = self.producer_state.find_duplicate(producer_id, epoch, first_sequence, last_sequence(batch))
+            duplicate = ProducerStateCore.find_duplicate(
+                self.producer_state, producer_id, epoch, first_sequence, last_sequence(batch.data)
+            )
             if duplicate is not None:
                 return duplicate
             if (
@@ -340,12 +379,13 @@ cdef class LogCore:
                     f"{self.topic_partition}: producer {producer_id} starts with sequence {first_sequence} at a new"
                     " leader; the previous leader may still have the batches before it"
                 )
-        self.producer_state.check_data(
-            producer_id, epoch, first_sequence, self.log_end_offset, is_from_client, attributes & KS_TRANSACTIONAL != 0
+        ProducerStateCore.check_data(
+            self.producer_state, producer_id, epoch, first_sequence, self.log_end_offset, is_from_client,
+            attributes & KS_TRANSACTIONAL != 0,
         )
         return None
 
-    cpdef LogAppendInfo append_as_follower(
+    def append_as_follower(
         self, object records, Py_ssize_t position=0, Py_ssize_t size=-1, int32_t leader_epoch=INT32_MAX,
         int64_t now_ms=0, bint wait=True,
     ):
@@ -355,100 +395,142 @@ cdef class LogCore:
         fetch request, and all batches after it (rule no-later-epoch). Raises CorruptRecordError,
         UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
         """
-        cdef RecordBatch batch
-        cdef int32_t epoch
-        cdef ReplicatedBatches batches = ReplicatedBatches.__new__(ReplicatedBatches)
-        self.check_online()
-        batches.check(records, position, -1 if size < 0 else position + size, self.log_end_offset, leader_epoch)
-        self.check_replicated(batches)
-        if not batches.size_in_bytes:
-            return self.new_info(-1, -1, 0, -1)
-        cdef LogAppendInfo info = self.new_info(
-            batches.first_offset, batches.next_offset - 1, batches.size_in_bytes, batches.max_timestamp
-        )
-        info.last_leader_epoch = batches.last_leader_epoch
-        if not wait:
-            self.check_end(now_ms)
-        for epoch, start_offset in batches.epochs:
-            if self._unsynced or epoch != self.leader_epoch_cache.latest_epoch:
-                self.prepare_append(epoch, start_offset, wait)
-        if self._unsynced:
-            self.prepare_append(-1, info.first_offset, wait)
-        # The leader has accepted these batches, maybe before segment.bytes was lowered. If they exceed it, they fill a
-        # segment of their own.
-        cdef SegmentCore segment = self._active
-        if not segment.fits(info.size_in_bytes, info.last_offset, info.max_timestamp, now_ms):
-            segment = self.roll_for(0, info.first_offset, now_ms)
-        cdef int64_t start = self.write(segment, records, position, batches.data, info)
-        for batch in batches.with_producer:
-            self.add_to_producer(batch, segment, start + batch.position - position, now_ms)
-        self.producer_state.map_end_offset = self.log_end_offset
-        self.report_change()
-        return info
+        cdef Append append
+        cdef Py_buffer view
+        PyObject_GetBuffer(records, &view, PyBUF_SIMPLE)
+        try:
+            size = view.len - position if size < 0 else size
+            self.plan_as_follower(&append, &view, position, size, leader_epoch, now_ms, wait)
+            self.finish_append(&append, records, now_ms)
+        finally:
+            PyBuffer_Release(&view)
+        return self.info_of(&append)
 
-    cdef int check_replicated(self, ReplicatedBatches batches) except -1:
-        """Raises for wrong offsets and invalid markers, before anything is written."""
-        cdef RecordBatch batch
-        if batches.misplaced is not None:
-            raise self.wrong_offset_error(batches.misplaced, batches.next_offset, is_first=batches.size_in_bytes == 0)
-        for batch in batches.with_producer:
-            if ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_CONTROL:
-                try:
-                    batch.control_record()
-                except InvalidRecordError as error:
-                    raise CorruptRecordError(f"{self.topic_partition}, offset {batch.base_offset}: {error}") from error
-        if batches.size_in_bytes and batches.next_offset - 1 - batches.first_offset > INT32_MAX:
+    cdef int plan_as_follower(
+        self, Append *append, Py_buffer *records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch,
+        int64_t now_ms, bint wait,
+    ) except -1:
+        """Prepares the append of fetched batches. Unless this raises, `finish_append` has to follow."""
+        if position < 0 or not 0 <= size <= records.len - position:
+            raise ValueError(f"{size} bytes at {position} are not within a buffer of {records.len} bytes")
+        self.begin_plan(append, <const uint8_t *>records.buf + position, position)
+        self.check_online()
+        self.check_replicated(append, <object>records.obj, size, leader_epoch)
+        if append.size:
+            if not wait:
+                LogCore.check_end(self, now_ms)
+            self.prepare_epochs(append, wait)
+            # The leader has accepted these batches, maybe before segment.bytes was lowered. If they exceed it, they
+            # fill a segment of their own.
+            if not SegmentCore.fits(self._active, append.size, append.last_offset, append.max_timestamp, now_ms):
+                self.roll_for(0, append.first_offset, now_ms)
+        self.is_planned = True
+        return 0
+
+    cdef int check_replicated(self, Append *append, object records, Py_ssize_t size, int32_t leader_epoch) except -1:
+        """Adds the batches within `size` bytes to the append, up to a torn one or one above `leader_epoch`."""
+        cdef const uint8_t *batch
+        cdef int64_t batch_size, base_offset, last_offset, next_offset = self.log_end_offset
+        cdef Py_ssize_t position, limit = append.position + size
+        while append.size < size:
+            batch, position = append.data + append.size, append.position + append.size
+            batch_size = ks_batch_size(batch, limit - position)
+            if batch_size == KS_ETRUNCATED or (
+                batch_size > 0 and ks_load32(batch + KS_BATCH_LEADER_EPOCH) > leader_epoch
+            ):
+                break
+            if batch_size < 0 or not has_valid_crc(batch, batch_size):
+                RecordBatch(records, position, limit).ensure_valid()  # raises the exact error
+                raise AssertionError("batches were changed during their check")
+            base_offset, last_offset = ks_load64(batch + KS_BATCH_BASE_OFFSET), ks_batch_last_offset(batch)
+            if base_offset < next_offset or not base_offset <= last_offset < INT64_MAX:
+                misplaced = RecordBatch(records, position, limit)
+                raise self.wrong_offset_error(misplaced, next_offset, is_first=append.size == 0)
+            if ks_load16(batch + KS_BATCH_ATTRIBUTES) & KS_CONTROL and ks_load64(batch + KS_BATCH_PRODUCER_ID) >= 0:
+                check_marker(self, RecordBatch(records, position, limit))
+            if append.size == 0:
+                append.first_offset = base_offset
+            append.last_offset, next_offset = last_offset, last_offset + 1
+            append.last_leader_epoch = ks_load32(batch + KS_BATCH_LEADER_EPOCH)
+            append.max_timestamp = max(append.max_timestamp, ks_load64(batch + KS_BATCH_MAX_TIMESTAMP))
+            append.size += batch_size
+        if append.last_offset - append.first_offset > INT32_MAX:
             raise RecordListTooLargeError(
-                f"{self.topic_partition}: offsets {batches.first_offset} to {batches.next_offset - 1} do not fit into"
-                " one segment"
+                f"{self.topic_partition}: offsets {append.first_offset} to {append.last_offset} do not fit into one"
+                " segment"
             )
         return 0
 
-    cdef SegmentCore segment_for(
-        self, int64_t size, int64_t first_offset, int64_t last_offset, int64_t max_timestamp, int64_t now_ms
-    ):
-        if self._active.fits(size, last_offset, max_timestamp, now_ms):
-            return self._active
-        return self.roll_for(size, first_offset, now_ms)
+    cdef int prepare_epochs(self, Append *append, bint wait) except -1:
+        """Records the leader epochs of fetched batches. Batches without an epoch are skipped."""
+        cdef int32_t epoch, previous = -1
+        cdef Py_ssize_t at = 0
+        while at < append.size:
+            epoch = ks_load32(append.data + at + KS_BATCH_LEADER_EPOCH)
+            if epoch >= 0 and epoch != previous and (self._unsynced or epoch != self.leader_epoch_cache.latest_epoch):
+                self.prepare_append(epoch, ks_load64(append.data + at + KS_BATCH_BASE_OFFSET), wait)
+            previous = epoch
+            at += size_of_checked(append.data + at, append.size - at)
+        if self._unsynced:
+            self.prepare_append(-1, append.first_offset, wait)
+        return 0
 
-    cdef int64_t write(
-        self, SegmentCore segment, object buffer, Py_ssize_t position, const uint8_t *data, LogAppendInfo info
-    ) except -1:
-        """Writes and indexes the batches at `position` of the buffer, whose address is `data`. Returns their position
-        in the segment."""
+    cdef int finish_append(self, Append *append, object buffer, int64_t now_ms) except -1:
+        """Ends a planned append of batches that lie in `buffer`. Raises KafkaStorageError."""
+        cdef Py_ssize_t at = 0
+        self.is_planned = False
+        if append.is_duplicate or not append.size:
+            return 0
+        cdef int64_t start = self.write(append, self._active, buffer)
+        while at < append.size:
+            if ks_load64(append.data + at + KS_BATCH_PRODUCER_ID) >= 0:
+                self.add_to_producer(append.data + at, buffer, append.position + at, start + at, now_ms)
+            at += size_of_checked(append.data + at, append.size - at)
+        self.producer_state.map_end_offset = self.log_end_offset
+        return self.report_change()
+
+    cdef int64_t write(self, Append *append, SegmentCore segment, object buffer) except -1:
+        """Writes the batches if that is still to be done, and indexes them. Returns their position in the segment."""
         cdef int64_t start
-        if self.tail is None and self.recent is not None:
-            self.tail = LogTail(self.recent)
         try:
-            start = segment.write(buffer, position, info.size_in_bytes, info.max_timestamp)
+            if append.status == NOT_WRITTEN:
+                self.check_online()  # The write to another log may have failed since the plan.
+                start = segment.write(buffer, append.position, append.size, append.max_timestamp)
+            else:
+                (<FileRecords?>segment._records).end_append(append.status)
+                start = segment.on_written(append.size, append.max_timestamp)
         except OSError as error:
             raise self.log_dir.io_error(f"appending records to {self.topic_partition}", error) from error
-        self.log_end_offset = info.last_offset + 1
+        self.log_end_offset = append.last_offset + 1
+        if self.tail is None and self.recent is not None:
+            self.tail = LogTail(self.recent)
         if self.tail is not None:
-            self.tail.add(segment, info.first_offset, start, data, info.size_in_bytes)
-        segment.index_batches(data, start, info.size_in_bytes)
+            self.tail.add(segment, append.first_offset, start, append.data, append.size)
+        segment.index_batches(append.data, start, append.size)
         if self.log_dir.writeback is not None:
             self.log_dir.writeback.on_append(segment._records, start, segment.size)
         return start
 
-    cdef int add_to_producer(self, RecordBatch batch, SegmentCore segment, int64_t position, int64_t now_ms) except -1:
-        """Adds a written batch to the producer state."""
-        cdef int attributes = ks_load16(batch.data + KS_BATCH_ATTRIBUTES)
-        cdef int64_t producer_id = ks_load64(batch.data + KS_BATCH_PRODUCER_ID)
-        cdef int epoch = ks_load16(batch.data + KS_BATCH_PRODUCER_EPOCH)
-        cdef int64_t base_offset = ks_load64(batch.data + KS_BATCH_BASE_OFFSET)
+    cdef int add_to_producer(
+        self, const uint8_t *batch, object buffer, Py_ssize_t position, int64_t start, int64_t now_ms
+    ) except -1:
+        """Adds the batch at `position` of the buffer to the producer state. The active segment has it at `start`."""
+        cdef int attributes = ks_load16(batch + KS_BATCH_ATTRIBUTES)
+        cdef int64_t producer_id = ks_load64(batch + KS_BATCH_PRODUCER_ID)
+        cdef int epoch = ks_load16(batch + KS_BATCH_PRODUCER_EPOCH)
+        cdef int64_t base_offset = ks_load64(batch + KS_BATCH_BASE_OFFSET)
         if attributes & KS_CONTROL:
-            marker_type, coordinator_epoch = batch.control_record() or (None, None)
+            marker_type, coordinator_epoch = RecordBatch(buffer, position).control_record() or (None, None)
             if marker_type in (ABORT_MARKER, COMMIT_MARKER):
                 completed = self.producer_state.append_marker(
                     producer_id, epoch, coordinator_epoch, base_offset, now_ms, marker_type == ABORT_MARKER
                 )
-                self.end_transaction(segment, completed)
+                self.end_transaction(self._active, completed)
             return 0
-        cdef bint begins_transaction = self.producer_state.append_data(
-            producer_id, epoch, last_sequence(batch), base_offset, ks_batch_last_offset(batch.data),
-            ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP), now_ms, attributes & KS_TRANSACTIONAL != 0,
-            segment.base_offset, position,
+        cdef bint begins_transaction = ProducerStateCore.append_data(
+            self.producer_state, producer_id, epoch, last_sequence(batch), base_offset, ks_batch_last_offset(batch),
+            ks_load64(batch + KS_BATCH_MAX_TIMESTAMP), now_ms, attributes & KS_TRANSACTIONAL != 0,
+            self._active.base_offset, start,
         )
         if begins_transaction and self.first_unstable_offset < 0:
             self._update_first_unstable_offset()
@@ -462,23 +544,47 @@ cdef class LogCore:
             self.producer_state.complete(completed)
         return self._update_first_unstable_offset()
 
-    cdef LogAppendInfo new_info(self, int64_t first_offset, int64_t last_offset, int64_t size, int64_t max_timestamp):
+    cdef LogAppendInfo info_of(self, Append *append):
         cdef LogAppendInfo info = LogAppendInfo.__new__(LogAppendInfo)
-        info.first_offset = first_offset
-        info.last_offset = last_offset
-        info.record_count = last_offset + 1 - first_offset if size else 0
-        info.size_in_bytes = size
-        info.max_timestamp = max_timestamp
+        info.first_offset = append.first_offset
+        info.last_offset = append.last_offset
+        info.record_count = append.last_offset + 1 - append.first_offset if append.size else 0
+        info.size_in_bytes = append.size
+        info.max_timestamp = append.max_timestamp
         info.log_start_offset = self.log_start_offset
-        info.log_append_time = info.last_leader_epoch = -1
+        info.log_append_time = append.log_append_time
+        info.last_leader_epoch = append.last_leader_epoch
+        info.is_duplicate = append.is_duplicate
         return info
 
     # --- reading ---
 
     cdef int64_t end_for(self, str upper_bound) except? -1:
-        if upper_bound == LOG_END:
+        if upper_bound == to_log_end:
             return self.log_end_offset
-        return self.stable_offset() if upper_bound == TXN_COMMITTED else self.high_watermark
+        return self.stable_offset() if upper_bound == to_stable_offset else self.high_watermark
+
+    cdef int check_offset(self, int64_t fetch_offset) except -1:
+        """Raises KafkaStorageError and OffsetOutOfRangeError."""
+        self.check_online()
+        if not self.log_start_offset <= fetch_offset <= self.log_end_offset:
+            raise OffsetOutOfRangeError(
+                f"{self.topic_partition}: offset {fetch_offset} is not in [{self.log_start_offset},"
+                f" {self.log_end_offset}]"
+            )
+        return 0
+
+    cdef int64_t find_recent(self, int64_t fetch_offset, int64_t end_offset, int64_t *first_append) noexcept:
+        """The size of the records between two offsets, if they are whole appends that lie in the ring. Otherwise -1."""
+        if self.tail is None or self.tail.segment is not self._active:
+            return -1
+        cdef int64_t first = self.tail.find(fetch_offset)
+        cdef int64_t end = self.tail.count if end_offset == self.log_end_offset else self.tail.find(end_offset)
+        if not 0 <= first < end:
+            return -1
+        cdef int64_t size = self.tail.position_of(end) - self.tail.position_of(first)
+        first_append[0] = first
+        return size if self.tail.is_in_ring(first, size) else -1
 
     cpdef FetchData read(
         self, int64_t fetch_offset, int64_t max_bytes, str upper_bound=LOG_END, bint min_one_message=True,
@@ -494,12 +600,7 @@ cdef class LogCore:
         """
         cdef FetchData data
         cdef LogPosition bound
-        self.check_online()
-        if not self.log_start_offset <= fetch_offset <= self.log_end_offset:
-            raise OffsetOutOfRangeError(
-                f"{self.topic_partition}: offset {fetch_offset} is not in [{self.log_start_offset},"
-                f" {self.log_end_offset}]"
-            )
+        self.check_offset(fetch_offset)
         if recent is not None:
             self.recent = recent
         try:
@@ -507,7 +608,7 @@ cdef class LogCore:
             data = self.read_known(fetch_offset, max_bytes, bound, recent is not None)
             if data is None:
                 data = self.search(fetch_offset, max_bytes, bound, min_one_message, wait)
-            if upper_bound == TXN_COMMITTED:
+            if upper_bound == to_stable_offset:
                 data.aborted_transactions = self.aborted_in(data, wait) if self._has_aborted and data.size else []
         except NotCachedError as error:
             self.attach_read_warmup(error, fetch_offset, max_bytes, upper_bound, min_one_message)
@@ -559,7 +660,7 @@ cdef class LogCore:
         cdef int64_t size = bound.position - start
         if not 0 < size <= max_bytes:
             return None
-        records = self.tail.read(number, bound.position) if number >= 0 and may_copy else None
+        records = self.tail.read(number, size) if number >= 0 and may_copy else None
         if records is None:
             records = bound.segment.slice(start, size)
         return new_data(fetch_offset, bound.segment, start, size, records)

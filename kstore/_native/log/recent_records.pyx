@@ -28,7 +28,7 @@ cdef class RecentRecords:
     def __cinit__(self, int64_t capacity=1024 * 1024):
         if capacity < LARGEST_COPY:
             raise ValueError(f"a ring of {capacity} bytes is smaller than {LARGEST_COPY}")
-        self.capacity = capacity
+        self.capacity, self.largest_kept = capacity, LARGEST_COPY
         self.ring = <uint8_t *>malloc(<size_t>capacity)
         if self.ring == NULL:
             raise MemoryError
@@ -40,7 +40,7 @@ cdef class RecentRecords:
         """Copies small data into the ring. Returns the number by which `has` and `read` find the copy."""
         cdef int64_t start = self.written % self.capacity
         cdef int64_t before_end = min(size, self.capacity - start)
-        if size > LARGEST_COPY:
+        if size > min(self.largest_kept, <int64_t>LARGEST_COPY):
             return NOT_KEPT
         memcpy(self.ring + start, data, <size_t>before_end)
         memcpy(self.ring, data + before_end, <size_t>(size - before_end))
@@ -69,7 +69,7 @@ cdef class LogTail:
         if segment is not self.segment:
             self.segment = segment
             self.count = 0
-        self.appends[self.count % TAIL_APPENDS] = Append(base_offset, position, self.recent.keep(data, size))
+        self.appends[self.count % TAIL_APPENDS] = TailEntry(base_offset, position, self.recent.keep(data, size))
         self.count += 1
 
     cdef int64_t find(self, int64_t offset) noexcept:
@@ -85,22 +85,36 @@ cdef class LogTail:
         """The position at which an append begins, or at which the next one will."""
         return self.segment.size if number == self.count else self.appends[number % TAIL_APPENDS].position
 
-    cdef bytes read(self, int64_t first, int64_t end_position):
-        """The bytes from the append `first` up to `end_position`, or None if not all of them are in the ring."""
-        cdef int64_t number, end = first, start = self.position_of(first)
+    cdef bint is_in_ring(self, int64_t first, int64_t size) noexcept:
+        """True if the ring has so many bytes from the append `first` on."""
+        cdef int64_t end = first
+        if not max(0, self.count - TAIL_APPENDS) <= first < self.count:
+            return False
+        cdef int64_t end_position = self.position_of(first) + size
         while end < self.count and self.position_of(end) < end_position:
             if not self.recent.has(self.appends[end % TAIL_APPENDS].copy):
-                return None
+                return False
             if not 0 <= self.position_of(end + 1) - self.position_of(end) <= LARGEST_COPY:
-                return None  # The segment has changed without this tail.
+                return False  # The segment has changed without this tail.
             end += 1
-        if self.position_of(end) < end_position:
+        return self.position_of(end) >= end_position
+
+    cdef int copy(self, int64_t first, int64_t size, uint8_t *to) except -1:
+        """Copies bytes for which `is_in_ring` is true."""
+        cdef int64_t part
+        if not self.is_in_ring(first, size):
+            raise AssertionError(f"{size} bytes have left the ring between a read and its response")
+        self.recent.reads += 1
+        while size > 0:
+            part = min(self.position_of(first + 1) - self.position_of(first), size)
+            self.recent.read(self.appends[first % TAIL_APPENDS].copy, part, to)
+            first, size, to = first + 1, size - part, to + part
+        return 0
+
+    cdef bytes read(self, int64_t first, int64_t size):
+        """So many bytes from the append `first` on, or None if not all of them are in the ring."""
+        if not self.is_in_ring(first, size):
             return None
-        cdef bytes data = PyBytes_FromStringAndSize(NULL, end_position - start)
-        for number in range(first, end):
-            self.recent.read(
-                self.appends[number % TAIL_APPENDS].copy,
-                min(self.position_of(number + 1), end_position) - self.position_of(number),
-                <uint8_t *>PyBytes_AS_STRING(data) + self.position_of(number) - start,
-            )
+        cdef bytes data = PyBytes_FromStringAndSize(NULL, size)
+        self.copy(first, size, <uint8_t *>PyBytes_AS_STRING(data))
         return data

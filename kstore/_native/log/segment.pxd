@@ -19,6 +19,7 @@ cdef class SegmentCore:
 
     cpdef bint fits(self, int64_t size, int64_t last_offset, int64_t max_timestamp, int64_t now_ms) except -1
     cpdef int64_t write(self, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t max_timestamp) except -1
+    cdef int64_t on_written(self, int64_t size, int64_t max_timestamp) except -1
     cdef int index_batches(self, const uint8_t *data, int64_t position, int64_t size) except -1
     cpdef int index_batch_header(
         self, int64_t position, int64_t size, int64_t last_offset, int64_t max_timestamp

@@ -48,12 +48,16 @@ cdef class SegmentCore:
 
         Raises OSError with nothing written.
         """
-        cdef int64_t start = self.size
         records = self.records if self._records is None else self._records
         if isinstance(records, FileRecords):
             (<FileRecords>records).append(buffer, position, size)
         else:
             records.append(buffer, position, size)
+        return self.on_written(size, max_timestamp)
+
+    cdef int64_t on_written(self, int64_t size, int64_t max_timestamp) except -1:
+        """Counts batches that are in the file, and returns their position."""
+        cdef int64_t start = self.size
         self.size = start + size
         if start == 0:
             self._set_roll_times(max_timestamp)
@@ -74,8 +78,8 @@ cdef class SegmentCore:
             batch_size = ks_batch_size(data, size)
             if batch_size <= 0:
                 raise AssertionError("batches were changed after their check")
-            self.index_batch_header(
-                position, batch_size, ks_batch_last_offset(data), ks_load64(data + KS_BATCH_MAX_TIMESTAMP)
+            SegmentCore.index_batch_header(
+                self, position, batch_size, ks_batch_last_offset(data), ks_load64(data + KS_BATCH_MAX_TIMESTAMP)
             )
             data += batch_size
             position += batch_size
@@ -90,7 +94,7 @@ cdef class SegmentCore:
             self.max_timestamp = max_timestamp
             self.max_timestamp_offset = last_offset
         if self.bytes_since_index_entry > self.index_interval_bytes:
-            self.add_index_entry(last_offset, position, self.max_timestamp, self.max_timestamp_offset)
+            SegmentCore.add_index_entry(self, last_offset, position, self.max_timestamp, self.max_timestamp_offset)
             self.bytes_since_index_entry = 0
         self.bytes_since_index_entry += size
         return 0

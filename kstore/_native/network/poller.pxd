@@ -1,6 +1,7 @@
 from libc.stdint cimport uint32_t
 
 from kstore._native.network.connection cimport Turns
+from kstore._native.network.loop_timer cimport LoopTimer
 
 cdef extern from "<sys/epoll.h>" nogil:
     ctypedef union epoll_data_t:
@@ -19,14 +20,21 @@ cdef class Poller:
     cdef readonly object call_soon
     cdef readonly object call_later
     cdef readonly object run_in_executor
-    # Callbacks by descriptor.
-    cdef dict readers
-    cdef dict writers
+    # Callbacks by descriptor, or None. A Connection and a PeerSocket stand for their `on_readable`.
+    cdef list readers
+    cdef list writers
+    # True if the event loop has got a callback or a timer since `serve` began, and if its epoll is readable.
+    cdef public bint has_woken_loop
+    cdef bint is_loop_readable
+    # Runs in `serve`. None without metrics.
+    cdef public LoopTimer timer
     cdef int epoll
     # The events of the last epoll_wait.
     cdef epoll_event events[MAX_EVENTS]
 
-    cdef int watch(self, int fd, bint is_new) except -1
+    cdef int watch(self, int fd, object reader, object writer) except -1
+    cdef int handle_all(self, int count) except -1
     cdef int handle_together(self, int index, int count) except -1
     cdef int handle_event(self, int index) except -1
     cdef int call(self, object callback) except -1
+    cdef int report(self, object what, object error) except -1

@@ -4,10 +4,10 @@ Only a connection whose login has an end gets one, so other connections pay noth
 """
 
 from kstore._native.codec.produce_fetch cimport SASL_HANDSHAKE_KEY
-from kstore._native.network.connection cimport Request
+from kstore._native.network.connection cimport Handler, Request, pass_to
 
 
-cdef class SessionCore:
+cdef class SessionCore(Handler):
     """Stands between one connection and the dispatcher."""
 
     cdef object dispatch
@@ -19,7 +19,7 @@ cdef class SessionCore:
         self.dispatch = dispatch
         self.monotonic_ms = monotonic_ms
 
-    def __call__(self, Request request not None):
+    cdef object handle(self, Request request):
         if request.api_key != SASL_HANDSHAKE_KEY and <long long>self.monotonic_ms() < self.end_ms:
-            return self.dispatch(request)
+            return pass_to(self.dispatch, request)
         return self.intercept(request)

@@ -7,7 +7,7 @@ shrinks. Records may be tiny: librdkafka can send two for each value.
 """
 
 cimport cython
-from cpython.buffer cimport PyBUF_READ, PyBUF_WRITE
+from cpython.buffer cimport PyBUF_READ, PyBUF_WRITABLE, PyBUF_WRITE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytearray cimport PyByteArray_AS_STRING
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.memoryview cimport PyMemoryView_FromMemory
@@ -15,14 +15,10 @@ from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport uint8_t, uintptr_t
 from libc.string cimport memcpy
 
-from os import strerror
-from ssl import SSLWantReadError
+from kstore._native.network.sockets cimport MSG_DONTWAIT, MSG_NOSIGNAL, receive_from
 
-cdef extern from "<sys/socket.h>" nogil:
-    enum:
-        MSG_DONTWAIT
-        MSG_NOSIGNAL
-    Py_ssize_t recv(int fd, void *buffer, size_t size, int flags)
+from os import strerror
+from ssl import SSLError, SSLWantReadError
 
 cdef enum:
     HEADER = 5
@@ -84,22 +80,29 @@ cdef class TlsStream:
         """True if `receive` has work even if the socket is not readable."""
         return self.given > 0 or self.has_ended or record_size(PyBytes_AS_STRING(self.unread), len(self.unread)) > 0
 
-    def receive(self, bytearray buffer not None, Py_ssize_t position, Py_ssize_t room):
+    def receive(self, buffer, Py_ssize_t position, Py_ssize_t room):
         """Decrypts up to `room` bytes into `buffer`. Returns their number, or -1 at the end of the stream.
 
         Raises OSError if the socket fails, and for an invalid record when all bytes before it were returned.
         """
+        cdef Py_buffer view
+        PyObject_GetBuffer(buffer, &view, PyBUF_WRITABLE)
+        try:
+            if position < 0 or not 0 <= room <= view.len - position:
+                raise ValueError(f"{room} bytes at {position} are not in a buffer of {view.len} bytes")
+            return self.receive_into(<char *>view.buf + position, room)
+        finally:
+            PyBuffer_Release(&view)
+
+    cdef Py_ssize_t receive_into(self, char *to, Py_ssize_t room) except -2:
         cdef char *records = PyByteArray_AS_STRING(self.scratch)
         cdef Py_ssize_t size = len(self.unread), wanted, received
-        if position < 0 or not 0 <= room <= len(buffer) - position:
-            raise ValueError(f"{room} bytes at {position} are not in a buffer of {len(buffer)} bytes")
         if len(self.scratch) < max(size, 2 * MAX_RECORD):
             raise ValueError(f"a scratch buffer of {len(self.scratch)} bytes is too small")
         memcpy(records, PyBytes_AS_STRING(self.unread), size)
         if not self.has_input():
             wanted = min(room + MAX_RECORD, len(self.scratch)) - size
-            with nogil:
-                received = recv(self.fd, records + size, wanted, MSG_DONTWAIT)
+            received = receive_from(self.fd, records + size, wanted)
             if received == 0:
                 return -1
             if received < 0:
@@ -108,11 +111,11 @@ cdef class TlsStream:
                     return 0
                 raise OSError(code, strerror(code))
             size += received
-        received = self.decrypt(records, size, PyByteArray_AS_STRING(buffer) + position, room)
+        received = self.decrypt(records, size, to, room)
         if received or not self.has_ended:
             return received
         if self.failure is not None:
-            raise OSError(self.failure)
+            raise SSLError(None, self.failure)
         return -1
 
     cdef Py_ssize_t decrypt(self, char *records, Py_ssize_t size, char *to, Py_ssize_t room) except -1:

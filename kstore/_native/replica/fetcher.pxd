@@ -1,12 +1,34 @@
+from cpython.object cimport PyObject
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.codec.follower_fetch cimport (
+    FetchedFields,
     FetchedPartition,
     FollowerFetchRequest,
     FollowerFetchResponse,
     RequestedPartition,
 )
+from kstore._native.log.appends cimport MAX_APPENDS
+from kstore._native.log.log cimport Append
 from kstore._native.replica.partition cimport PartitionCore
+
+# One partition of a response, from the plan of its append to the end. It holds a reference to both objects.
+cdef struct Fetched:
+    PyObject *state
+    PyObject *partition
+    FetchedFields *fields
+    # The log start before the plan, and the bytes that were offered to the log.
+    int64_t start_offset
+    Py_ssize_t size
+
+# One response while it is applied.
+cdef struct Round:
+    int64_t now_ms
+    int64_t monotonic_ms
+    # The appends that are planned and not finished.
+    int count
+    Append appends[MAX_APPENDS]
+    Fetched fetched[MAX_APPENDS]
 
 
 cdef class PartitionFetchState
@@ -52,7 +74,9 @@ cdef class PartitionFetchState:
 
 cdef class FetcherCore:
     cdef public int32_t broker_id
-    cdef public object limits
+    # `limits`, and its fields that each request needs.
+    cdef object fetch_limits
+    cdef int32_t min_bytes, max_bytes, response_max_bytes, wait_max_ms
     cdef public dict fetch_states
     cdef public int64_t bytes_in
     cdef public int64_t last_response_ms
@@ -68,14 +92,21 @@ cdef class FetcherCore:
     cdef public dict _unstored
     cdef public bint _is_storing
     cdef public dict _on_disk
+    cdef public dict suspicions
     cdef public bint _wants_bounds
     cdef public int _session_errors
     # The states that may have changed since the last request.
     cdef list changed
+    # An empty list for the next ones, or None.
+    cdef list spare
+    # The partitions whose high watermark the last response has moved.
+    cdef list committed
     cdef int64_t log_starts_checked_ms
 
     cpdef int mark_changed(self, PartitionFetchState state) except -1
     cdef PartitionCore find(self, PartitionFetchState state)
+    cpdef bint has_other_work(self) except -1
+    cpdef FollowerFetchRequest fetch_request(self, int64_t broker_epoch, int64_t monotonic_ms)
     cdef int add_to_request(
         self, FollowerFetchRequest request, PartitionFetchState state, int64_t monotonic_ms
     ) except -1
@@ -83,11 +114,15 @@ cdef class FetcherCore:
     cdef bint may_fetch(self, PartitionCore partition, PartitionFetchState state, int64_t monotonic_ms) except -1
     cdef bint update_start(self, PartitionCore partition, PartitionFetchState state) except -1
     cdef int check_log_starts(self, int64_t monotonic_ms) except -1
-    cpdef object apply(
-        self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
-        int64_t monotonic_ms,
-    )
-    cdef object append(
-        self, PartitionCore partition, PartitionFetchState state, FetchedPartition data, int64_t now_ms,
-        int64_t monotonic_ms,
-    )
+    cpdef list on_fetch_response(self, FollowerFetchResponse response, int64_t now_ms, int64_t monotonic_ms)
+    cdef int prefetch_from(self, FollowerFetchResponse response, Py_ssize_t first_slot) except -1
+    cdef int on_partition(
+        self, Round *round, PartitionFetchState state, FollowerFetchResponse response, FetchedFields *fields
+    ) except -1
+    cdef int begin(
+        self, Round *round, PartitionCore partition, PartitionFetchState state, FollowerFetchResponse response,
+        FetchedFields *fields,
+    ) except -1
+    cdef int plan(self, Round *round, Fetched *fetched, FollowerFetchResponse response) except -1
+    cdef int finish_all(self, Round *round, FollowerFetchResponse response) except -1
+    cdef int finish(self, Fetched *fetched, int64_t monotonic_ms) except -1

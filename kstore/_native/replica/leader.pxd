@@ -10,6 +10,10 @@ cdef class HighWatermarkAdvanced:
     cdef readonly int64_t high_watermark
 
 
+cdef class FollowerTraffic:
+    cdef readonly int64_t bytes_out
+
+
 cdef class ReplicaState:
     cdef readonly int32_t replica_id
     # Copies of the leader's `isr_state`.
@@ -26,10 +30,10 @@ cdef class ReplicaState:
     cdef public int64_t previous_fetch_ms
     cdef public int64_t last_caught_up_ms
 
-    cpdef void on_fetch(
+    cdef void on_fetch(
         self, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch, int64_t monotonic_ms
-    )
-    cpdef void on_fetch_at_end(self, int64_t monotonic_ms)
+    ) noexcept
+    cdef void on_fetch_at_end(self, int64_t monotonic_ms) noexcept
     cdef void record_fetch_time(self, int64_t monotonic_ms) noexcept
     cpdef bint is_caught_up(self, int64_t leader_end, int64_t lag_ms, int64_t monotonic_ms)
 
@@ -56,7 +60,8 @@ cdef class LeaderCore:
 
     cdef int mark_isr_members(self) except -1
     cdef ReplicaState follower(self, int32_t replica_id)
-    cpdef tuple append(
+    cdef int check_acks(self, int required_acks) except -1
+    cdef tuple append(
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait,
         object checked, str origin,
     )
@@ -70,7 +75,7 @@ cdef class LeaderCore:
     cdef bint is_about_to_join(self, ReplicaState state) except -1
     cpdef Py_ssize_t min_isr(self) except -1
     cpdef bint has_min_isr(self) except -1
-    cpdef bint has_min_maximal_isr(self) except -1
+    cdef bint has_min_maximal_isr(self) except -1
     cpdef ReplicaState check_replica(self, int32_t replica_id, int64_t broker_epoch=*, int32_t current_leader_epoch=*)
     cpdef tuple on_follower_fetch(
         self, int32_t replica_id, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch,

@@ -50,6 +50,11 @@ cdef object high_watermark_advanced(LogCore log):
 
 
 @cython.final
+cdef class FollowerTraffic:
+    """The size of the records that this broker has sent to followers."""
+
+
+@cython.final
 cdef class ReplicaState:
     """The leader's view of one follower, above all the time when the follower was last caught up.
 
@@ -75,9 +80,9 @@ cdef class ReplicaState:
         self.previous_fetch_ms = NEVER_MS
         self.end_at_last_fetch = -1 if is_new_leader else end_offset
 
-    cpdef void on_fetch(
+    cdef void on_fetch(
         self, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch, int64_t monotonic_ms
-    ):
+    ) noexcept:
         if offset >= leader_end:
             self.last_caught_up_ms = monotonic_ms
         elif offset >= self.end_at_last_fetch:
@@ -88,7 +93,7 @@ cdef class ReplicaState:
         self.log_start_offset = log_start_offset
         self.broker_epoch = broker_epoch
 
-    cpdef void on_fetch_at_end(self, int64_t monotonic_ms):
+    cdef void on_fetch_at_end(self, int64_t monotonic_ms) noexcept:
         """Records a fetch from the log end that changes nothing else."""
         self.last_caught_up_ms = monotonic_ms
         self.record_fetch_time(monotonic_ms)
@@ -153,19 +158,23 @@ cdef class LeaderCore:
 
     # --- the log ---
 
-    cpdef tuple append(
+    cdef int check_acks(self, int required_acks) except -1:
+        """Raises NotEnoughReplicasError if `required_acks` is -1 and the ISR is too small (rule acks-all)."""
+        if required_acks == -1 and not LeaderCore.has_min_isr(self):
+            raise NotEnoughReplicasError(
+                f"{self.log.topic_partition} has {self.isr_size} in-sync replicas, fewer than min.insync.replicas"
+            )
+        return 0
+
+    cdef tuple append(
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait,
         object checked, str origin,
     ):
         """Appends the batch in `buffer[position:position + size]`. Returns the LogAppendInfo and the effects.
 
-        Raises NotEnoughReplicasError if `required_acks` is -1 and the ISR is too small (rule acks-all), and the errors
-        of `PartitionLog.append_as_leader`.
+        Raises the errors of `check_acks` and `PartitionLog.append_as_leader`.
         """
-        if required_acks == -1 and not self.has_min_isr():
-            raise NotEnoughReplicasError(
-                f"{self.log.topic_partition} has {self.isr_size} in-sync replicas, fewer than min.insync.replicas"
-            )
+        self.check_acks(required_acks)
         cdef LogAppendInfo info = self.write(buffer, position, size, now_ms, wait, checked, origin)
         cdef tuple effects = self.advance_high_watermark()
         if self.follower_states:
@@ -211,9 +220,9 @@ cdef class LeaderCore:
         if end <= self.log.high_watermark:
             return False
         # Nothing is committed below min.insync.replicas (rule min-isr-commit, KAFKA-15583).
-        if self.follower_states and not self.is_standalone and not self.has_min_isr():
+        if self.follower_states and not self.is_standalone and not LeaderCore.has_min_isr(self):
             return False
-        return self.log.maybe_increment_high_watermark(end)
+        return LogCore.maybe_increment_high_watermark(self.log, end)
 
     cdef bint is_about_to_join(self, ReplicaState state) except -1:
         if self.is_standalone or state.replica_id not in self.alive:
@@ -226,11 +235,11 @@ cdef class LeaderCore:
 
     cpdef bint has_min_isr(self) except -1:
         """True if an append with acks=all may be accepted (rule acks-all)."""
-        return self.isr_size >= self.min_isr()
+        return self.isr_size >= LeaderCore.min_isr(self)
 
-    cpdef bint has_min_maximal_isr(self) except -1:
+    cdef bint has_min_maximal_isr(self) except -1:
         """True if an append with acks=all may be acknowledged (rule acks-all)."""
-        return self.maximal_isr_size >= self.min_isr()
+        return self.maximal_isr_size >= LeaderCore.min_isr(self)
 
     # --- followers ---
 
@@ -259,8 +268,11 @@ cdef class LeaderCore:
         int64_t monotonic_ms,
     ):
         """Records that a follower fetched from `offset` when our log ended at `leader_end`, so it has everything below
-        `offset`. Only the first read of a fetch that has not diverged may call it (rule fetch-counts-once)."""
-        cdef ReplicaState state = self.check_replica(replica_id)
+        `offset`. Only the first read of a fetch that has not diverged may call it (rule fetch-counts-once).
+
+        It may raise the high watermark. That is so frequent that the returned effects leave it out.
+        """
+        cdef ReplicaState state = LeaderCore.check_replica(self, replica_id)
         cdef tuple effects = ()
         self.last_activity_ms = monotonic_ms
         if state.log_start_offset != log_start_offset:
@@ -269,4 +281,6 @@ cdef class LeaderCore:
         state.on_fetch(offset, log_start_offset, leader_end, broker_epoch, monotonic_ms)
         if not state.is_in_isr:
             effects += self._maybe_expand_isr(replica_id)
-        return effects + self.advance_high_watermark() if has_moved else effects
+        if has_moved:
+            self.raise_high_watermark(self.own_end())
+        return effects

@@ -1,6 +1,6 @@
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.log.log cimport LogCore
+from kstore._native.log.log cimport Append, LogCore
 from kstore._native.replica.leader cimport LeaderCore
 
 
@@ -11,17 +11,26 @@ cdef class PartitionCore:
     cdef public int32_t leader_id
     cdef public int32_t leader_epoch
     cdef public bint awaits_epoch
+    # The requests that wait for its records, and for its high watermark. `requests/effects.pyx` sets and reads them.
+    cdef object readers
+    cdef object writers
 
     cpdef tuple append_as_leader(
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait=*,
         object checked=*, str origin=*,
     )
     cdef LeaderCore leader_for_append(self, str origin)
-    cpdef object append_as_follower(
-        self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
-        bint wait=*, Py_ssize_t position=*, Py_ssize_t size=*,
-    )
+    cdef int plan_as_follower(
+        self, Append *append, Py_buffer *records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch,
+        int64_t log_start_offset, int64_t now_ms,
+    ) except -1
+    cdef bint take_offsets(self, int64_t high_watermark, int64_t log_start_offset) except -1
     cpdef int check_epoch(self, int32_t current_leader_epoch) except -1
     cpdef LeaderCore require_leader(self, int32_t current_leader_epoch)
     cpdef int check_can_read(self, int32_t current_leader_epoch, bint leader_only) except -1
     cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch)
+
+
+cdef inline PartitionCore partition_in(dict of_topic, int32_t number):
+    """Finds a partition in a value of `ReplicaManager.topics`, which may be None. None if it is not on this broker."""
+    return None if of_topic is None else of_topic.get(number)

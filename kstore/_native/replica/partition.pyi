@@ -23,18 +23,6 @@ class PartitionCore:
         checked: CheckedBatch | None = None,
         origin: str = ...,
     ) -> tuple[LogAppendInfo, tuple[Effect, ...]]: ...
-    def append_as_follower(
-        self,
-        records: bytes | memoryview,
-        *,
-        leader_epoch: int,
-        high_watermark: int,
-        log_start_offset: int,
-        now_ms: int,
-        wait: bool = True,
-        position: int = 0,
-        size: int = -1,
-    ) -> Effect | None: ...
     def on_flush(self) -> tuple[Effect, ...]: ...
     def check_epoch(self, current_leader_epoch: int) -> None: ...
     def check_can_read(self, current_leader_epoch: int, *, leader_only: bool) -> None: ...
@@ -44,7 +32,7 @@ class PartitionCore:
     # The steps that `Partition` in `replica/partition.py` adds:
 
     @abstractmethod
-    def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int, wait: bool) -> bool:
+    def restart_log_for(self, error: KafkaError, leader_start_offset: int, now_ms: int) -> bool:
         """True if the append that has raised `error` can be repeated."""
 
     @abstractmethod

@@ -7,8 +7,8 @@ Requests carry the leader epoch that their sender knows. A request with another 
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.log.fields cimport DiskSpaceCore
-from kstore._native.log.log cimport LogCore
-from kstore._native.replica.leader cimport LeaderCore, high_watermark_advanced
+from kstore._native.log.log cimport Append, LogCore
+from kstore._native.replica.leader cimport LeaderCore
 
 from kstore._native.log.append_rules import CLIENT, COORDINATOR
 from kstore.errors import (
@@ -44,32 +44,30 @@ cdef class PartitionCore:
             raise KafkaStorageError(f"{self.topic_partition}: no space left on the disk")
         return leader
 
-    cpdef object append_as_follower(
-        self, object records, int32_t leader_epoch, int64_t high_watermark, int64_t log_start_offset, int64_t now_ms,
-        bint wait=True, Py_ssize_t position=0, Py_ssize_t size=-1,
-    ):
-        """Appends records that were fetched in `leader_epoch`, then takes over the leader's high watermark and log
-        start, in this order (rules no-later-epoch, watermark-moves-forward and offset-order).
+    cdef int plan_as_follower(
+        self, Append *append, Py_buffer *records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch,
+        int64_t log_start_offset, int64_t now_ms,
+    ) except -1:
+        """Plans the append of records that were fetched in `leader_epoch` (rule no-later-epoch).
 
-        The records are `size` bytes from `position` on, by default all. Returns the effect, or None.
-        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError, and without `wait` DiskWaitError.
+        Raises CorruptRecordError, UnexpectedAppendOffsetError, KafkaStorageError and DiskWaitError.
         """
+        try:
+            return self.log.plan_as_follower(append, records, position, size, leader_epoch, now_ms, wait=False)
+        except KafkaError as error:
+            if not self.restart_log_for(error, log_start_offset, now_ms):
+                raise
+        return self.log.plan_as_follower(append, records, position, size, leader_epoch, now_ms, wait=False)
+
+    cdef bint take_offsets(self, int64_t high_watermark, int64_t log_start_offset) except -1:
+        """Takes over the leader's high watermark and log start, in this order and after its records (rules
+        watermark-moves-forward and offset-order). True if the high watermark has moved."""
         cdef LogCore log = self.log
         cdef int64_t old_high_watermark = log.high_watermark
-        if size < 0:
-            size = len(records) - position
-        if size:
-            try:
-                log.append_as_follower(records, position, size, leader_epoch, now_ms, wait)
-            except KafkaError as error:
-                if not self.restart_log_for(error, log_start_offset, now_ms, wait):
-                    raise
-                log.append_as_follower(records, position, size, leader_epoch, now_ms, wait)
-        log.update_high_watermark(high_watermark)
+        LogCore.update_high_watermark(log, high_watermark)
         if log.log_start_offset < log_start_offset <= log.high_watermark:
             log.maybe_increment_log_start_offset(log_start_offset)
-        # Report the new high watermark on a follower too, because consumers may wait here (KIP-392).
-        return None if log.high_watermark == old_high_watermark else high_watermark_advanced(log)
+        return log.high_watermark != old_high_watermark
 
     def on_flush(self):
         """Advances the high watermark after a flush, because it may have waited for the flush. Returns the effects."""
@@ -87,13 +85,13 @@ cdef class PartitionCore:
     cpdef int check_can_read(self, int32_t current_leader_epoch, bint leader_only) except -1:
         """As `check_epoch`. Any replica may respond (KIP-392); with `leader_only` others raise
         NotLeaderOrFollowerError."""
-        self.check_epoch(current_leader_epoch)
+        PartitionCore.check_epoch(self, current_leader_epoch)
         if leader_only and self.leader is None:
             raise NotLeaderOrFollowerError(f"this broker does not lead {self.topic_partition}")
         return 0
 
     cpdef LeaderCore require_leader(self, int32_t current_leader_epoch):
-        self.check_can_read(current_leader_epoch, leader_only=True)
+        PartitionCore.check_can_read(self, current_leader_epoch, True)
         return self.leader
 
     cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch):

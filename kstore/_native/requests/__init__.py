@@ -2,5 +2,6 @@
 
 A type whose name ends with Core has the work of every request. Its subclass in `kstore/server` has the rare steps.
 
-In dependency order: traffic, quotas, fetch_session, purgatory, effects, flusher, dispatcher, fetch, produce.
+In dependency order: context, traffic, quotas, grants, watchers, purgatory, fetch_session, effects, flusher,
+dispatcher, fetch, produce, fetch_task.
 """

@@ -1,4 +1,9 @@
-cdef class DispatcherCore:
+from kstore._native.network.connection cimport Handler
+from kstore._native.requests.effects cimport EffectsCore
+
+
+cdef class DispatcherCore(Handler):
     cdef readonly object context
-    # API key -> (handler, lowest version, highest version), for the handlers loaded so far.
-    cdef readonly dict handlers
+    cdef EffectsCore effects
+    # The Route of each API key that was loaded so far, else None.
+    cdef list routes

@@ -3,38 +3,53 @@
 cimport cython
 
 from kstore._native.codec.produce_fetch cimport API_VERSIONS_KEY
-from kstore._native.network.connection cimport Request
+from kstore._native.network.connection cimport Handler, Request, is_native, pass_to
 from kstore._native.requests.effects cimport EffectsCore
 
 from kstore.errors import InvalidRequestError
 
 
-cdef class DispatcherCore:
+@cython.final
+cdef class Route:
+    """The handler of one API, and its versions."""
+
+    cdef object handler
+    cdef int lowest, highest
+
+    def __cinit__(self, handler, int lowest, int highest):
+        self.handler, self.lowest, self.highest = handler, lowest, highest
+
+
+cdef class DispatcherCore(Handler):
     """Passes each request to the handler of its API.
 
-    `__call__` returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
+    A call returns what the handler returns. It only raises InvalidRequestError, which closes the connection.
     """
 
     def __init__(self, context):
         self.context = context
-        self.handlers = {}
+        self.effects = context.effects
+        self.routes = []
 
-    def __call__(self, Request request):
-        cdef EffectsCore effects = self.context.effects
-        cdef tuple entry = self.handlers.get(request.api_key)
-        cdef int lowest, highest
-        if entry is None:
-            entry = self.handlers[request.api_key] = self.load(request.api_key)
-        handler, lowest, highest = entry
+    cdef object handle(self, Request request):
+        cdef EffectsCore effects = self.effects
+        cdef int lowest, highest, key = request.api_key
+        cdef Route route = <Route>self.routes[key] if 0 <= key < len(self.routes) else None
+        if route is None:
+            route = Route(*self.load(key))
+            self.routes += [None] * (key + 1 - len(self.routes))
+            self.routes[key] = route
         # An unknown version of ApiVersions has an answer of its own (KIP-511).
-        if not lowest <= request.api_version <= highest and request.api_key != API_VERSIONS_KEY:
+        if not route.lowest <= request.api_version <= route.highest and key != API_VERSIONS_KEY:
             # The versions of a forwarded request follow those of the controller, which may have been upgraded.
-            _, lowest, highest = self.context.backend.apis.get(request.api_key, entry)
+            _, lowest, highest = self.context.backend.apis.get(key, (None, route.lowest, route.highest))
             if not lowest <= request.api_version <= highest:
                 raise self.unsupported_version(request, lowest, highest)
         effects.is_in_request = True
         try:
-            return handler(self.context, request)
+            if is_native(route.handler):
+                return (<Handler>route.handler).handle(request)
+            return route.handler(self.context, request)
         except InvalidRequestError:
             raise
         except Exception as error:
@@ -44,7 +59,7 @@ cdef class DispatcherCore:
 
 
 @cython.final
-cdef class Gate:
+cdef class Gate(Handler):
     """Passes requests to `while_closed` until `is_open` is set, and then to `dispatch` without a call of Python."""
 
     cdef public bint is_open
@@ -55,5 +70,5 @@ cdef class Gate:
         self.dispatch = dispatch
         self.while_closed = while_closed
 
-    def __call__(self, request):
-        return self.dispatch(request) if self.is_open else self.while_closed(request)
+    cdef object handle(self, Request request):
+        return pass_to(self.dispatch, request) if self.is_open else self.while_closed(request)

@@ -1,8 +1,12 @@
-from kstore._native.replica.leader cimport HighWatermarkAdvanced
+from libc.stdint cimport int64_t
+
+from kstore._native.network.connection cimport TurnEnd
+from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
+from kstore._native.requests.watchers cimport Watchers
 
 
-cdef class EffectsCore:
+cdef class EffectsCore(TurnEnd):
     # True while a handler runs. The connection then ends the turn, so `on_scheduled_end` is not scheduled.
     cdef public bint is_in_request
     cdef readonly Purgatory produces
@@ -11,7 +15,9 @@ cdef class EffectsCore:
     cdef bint is_end_scheduled
 
     cpdef deliver(self, tuple effects)
-    cdef int on_commit(self, HighWatermarkAdvanced effect) except -1
-    cdef int on_append(self, object topic_partition) except -1
+    cdef Watchers readers_of(self, PartitionCore partition)
+    cdef Watchers writers_of(self, PartitionCore partition)
+    cdef int on_append(self, PartitionCore partition) except -1
+    cdef int on_commit(self, PartitionCore partition) except -1
+    cdef int report_commit(self, Watchers readers, Watchers writers, int64_t high_watermark) except -1
     cdef int schedule_end(self) except -1
-    cpdef end_turn(self)

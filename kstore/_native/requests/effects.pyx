@@ -2,15 +2,30 @@
 
 The purgatories collect appends and new high watermarks. At the end of the turn each waiting fetch is checked once per
 partition, however many appends there were.
+
+Produce, Fetch and followers report their changes with the partition, which points to its watchers. All other steps
+return effects, which name the partition by its key.
 """
 
+from libc.stdint cimport int64_t
+
+from kstore._native.network.connection cimport TurnEnd
 from kstore._native.replica.leader cimport HighWatermarkAdvanced
+from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
+from kstore._native.requests.watchers cimport APPENDED, COMMITTED, Watchers
 
 from kstore._native.replica.offset_effects import RecordsAppended
 
 
-cdef class EffectsCore:
+cdef Watchers keep(Purgatory purgatory, PartitionCore partition):
+    """The partition's list. It may point to it until the end of its role, whose effect releases the list."""
+    cdef Watchers watchers = purgatory.watchers_of(partition.topic_partition)
+    watchers.is_kept |= partition.leader_id >= 0
+    return watchers
+
+
+cdef class EffectsCore(TurnEnd):
     def __init__(self, Purgatory produces, FetchPurgatory fetches, call_soon):
         """Creates an empty set of changes.
 
@@ -24,23 +39,40 @@ cdef class EffectsCore:
 
     cpdef deliver(self, tuple effects):
         """Notes appends and new high watermarks, and passes all other effects to `dispatch` of the subclass."""
+        cdef int64_t high_watermark
         for effect in effects:
             if type(effect) is HighWatermarkAdvanced:
-                self.on_commit(<HighWatermarkAdvanced>effect)
-            elif type(effect) is RecordsAppended:
-                self.on_append((<tuple>effect)[0])
-            else:
+                key, high_watermark = effect.topic_partition, (<HighWatermarkAdvanced>effect).high_watermark
+                self.report_commit(self.fetches.watchers.get(key), self.produces.watchers.get(key), high_watermark)
+            elif type(effect) is not RecordsAppended:
                 self.dispatch(effect)
+            elif self.fetches.notify(self.fetches.watchers.get((<tuple>effect)[0]), APPENDED, -1):
+                self.schedule_end()
 
-    cdef int on_commit(self, HighWatermarkAdvanced effect) except -1:
-        if self.fetches.note_change(effect.topic_partition, is_commit=True):
-            self.schedule_end()
-        if self.produces.note_offset(effect.topic_partition, effect.high_watermark):
-            self.schedule_end()
-        return 0
+    cdef Watchers readers_of(self, PartitionCore partition):
+        if partition.readers is None or not (<Watchers>partition.readers).is_kept:
+            partition.readers = keep(self.fetches, partition)
+        return <Watchers>partition.readers
 
-    cdef int on_append(self, object topic_partition) except -1:
-        if self.fetches.note_change(topic_partition, is_commit=False):
+    cdef Watchers writers_of(self, PartitionCore partition):
+        """Only for a leader."""
+        if partition.writers is None or not (<Watchers>partition.writers).is_kept:
+            partition.writers = keep(self.produces, partition)
+        return <Watchers>partition.writers
+
+    cdef int on_append(self, PartitionCore partition) except -1:
+        """Does what the effect RecordsAppended does."""
+        return self.schedule_end() if self.fetches.notify(self.readers_of(partition), APPENDED, -1) else 0
+
+    cdef int on_commit(self, PartitionCore partition) except -1:
+        """Does what the effect HighWatermarkAdvanced does."""
+        cdef Watchers writers = None if partition.leader is None else self.writers_of(partition)
+        return self.report_commit(self.readers_of(partition), writers, partition.log.high_watermark)
+
+    cdef int report_commit(self, Watchers readers, Watchers writers, int64_t high_watermark) except -1:
+        if self.fetches.notify(readers, COMMITTED, high_watermark):
+            self.schedule_end()
+        if self.produces.notify(writers, COMMITTED, high_watermark):
             self.schedule_end()
         return 0
 
@@ -65,5 +97,5 @@ cdef class EffectsCore:
         - The caller has resumed a handler outside of its connection's turn.
         - The path is frequent, as after a flush or a commit, so that one more iteration of the event loop adds latency.
         """
-        self.produces.complete_ready()
-        self.fetches.report_changes()
+        self.produces.check_due()
+        self.fetches.check_due()

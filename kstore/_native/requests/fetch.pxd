@@ -1,97 +1,115 @@
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResult
-from kstore._native.log.log cimport FetchData
+from kstore._native.codec.produce_fetch cimport FetchPayload, FetchResponseWriter, FetchResult
+from kstore._native.log.log cimport FetchData, LogCore
 from kstore._native.log.recent_records cimport RecentRecords
-from kstore._native.network.connection cimport Request
+from kstore._native.network.connection cimport Handler, Request
+from kstore._native.replica.leader cimport FollowerTraffic
 from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.fetch_session cimport FetchContext, FetchPartition, FetchSessionCacheCore, Session
-from kstore._native.requests.purgatory cimport FetchPurgatory
-from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
 from kstore._native.requests.effects cimport EffectsCore
-from kstore._native.requests.traffic cimport TopicTraffic
+from kstore._native.requests.fetch_session cimport FetchPartition, FetchSessionCacheCore, Session, SessionTopic
+from kstore._native.requests.grants cimport Grants
+from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
+from kstore._native.requests.watchers cimport Waiter
 
 
-cdef class FetchHandlerCore:
+cdef class FetchHandlerCore(Handler):
     cdef readonly object context
-    cdef object replicas
-    cdef dict partitions
+    # These two are fields of the ReplicaManager.
+    cdef dict topics
+    cdef FollowerTraffic to_followers
+    cdef object traffic
     cdef object clock
     cdef FetchSessionCacheCore sessions
     cdef EffectsCore effects
     cdef ByteQuotas quotas
     cdef RecentRecords recent
-    cdef bint has_authorizer
-    # The configuration and the listener of the last accepted fetch of a follower.
-    cdef object checked_config
+    cdef Grants may_read
+    cdef Grants may_follow
+    cdef str cluster_name
+    # The configuration of the last fetch, and its `fetch.max.bytes`.
+    cdef object config
+    cdef int64_t max_bytes
+    # The listener of the last fetch of a follower that was accepted with this configuration, or None.
     cdef object checked_listener
+    # The number of reads so far.
+    cdef int64_t reads
 
     cdef object refusal_of_follower(self, Request request, FetchPayload payload)
 
 
-cdef class Fetch:
+cdef class Fetch(Waiter):
     cdef FetchHandlerCore handler
+    # These three are None between two requests.
     cdef readonly Request request
     cdef FetchPayload payload
-    cdef FetchContext fetch_context
     cdef Session session
+    # Its bound methods `end` and `stop_waiting`, from its first wait on.
+    cdef object on_gone
+    cdef object on_leaving
+    # False for a full fetch, which reads and returns all its partitions.
+    cdef bint is_incremental
     cdef str upper_bound
+    # True if the response has lists of aborted transactions.
+    cdef bint lists_aborted
     cdef int64_t min_bytes
     cdef int64_t max_bytes
     cdef bint is_first_read
     cdef int64_t monotonic_ms
-    # The last topic that was looked up by its id.
-    cdef object topic_id
-    cdef object topic
 
-    # The outcome of the last read: (FetchPartition, FetchResult), and the size of all records.
-    cdef list results
+    # The outcome of the last read, besides that in the partitions: its number, and the size of all records.
+    cdef int64_t number
     cdef int64_t size
-    # The warm-ups of partitions that would have to wait for the disk. These have no result.
+    # The warm-ups of partitions that would have to wait for the disk, or None. These partitions have no result.
     cdef readonly list uncached
     # True after an error, a diverging epoch, or records of an old segment: these do not wait for more bytes.
     cdef bint must_respond
+    # True if a partition may have a `result`, which can keep a file open.
+    cdef bint has_results
+    # True if it names a partition that is not here.
+    cdef bint has_unknown
 
-    # While the fetch waits without a session: topic and partition -> FetchPartition.
-    cdef readonly dict partitions
-    cdef public object timer
-
-    cdef object start(self, FetchHandlerCore handler, Request request, FetchPayload payload, FetchContext context)
+    cdef object start(self, Request request, FetchPayload payload, Session session, int64_t monotonic_ms)
     cpdef object respond_or_wait(self, int64_t max_wait_ms)
+    cpdef end(self)
+    cdef int drop_results(self) except -1
+
     cpdef int read(self, bint wait) except -1
+    cdef bint visit(self, FetchPartition wanted, bint wait) except -1
+    cdef int set_result(self, FetchPartition wanted, FetchResult result) except -1
     cdef PartitionCore find(self, FetchPartition wanted)
-    cdef FetchResult read_partition(self, PartitionCore partition, FetchPartition wanted, bint wait)
     cdef int check_topic(self, PartitionCore partition, FetchPartition wanted) except -1
-    cdef FetchData read_log(
-        self, PartitionCore partition, FetchPartition wanted, int64_t max_bytes, bint min_one_message, bint wait
-    )
+    cdef int read_partition(self, PartitionCore partition, FetchPartition wanted, bint wait) except -1
+    cdef bint read_recent(self, LogCore log, FetchPartition wanted, int64_t room) except -1
+    cdef int read_file(self, PartitionCore partition, FetchPartition wanted, int64_t room, bint wait) except -1
+
     cdef int wait_for_data(self, int64_t max_wait_ms) except -1
-    cdef on_change(self, FetchPartition wanted)
     cdef int64_t available(self, FetchPartition wanted) except -1
-    cpdef complete(self, bint timed_out)
+
     cdef object respond(self)
-    cdef int32_t session_id(self) except -1
+    cdef int open_session(self) except -1
+    cdef bint is_sent(self, FetchPartition wanted) except -1
+    cdef int write_topic(self, FetchResponseWriter response, SessionTopic topic) except -1
 
     # The steps in which consumers and followers differ.
     cdef int begin(self) except -1
-    cdef bint skip_if_idle(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef FetchResult result_before_read(self, FetchPartition wanted)
+    cdef bint is_idle(self, PartitionCore partition, FetchPartition wanted) except -1
+    cdef int on_idle(self, PartitionCore partition) except -1
     cdef int check_reader(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_accepted(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_out_of_range(self, PartitionCore partition, FetchPartition wanted, object error) except -1
+    cdef int on_read(self, FetchData data, int64_t room, bint wait) except -1
     cdef bint is_throttled(self, PartitionCore partition) except -1
     cdef int on_timeout(self) except -1
-    cdef int count(self, FetchPartition wanted, FetchResult result) except -1
+    cdef int count(self, SessionTopic topic) except -1
 
 
 cdef class ConsumerFetch(Fetch):
     cdef object selector
-    cdef object allowed_topic
     cdef bint has_quota
-    # The counters of the last topic that was counted.
-    cdef object counted_topic
-    cdef TopicTraffic traffic
 
+    cdef ByteCounter counter(self)
     cdef object respond_within_quota(self, ByteCounter counter)
 
 

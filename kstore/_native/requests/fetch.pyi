@@ -3,6 +3,7 @@ from abc import abstractmethod
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.network.connection import Request
 from kstore._native.requests.fetch_session import FetchPartition
+from kstore._native.requests.grants import Grants
 from kstore.errors import KafkaError, OffsetOutOfRangeError
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.replica.partition import Partition
@@ -11,7 +12,7 @@ from kstore.server.handlers.fetch import CopyReads, ReplicaSelector
 from kstore.server.responses.leader_hints import NodeEndpoint
 
 class FetchHandlerCore:
-    def __init__(self, context: Context) -> None: ...
+    def __init__(self, context: Context, *, may_read: Grants, may_follow: Grants, cluster_name: str) -> None: ...
     @property
     def context(self) -> Context: ...
     def __call__(self, context: Context, request: Request) -> object: ...
@@ -23,8 +24,8 @@ class FetchHandlerCore:
         """The response to a fetch that names a replica but comes from no broker, else None."""
 
     @abstractmethod
-    def authorize(self, request: Request, wanted: FetchPartition) -> str | None:
-        """Requires Read on the topic, and returns the topic that is allowed."""
+    def authorize(self, request: Request, wanted: FetchPartition) -> None:
+        """Raises the error for a client that has no Read on the topic, unless it needs none."""
 
     @abstractmethod
     def missing_error(self, wanted: FetchPartition) -> KafkaError:
@@ -40,7 +41,7 @@ class FetchHandlerCore:
 
     @abstractmethod
     def add_leader_hints(
-        self, request: Request, topics: list[tuple[str | None, bytes | None, list[FetchResult]]]
+        self, request: Request, failures: list[tuple[str | None, list[FetchResult]]]
     ) -> list[NodeEndpoint]:
         """Names the current leaders in the results that were sent to a wrong one. Returns their endpoints."""
 
@@ -57,7 +58,7 @@ class FetchHandlerCore:
         """The high watermark for a diverged consumer that names a log start, as another broker's cleaner does."""
 
     @abstractmethod
-    def is_log_end_query(self, request: Request, results: list[tuple[FetchPartition, FetchResult]]) -> bool:
+    def is_log_end_query(self, request: Request, partitions: list[FetchPartition]) -> bool:
         """True if the controller asks for the last epochs of logs, which has no quota."""
 
     @abstractmethod
@@ -76,8 +77,7 @@ class Fetch:
     @property
     def request(self) -> Request: ...
     @property
-    def uncached(self) -> list[Warmup | None]: ...
+    def uncached(self) -> list[Warmup | None] | None: ...
     def read(self, wait: bool) -> None: ...
     def respond_or_wait(self, max_wait_ms: int) -> object: ...
-
-def has_nothing_new(partition: Partition, wanted: FetchPartition, replica_id: int, broker_epoch: int) -> bool: ...
+    def end(self) -> None: ...

@@ -1,69 +1,83 @@
 from libc.stdint cimport int32_t, int64_t
 
-from kstore._native.codec.produce_fetch cimport ProducePayload, ProduceResult
-from kstore._native.log.log cimport LogAppendInfo
-from kstore._native.network.connection cimport Request
+from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.codec.produce_fetch cimport ProducedBatch, ProducePayload
+from kstore._native.log.appends cimport MAX_APPENDS
+from kstore._native.log.log cimport Append
+from kstore._native.network.connection cimport Handler, Request
 from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.quotas cimport ByteQuotas
 from kstore._native.requests.effects cimport EffectsCore
+from kstore._native.requests.grants cimport Grants
+from kstore._native.requests.purgatory cimport OffsetWatch
+from kstore._native.requests.quotas cimport ByteQuotas
 from kstore._native.requests.traffic cimport TopicTraffic
+from kstore._native.requests.watchers cimport Waiter
+
+# The appends that are planned and not finished, and the slots of their batches.
+cdef struct Planned:
+    int count
+    Append appends[MAX_APPENDS]
+    Py_ssize_t slots[MAX_APPENDS]
 
 
-cdef class ProduceHandler:
+cdef class ProduceHandler(Handler):
     cdef readonly object context
-    cdef dict partitions
+    # That of the ReplicaManager.
+    cdef dict topics
     cdef object clock
     cdef object traffic
     cdef EffectsCore effects
     cdef ByteQuotas quotas
+    cdef Grants may_write
+    cdef Grants may_transact
     # The refused batches that later ones have to wait for (rule refused-batch-first).
     cdef object refused
-    cdef object internal_topics
+    cdef frozenset internal_topics
     cdef type operation_type
-    cdef bint has_authorizer
 
     cpdef bint has_lost_session(self, int acks) except -1
 
 
-cdef class UncommittedAppend:
-    cdef PartitionCore partition
-    cdef int64_t end_offset
-    cdef int32_t since_epoch
-
-
-cdef class ProduceCore:
+cdef class ProduceCore(Waiter):
     cdef readonly ProduceHandler handler
     cdef readonly Request request
     cdef readonly ProducePayload payload
-    # Topic -> the error for a client that may not write to it. None without an authorizer.
+    # The partition of each slot, or None if it is not on this broker.
+    cdef list partitions
+    # Topic -> the error for a client that may not write to it. None if there is none.
     cdef readonly dict denials
     # None when all batches are appended. The connection goes on to receive then, and counts the memory as free.
     cdef public bytearray buffer
     cdef public object addition_error
-    # (topic, list of ProduceResult)
-    cdef readonly list topics
-    cdef public bint has_failed
     cdef int32_t throttle_time_ms
-    # The response waits until these records are committed and flushed. `unflushed` is None if there are none.
-    cdef readonly dict uncommitted
+    # Partition -> the offset below which the response waits for a flush. None if there is none.
     cdef readonly dict unflushed
     # The log directory for which the connection has to wait after this request.
     cdef readonly object congested_dir
-    # For the purgatory: the offset that each partition waits for.
-    cdef readonly dict partitions
-    cdef public object timer
+    # The batches before this slot need no more waiting. The watch is on the partition of that slot.
+    cdef Py_ssize_t awaited_slot
+    cdef OffsetWatch watch
     # The counters of the last topic that was counted.
-    cdef object counted_topic
+    cdef int32_t counted_topic
     cdef TopicTraffic traffic
 
-    cpdef object start(self)
+    cdef int name_topics(self) except -1
+    cdef bint is_all_granted(self) except -1
+    cdef object start(self)
+    cdef int find_partitions(self) except -1
+    cdef bint begins_transaction(self) except -1
+    cdef bint is_in_transaction(self, PartitionCore partition, ProducedBatch *batch) except -1
+
     cpdef list append_all(self)
-    cdef object check_batch(self, PartitionCore partition, Py_ssize_t position, Py_ssize_t size)
-    cpdef ProduceResult append(
-        self, PartitionCore partition, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t now_ms,
-        object checked=*,
-    )
-    cdef int count(self, object topic, LogAppendInfo info) except -1
-    cpdef object respond_or_wait(self, bint has_waited)
-    cdef object commit_error(self, object topic_partition, UncommittedAppend append)
+    cdef void prefetch_from(self, Py_ssize_t first_slot) noexcept
+    cdef int check_topic(self, PartitionCore partition, ProducedBatch *batch, bint is_closed) except -1
+    cdef object check_batch(self, Planned *planned, Py_ssize_t slot, int64_t now_ms)
+    cdef RecordBatch plan(self, Append *append, Py_ssize_t slot, RecordBatch view, int64_t now_ms, object checked)
+    cdef int finish_all(self, Planned *planned, int64_t now_ms) except -1
+    cdef int finish(self, Append *append, Py_ssize_t slot, object buffer, int64_t now_ms) except -1
+    cdef int count(self, int32_t topic, Append *append) except -1
+
+    cpdef object respond_or_wait(self)
+    cdef bint watch_next(self) except -1
+    cdef object commit_error(self, PartitionCore partition, ProducedBatch *batch)
     cdef bytes respond(self)

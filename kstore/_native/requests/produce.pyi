@@ -1,15 +1,13 @@
 from abc import abstractmethod
-from collections.abc import Container
+from collections.abc import Iterable
 from typing import Any
 
-from typing_extensions import Buffer
-
-from kstore._native.codec.produce_fetch import ProducePayload, ProduceResult
+from kstore._native.codec.produce_fetch import ProducePayload
 from kstore._native.network.connection import Request
+from kstore._native.requests.grants import Grants
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.partition.append import CheckedBatch
 from kstore.log.storage.log_dir import LogDir
-from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.context import Context
 from kstore.server.handlers.produce import SlowAppend
@@ -24,7 +22,13 @@ def check_compression(buffer: bytearray, position: int, size: int, version: int)
 class ProduceHandler:
     context: Context
     def __init__(
-        self, context: Context, *, operation_type: type[ProduceCore], internal_topics: Container[str]
+        self,
+        context: Context,
+        *,
+        operation_type: type[ProduceCore],
+        internal_topics: Iterable[str],
+        may_write: Grants,
+        may_transact: Grants,
     ) -> None: ...
     def __call__(self, context: Context, request: Request) -> object: ...
     def has_lost_session(self, acks: int) -> bool: ...
@@ -36,22 +40,11 @@ class ProduceCore:
     denials: dict[str, KafkaError] | None
     buffer: bytearray | Any
     addition_error: KafkaError | None
-    topics: list[tuple[str, list[ProduceResult]]]
-    has_failed: bool
-    uncommitted: dict[TopicPartition, object]
     congested_dir: LogDir | None
     unflushed: dict[Partition, int] | None
-    def append_all(self) -> list[Any]: ...
-    def append(
-        self,
-        partition: Partition,
-        buffer: Buffer,
-        position: int,
-        size: int,
-        now_ms: int,
-        checked: CheckedBatch | None = None,
-    ) -> ProduceResult: ...
-    def respond_or_wait(self, has_waited: bool) -> object: ...
+    def append_all(self) -> list[SlowAppend] | None: ...
+    def append(self, slot: int, now_ms: int, checked: CheckedBatch | None = None) -> None: ...
+    def respond_or_wait(self) -> object: ...
 
     # The steps that `ProduceOperation` in `server/handlers/produce.py` adds:
 
@@ -60,18 +53,20 @@ class ProduceCore:
         """Adds the topic to `denials`, under the name that it returns."""
 
     @abstractmethod
-    def refuse(self, topic: str, index: int, position: int, size: int, error: KafkaError) -> ProduceResult:
-        """The result of a batch that is refused before its append."""
+    def find_denials(self) -> dict[str, KafkaError]:
+        """The errors of the topics that the client may not write to."""
+
+    @abstractmethod
+    def refuse(self, slot: int, error: KafkaError) -> object:
+        """Fails a batch that is refused before its append."""
 
     @abstractmethod
     def check_order(self, partition: Partition, position: int, size: int) -> None:
         """Raises KafkaError if the batch would overtake a refused one (rule refused-batch-first)."""
 
     @abstractmethod
-    def on_refusal(
-        self, topic: str, index: int, partition: Partition | None, position: int, size: int, error: KafkaError
-    ) -> ProduceResult:
-        """The result of a batch whose append has failed."""
+    def on_refusal(self, slot: int, partition: Partition | None, error: KafkaError) -> None:
+        """Fails a batch whose append has failed."""
 
     @abstractmethod
     def refuse_all(self) -> object:
@@ -86,14 +81,7 @@ class ProduceCore:
         """Checks that the partition belongs to the producer's transaction (rule transaction-verification)."""
 
     @abstractmethod
-    def defer(
-        self,
-        partition: Partition,
-        results: list[ProduceResult],
-        position: int,
-        size: int,
-        reason: KstoreError | Verification,
-    ) -> SlowAppend:
+    def defer(self, slot: int, partition: Partition, reason: KstoreError | Verification) -> SlowAppend:
         """Notes an append that has to wait, for `append_later`."""
 
     @abstractmethod
@@ -113,8 +101,8 @@ class ProduceCore:
         """Ends a waiting request after an unexpected error."""
 
     @abstractmethod
-    def fail_partitions(self, errors: dict[TopicPartition, KafkaError]) -> None:
-        """Sets these errors in the results that had none."""
+    def fail_batch(self, slot: int, error: KafkaError) -> object:
+        """Sets the error of a batch in the response."""
 
     @abstractmethod
     def add_leader_hints(self) -> list[NodeEndpoint]:

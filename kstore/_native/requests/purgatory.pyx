@@ -3,13 +3,19 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from kstore._native.requests.fetch_session cimport FetchPartition, Session
+from kstore._native.lists cimport push, shorten
+from kstore._native.requests.watchers cimport (
+    ALTERED, APPENDED, COMMITTED, LEADER_CHANGED, Change, Waiter, Watch, Watchers,
+)
+from kstore._native.system_clock cimport LoopTime
 
 
 cdef enum:
     # Maximum number of timer queues, one per timeout length. Further lengths get timers of their own. A queue lives as
     # long as its first timer, even if that is cancelled.
     MAX_QUEUES = 64
+    # A prime, so that round timeouts have different remainders.
+    RECENT_QUEUES = 7
 
 
 @cython.final
@@ -44,19 +50,24 @@ cdef class Timers:
     def __init__(self, loop):
         self.loop = loop
         self.queues = {}
+        self.time = LoopTime(loop)
+        self.recent = [None] * RECENT_QUEUES
 
     cpdef start(self, long long delay_ms, object callback, object argument):
         """Calls `callback(argument)` after `delay_ms`."""
-        cdef Timer timer, queue = self.queues.get(delay_ms)
+        cdef Timer timer, queue = <Timer>self.recent[<size_t>delay_ms % RECENT_QUEUES]
+        if queue is None or queue.delay_ms != delay_ms:
+            queue = self.recent[<size_t>delay_ms % RECENT_QUEUES] = self.queues.get(delay_ms)
         if queue is None:
             if len(self.queues) >= MAX_QUEUES:
                 return self.loop.call_later(delay_ms / 1000.0, callback, argument)
             queue = self.queues[delay_ms] = new_queue()
+            queue.delay_ms = delay_ms
             self.loop.call_later(delay_ms / 1000.0, self.expire, delay_ms)
         timer = Timer.__new__(Timer)
         timer.callback = callback
         timer.argument = argument
-        timer.deadline = <double>self.loop.time() + delay_ms / 1000.0
+        timer.deadline = self.time.now() + delay_ms / 1000.0
         timer.previous = queue.previous
         timer.next = queue
         queue.previous.next = timer
@@ -65,7 +76,7 @@ cdef class Timers:
 
     def expire(self, long long delay_ms):
         cdef Timer queue = self.queues[delay_ms], timer = queue.next
-        cdef double now = self.loop.time()
+        cdef double now = self.time.now()
         cdef list expired = []
         while timer is not queue and timer.deadline <= now:
             expired.append(timer)
@@ -79,192 +90,227 @@ cdef class Timers:
         finally:
             timer = queue.next
             if timer is not queue:
-                self.loop.call_later(max(0.0, timer.deadline - <double>self.loop.time()), self.expire, delay_ms)
+                self.loop.call_later(max(0.0, timer.deadline - self.time.now()), self.expire, delay_ms)
             else:
                 del self.queues[delay_ms]
+                self.recent[<size_t>delay_ms % RECENT_QUEUES] = None
                 queue.cancel()
 
 
-cdef class Purgatory:
-    """The waiting requests of one kind, by partition.
+@cython.final
+cdef class OffsetWatch(Watch):
+    """Waits until a partition has reached `end_offset`."""
 
-    A request has the attributes `partitions` (a dictionary) and `timer`, and a method `complete(timed_out)`.
+    cdef Waiter on_change(self, Change change, int64_t offset):
+        if change == COMMITTED and offset >= self.end_offset:
+            self.leave()
+            return self.waiter
+        return self.waiter if change == LEADER_CHANGED else None
+
+
+@cython.final
+cdef class RecordsWatch(Watch):
+    """Waits for the next records of a partition."""
+
+    cdef RecordsWaiter waiter
+
+    cdef Waiter on_change(self, Change change, int64_t offset):
+        if change == ALTERED:
+            return None
+        self.waiter.changed[self.watchers.topic_partition] = None
+        return self.waiter
+
+
+cdef class PythonWaiter(Waiter):
+    """Waits for a request that is written in Python, until each of its partitions has reached its offset.
+
+    The request has the attributes `partitions` and `waiter`, and a method `complete(timed_out)`.
     """
 
-    def __init__(self, timers):
-        self.timers = timers
-        self.watched = {}
-        self.ready = []
-        self.on_timeout = lambda request: self.complete(request, timed_out=True)
+    cdef object request
+    cdef list watches
+    cdef Py_ssize_t reached
 
-    def __len__(self):
-        return len({id(request) for requests in self.watched.values() for request in requests})
+    cdef Watch new_watch(self, object end_offset):
+        cdef OffsetWatch watch = OffsetWatch.__new__(OffsetWatch)
+        watch.waiter, watch.end_offset = self, end_offset
+        return watch
 
-    cpdef watch(self, request, long long timeout_ms):
-        self.add(request, request.partitions)
-        self.start_timer(request, timeout_ms)
+    cdef bint is_satisfied(self) except -1:
+        while self.reached < len(self.watches) and (<Watch>self.watches[self.reached]).watchers is None:
+            self.reached += 1
+        return self.reached == len(self.watches)
 
-    cdef int start_timer(self, request, long long timeout_ms) except -1:
-        if type(self.timers) is Timers:
-            request.timer = (<Timers>self.timers).start(timeout_ms, self.on_timeout, request)
-        else:
-            request.timer = self.timers.start(timeout_ms, self.on_timeout, request)
+    cdef int stop_watching(self) except -1:
+        cdef Watch watch
+        for watch in self.watches:
+            watch.leave()
+        self.request.waiter = self.watches = None
         return 0
 
-    cpdef complete(self, request, bint timed_out=False):
-        self.forget(request)
-        request.complete(timed_out)
-
-    cpdef forget(self, request):
-        """Removes the request without a response."""
-        timer = request.timer
-        if timer is not None:
-            timer.cancel()
-            request.timer = None
-        self.remove(request, request.partitions)
-
-    cdef int add(self, object request, dict partitions) except -1:
-        cdef dict requests
-        for topic_partition, value in partitions.items():
-            requests = self.watched.get(topic_partition)
-            if requests is None:
-                self.watched[topic_partition] = {request: value}
-            else:
-                requests[request] = value
-        return 0
-
-    cdef int remove(self, object request, dict partitions) except -1:
-        cdef dict requests
-        for topic_partition in partitions:
-            requests = self.watched.get(topic_partition)
-            if requests is not None:
-                requests.pop(request, None)
-                if not requests:
-                    del self.watched[topic_partition]
-        return 0
-
-    def on_leader_change(self, topic_partition):
-        """Completes all requests that wait for the partition. Their responses report the new state."""
-        self.complete_ready()  # They are earlier.
-        for request in list(self.watched.get(topic_partition, ())):
-            self.complete(request)
-
-    def on_offset_reached(self, topic_partition, int64_t offset):
-        """Completes the requests whose partitions have all reached their offsets."""
-        self.note_offset(topic_partition, offset)
-        self.complete_ready()
-
-    cdef bint note_offset(self, object topic_partition, int64_t offset) except -1:
-        """Ends the waits for this offset and lower ones. True if `complete_ready` has work."""
-        cdef dict partitions, requests = self.watched.get(topic_partition)
-        if requests is None:
-            return False
-        for request in [request for request, awaited in requests.items() if offset >= <int64_t>awaited]:
-            partitions = request.partitions
-            del requests[request], partitions[topic_partition]
-            if not partitions:
-                self.ready.append(request)
-        if not requests:
-            del self.watched[topic_partition]
-        return len(self.ready) > 0
-
-    cdef int complete_ready(self) except -1:
-        cdef list ready = self.ready
-        if ready:
-            self.ready = []
-            for request in ready:
-                if request.timer is not None:  # It may have timed out or lost its connection since.
-                    self.complete(request)
+    cdef int end_wait(self, bint timed_out) except -1:
+        self.request.complete(timed_out)
         return 0
 
 
 @cython.final
-cdef class FetchPurgatory(Purgatory):
-    """The fetches that wait for records. `subscriptions` are the sessions to notify of each partition.
+cdef class RecordsWaiter(PythonWaiter):
+    """Calls `on_new_data(topic_partition)` of its request for each changed partition. The request ends its own wait."""
 
-    A request also has the method `on_new_data(topic_partition)`, and in a session `on_changes(partitions)`.
-    """
+    cdef dict changed
 
-    def __init__(self, timers, dict subscriptions=None):
-        Purgatory.__init__(self, timers)
-        self.subscriptions = {} if subscriptions is None else subscriptions
-        self.sessions = {}
-        self.changed_sessions = []
-        self.changed_partitions = {}
+    def __cinit__(self):
+        self.changed = {}
+
+    cdef Watch new_watch(self, object _value):
+        cdef RecordsWatch watch = RecordsWatch.__new__(RecordsWatch)
+        watch.waiter, watch.wants_appends = self, True
+        return watch
+
+    cdef bint is_satisfied(self) except -1:
+        changed, self.changed = self.changed, {}
+        for topic_partition in changed:
+            if self.timer is not None:
+                self.request.on_new_data(topic_partition)
+        return False
+
+
+cdef class Purgatory:
+    """The waiting requests of one kind, and the watches of each partition."""
+
+    def __init__(self, timers):
+        self.timers = timers
+        self.watchers = {}
+        self.due = []
+        self.on_timeout = lambda waiter: self.finish(waiter, True)
 
     def __len__(self):
-        return len({*self.sessions, *(request for requests in self.watched.values() for request in requests)})
+        return self.size
 
-    cdef int add_fetch(self, fetch, Session session, long long timeout_ms) except -1:
-        """Watches a fetch. With a session it waits for the partitions that are subscribed."""
-        if session is not None:
-            session.delayed_fetch = fetch
-            self.sessions[fetch] = session
-        self.watch(fetch, timeout_ms)
+    cdef Watchers watchers_of(self, object topic_partition):
+        """The caller joins the list, or sets `is_kept`."""
+        cdef Watchers watchers = self.watchers.get(topic_partition)
+        if watchers is None:
+            watchers = self.watchers[topic_partition] = Watchers.__new__(Watchers)
+            watchers.table, watchers.topic_partition = self.watchers, topic_partition
+        return watchers
+
+    cdef int release(self, object topic_partition) except -1:
+        """Ends the pointer of a partition to its list, because the partition may be gone."""
+        cdef Watchers watchers = self.watchers.get(topic_partition)
+        if watchers is not None:
+            watchers.is_kept = False
+            watchers.drop_if_unused()
         return 0
 
-    cpdef forget(self, request):
-        cdef Session session = self.sessions.pop(request, None)
-        if session is not None and session.delayed_fetch is request:
-            session.delayed_fetch = None
-        Purgatory.forget(self, request)
+    cdef int begin(self, Waiter waiter, long long timeout_ms) except -1:
+        if type(self.timers) is Timers:
+            waiter.timer = (<Timers>self.timers).start(timeout_ms, self.on_timeout, waiter)
+        else:
+            waiter.timer = self.timers.start(timeout_ms, self.on_timeout, waiter)
+        self.size += 1
+        return 0
 
-    def activate(self, topic_partition):
-        """Makes the next fetch of each session read the partition."""
-        cdef FetchPartition partition
-        cdef Session session
-        for partition in list(self.subscriptions.get(topic_partition, ())):
-            session = partition.subscriber
-            session.notify(partition)
-
-    cdef bint note_change(self, topic_partition, bint is_commit) except -1:
-        """Activates the partition after an append or a commit. True if `report_changes` has work."""
-        cdef FetchPartition partition
-        cdef Session session
-        cdef Py_ssize_t slot = 0
-        cdef list subscribed = self.subscriptions.get(topic_partition)
-        while subscribed is not None and slot < len(subscribed):
-            partition = <FetchPartition>subscribed[slot]
-            session = partition.subscriber
-            # Consumers see nothing of an append before its commit.
-            if is_commit or session.is_follower:
-                session.notify(partition)
-                if session.delayed_fetch is not None:
-                    if not session.changes:
-                        self.changed_sessions.append(session)
-                    session.add_change(partition)
-            if partition.subscriber is not None:
-                slot += 1  # Otherwise another subscription has taken its place.
-        if self.watched and topic_partition in self.watched:
-            self.changed_partitions[topic_partition] = None
-        return len(self.changed_sessions) > 0 or len(self.changed_partitions) > 0
-
-    cdef int report_changes(self) except -1:
-        """Lets the waiting fetches look at their changed partitions."""
-        cdef Session session
-        cdef FetchPartition partition
-        cdef list changes, sessions = self.changed_sessions
-        cdef dict partitions = self.changed_partitions
-        if not sessions and not partitions:
+    cdef int remove(self, Waiter waiter) except -1:
+        """Ends the wait without a response, if the request waits."""
+        timer = waiter.timer
+        if timer is None:
             return 0
-        self.changed_sessions, self.changed_partitions = [], {}
-        # All sessions are reset first, because one that keeps its changes after an error is never listed again.
-        for session, changes in [(session, session.take_changes()) for session in sessions]:
-            if session.delayed_fetch is not None:
-                session.delayed_fetch.on_changes(changes)
-            elif session.is_closed:  # Its fetch is in `watched` now.
-                for partition in changes:
-                    partitions[partition.topic_partition] = None
-        for topic_partition in partitions:
-            for request in list(self.watched.get(topic_partition, ())):
-                request.on_new_data(topic_partition)
+        if type(timer) is Timer:
+            (<Timer>timer).cancel()
+        else:
+            timer.cancel()
+        waiter.timer = None
+        self.size -= 1
+        return waiter.stop_watching()
+
+    cdef int finish(self, Waiter waiter, bint timed_out) except -1:
+        """Lets the request respond, unless it has timed out or lost its connection before."""
+        if waiter.timer is not None:
+            self.remove(waiter)
+            waiter.end_wait(timed_out)
         return 0
+
+    cdef bint notify(self, Watchers watchers, Change change, int64_t offset) except -1:
+        """Tells the watches of a change. `watchers` may be None. True if `check_due` has work."""
+        cdef Waiter waiter
+        cdef Watch following, watch = None if watchers is None else watchers.first
+        while watch is not None and (change != APPENDED or watch.wants_appends):
+            following = watch.next
+            waiter = watch.on_change(change, offset)
+            if waiter is not None and not waiter.is_due:
+                waiter.is_due = True
+                push(self.due, waiter)
+            watch = following
+        return len(self.due) > 0
+
+    cdef int check_due(self) except -1:
+        """Lets the requests look at their changes, and completes each one that has waited enough."""
+        cdef Waiter waiter
+        cdef list due = self.due
+        if not due:
+            return 0
+        self.due, self.spare = [] if self.spare is None else self.spare, None
+        # All are reset first, because one that stays due after an error is never listed again.
+        for waiter in due:
+            waiter.is_due = False
+        for waiter in due:
+            if waiter.timer is not None and waiter.is_satisfied():
+                self.finish(waiter, False)
+        self.spare = due
+        return shorten(due, 0)
 
     def on_leader_change(self, topic_partition):
-        cdef FetchPartition partition
-        cdef Session session
-        self.activate(topic_partition)
-        for session in [partition.subscriber for partition in self.subscriptions.get(topic_partition, ())]:
-            if session.delayed_fetch is not None:
-                self.complete(session.delayed_fetch)
-        Purgatory.on_leader_change(self, topic_partition)
+        """Completes the requests that wait for the partition. Their responses report the new state."""
+        cdef Waiter waiter
+        cdef Watch following, watch
+        cdef list waiters = []
+        self.check_due()  # These requests are earlier.
+        cdef Watchers watchers = self.watchers.get(topic_partition)
+        watch = None if watchers is None else watchers.first
+        while watch is not None:
+            following = watch.next
+            waiters.append(watch.on_change(LEADER_CHANGED, -1))
+            watch = following
+        self.release(topic_partition)
+        for waiter in waiters:
+            if waiter is not None and waiter.timer is not None and not waiter.outlasts_leader():
+                self.finish(waiter, False)
+
+    def on_offset_reached(self, topic_partition, int64_t offset):
+        """Completes the requests whose partitions have all reached their offsets."""
+        self.notify(self.watchers.get(topic_partition), COMMITTED, offset)
+        self.check_due()
+
+    # --- requests that are written in Python (see PythonWaiter) ---
+
+    def watch(self, request, *, long long timeout_ms):
+        cdef PythonWaiter waiter = RecordsWaiter() if isinstance(self, FetchPurgatory) else PythonWaiter()
+        cdef Watch watch
+        self.forget(request)
+        waiter.request, waiter.watches = request, []
+        for topic_partition, value in request.partitions.items():
+            watch = waiter.new_watch(value)
+            watch.join(self.watchers_of(topic_partition))
+            waiter.watches.append(watch)
+        request.waiter = waiter
+        self.begin(waiter, timeout_ms)
+
+    def complete(self, request):
+        self.forget(request)
+        request.complete(False)
+
+    def forget(self, request):
+        """Removes the request without a response."""
+        if request.waiter is not None:
+            self.remove(request.waiter)
+
+
+@cython.final
+cdef class FetchPurgatory(Purgatory):
+    """The requests that wait for records, and the fetch sessions that watch partitions."""
+
+    def activate(self, topic_partition):
+        """Makes the next fetch of each session find and read the partition."""
+        self.notify(self.watchers.get(topic_partition), ALTERED, -1)
+        self.release(topic_partition)

@@ -1,3 +1,5 @@
+from cpython.dict cimport PyDict_GetItem
+from cpython.object cimport PyObject
 from libc.stdint cimport int64_t
 
 
@@ -11,3 +13,9 @@ cdef class TopicTraffic:
     cdef public int64_t failed_produces
     cdef public int64_t fetches
     cdef public int64_t failed_fetches
+
+
+cdef inline TopicTraffic traffic_of(object traffic, object topic):
+    """`traffic[topic]` of the broker's Traffic, without a call for a topic that it has."""
+    cdef PyObject *found = PyDict_GetItem(traffic, topic)
+    return traffic[topic] if found == NULL else <TopicTraffic?>found

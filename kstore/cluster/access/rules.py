@@ -32,6 +32,8 @@ class AccessRules:
         # The lengths of all prefixes that have had ACLs. Only these beginnings of a name are looked up.
         self._prefix_lengths: set[int] = set()
         self._decisions: defaultdict[Action, dict[Question, bool]] = defaultdict(dict)
+        # Rises with each change, for other caches of decisions.
+        self.version = 0
 
     def __iter__(self) -> Iterator[Acl]:
         return (acl for acls in self._acls.values() for acl in acls)
@@ -56,6 +58,7 @@ class AccessRules:
         elif pattern.pattern_type is PatternType.PREFIXED:
             self._prefix_lengths.add(len(pattern.name))
         self._decisions.clear()
+        self.version += 1
 
     def is_open(self, resource_type: ResourceType, name: str) -> bool:
         return self._is_open_without_acls and not self._covering(resource_type, name)

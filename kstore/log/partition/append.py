@@ -55,7 +55,8 @@ class AppendRules(AppendRulesCore):
         self.compression_level = config.compression_level
 
     def slow_error(self, batch: RecordBatch, now_ms: int, origin: str) -> SlowBatchError:
-        return SlowBatchError(lambda: CheckedBatch(self.check(batch, now_ms, origin), self))
+        own = RecordBatch(batch.buffer, batch.position)  # `batch` goes on to the next one of the request
+        return SlowBatchError(lambda: CheckedBatch(self.check(own, now_ms, origin), self))
 
     def check_each_record(self, batch: RecordBatch, now_ms: int) -> None:
         """Raises an error that lists the first MAX_RECORD_ERRORS invalid records (KIP-467)."""

@@ -11,6 +11,8 @@ from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.network.connection import PENDING, Request
 from kstore._native.requests.fetch import Fetch, FetchHandlerCore
 from kstore._native.requests.fetch_session import FULL_CHECK_MS, FetchPartition
+from kstore._native.requests.grants import Grants
+from kstore.cluster.access.acl import CLUSTER_NAME
 from kstore.errors import (
     NONE,
     CorruptRecordError,
@@ -41,7 +43,8 @@ FRESH_CHECK_MS = 5_000
 
 
 def create_handler(context: Context) -> "FetchHandler":
-    return FetchHandler(context)
+    may_read, may_follow = Grants(context.authorizer, READ_TOPIC), Grants(context.authorizer, CLUSTER_ACTION)
+    return FetchHandler(context, may_read=may_read, may_follow=may_follow, cluster_name=CLUSTER_NAME)
 
 
 class FetchHandler(FetchHandlerCore):
@@ -56,17 +59,16 @@ class FetchHandler(FetchHandlerCore):
         is_denied = self.context.authorizer.denial(request, CLUSTER_ACTION) is not None
         return refuse_fetch(self.context, request, payload, is_denied=is_denied)
 
-    def authorize(self, request: Request, wanted: FetchPartition) -> str | None:
-        """Requires Read on the topic, and returns the topic that is allowed.
+    def authorize(self, request: Request, wanted: FetchPartition) -> None:
+        """Requires Read on the topic.
 
         A broker needs no Read to find the last epoch or the high watermark of a log, because it gets no records.
         """
         if wanted.fetch_offset == BEYOND_LOG_END and may_be_from_broker(self.context, request):
-            return None
+            return
         if wanted.topic is None:
             raise self.missing_error(wanted)
         self.context.authorizer.require(request, READ_TOPIC, wanted.topic)
-        return wanted.topic
 
     # --- errors ---
 
@@ -97,12 +99,12 @@ class FetchHandler(FetchHandlerCore):
             raise NotLeaderOrFollowerError(f"{error}, and no in-sync replica has fetched lately") from error
 
     def add_leader_hints(
-        self, request: Request, topics: list[tuple[str | None, bytes | None, list[FetchResult]]]
+        self, request: Request, failures: list[tuple[str | None, list[FetchResult]]]
     ) -> list[NodeEndpoint]:
         """Names the current leaders in the results that were sent to a wrong one. Returns their endpoints."""
         if request.api_version < HINTS_FROM:
             return []
-        return hint_leaders(self.context, request, ((topic, results) for topic, _, results in topics))
+        return hint_leaders(self.context, request, failures)
 
     def fail(self, request: Request, error: Exception) -> None:
         fail_request(request, error)
@@ -118,15 +120,20 @@ class FetchHandler(FetchHandlerCore):
     async def _read_cold(self, fetch: Fetch, deadline_ms: int) -> None:
         def attempt(wait: bool) -> list[Warmup | None]:
             fetch.read(wait)
-            return fetch.uncached
+            return fetch.uncached or []
 
-        connection = fetch.request.connection
-        await self.context.cold_reads.until_found(fetch.uncached, attempt, is_wanted=lambda: not connection.closed)
-        if connection.closed:
-            return
-        response = fetch.respond_or_wait(deadline_ms - self.context.clock.monotonic_ms())
-        if response is not PENDING:
-            fetch.request.complete(response)
+        request, response = fetch.request, None
+        connection, clock = request.connection, self.context.clock
+        try:
+            missing = fetch.uncached or []
+            await self.context.cold_reads.until_found(missing, attempt, is_wanted=lambda: not connection.closed)
+            if not connection.closed:
+                response = fetch.respond_or_wait(deadline_ms - clock.monotonic_ms())
+        finally:
+            if response is None:
+                fetch.end()
+        if response is not None and response is not PENDING:
+            request.complete(response)
 
     # --- questions of cleaners (rule all-have-it) ---
 
@@ -141,9 +148,9 @@ class FetchHandler(FetchHandlerCore):
 
     # --- quotas of clients ---
 
-    def is_log_end_query(self, request: Request, results: list[tuple[FetchPartition, FetchResult]]) -> bool:
+    def is_log_end_query(self, request: Request, partitions: list[FetchPartition]) -> bool:
         """True if the controller asks for the last epochs of logs. It has no quota, because an election waits."""
-        is_query = bool(results) and all(wanted.fetch_offset == BEYOND_LOG_END for wanted, _ in results)
+        is_query = bool(partitions) and all(wanted.fetch_offset == BEYOND_LOG_END for wanted in partitions)
         return is_query and may_be_from_broker(self.context, request)
 
     # --- throttles (KIP-73) ---

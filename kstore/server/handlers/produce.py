@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.codec.produce_fetch import ProduceResult
 from kstore._native.network.connection import PENDING
+from kstore._native.requests.grants import Grants
 from kstore._native.requests.produce import ProduceCore, ProduceHandler, check_compression, is_transactional
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.errors import (
@@ -39,7 +40,6 @@ from kstore.errors import (
     UnsupportedCompressionTypeError,
 )
 from kstore.log.partition.append import CheckedBatch, SlowBatchError, single_batch
-from kstore.model import TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.replica.refused_batches import producer_batch, unknown_topic
@@ -84,25 +84,28 @@ refusals = RateLimitedLogger(logging.getLogger(__name__))
 
 
 class SlowAppend(NamedTuple):
-    """A batch that waits before its append. Its result goes to `results[slot]`.
+    """A batch that waits before its append.
 
     The `reason` is SlowBatchError, DiskWaitError, or the verification of its transaction by another broker.
     """
 
-    partition: Partition
-    results: list[ProduceResult]
     slot: int
-    position: int
-    size: int
+    partition: Partition
     reason: "KstoreError | Verification"
 
 
 def create_handler(context: Context) -> ProduceHandler:
-    return ProduceHandler(context, operation_type=ProduceOperation, internal_topics=INTERNAL_TOPICS)
+    return ProduceHandler(
+        context,
+        operation_type=ProduceOperation,
+        internal_topics=INTERNAL_TOPICS,
+        may_write=Grants(context.authorizer, WRITE_TOPIC),
+        may_transact=Grants(context.authorizer, WRITE_TRANSACTIONAL_ID),
+    )
 
 
 class ProduceOperation(ProduceCore):
-    __slots__ = ("topic_ids",)  # from version 13 on, one for each topic of the payload
+    __slots__ = ()
 
     # --- refusals ---
 
@@ -120,20 +123,18 @@ class ProduceOperation(ProduceCore):
         if (
             payload.transactional_id is not None
             and not authorizer.allows(request, WRITE_TRANSACTIONAL_ID, payload.transactional_id)
-            and any(is_transactional(self.buffer, *place) for _, batches in payload.topics for _, *place in batches)
+            and any(is_transactional(self.buffer, *place) for _, _, *place in payload)
             and (denial := authorizer.denial(request, WRITE_TRANSACTIONAL_ID, payload.transactional_id))
         ):
-            return {topic: denial for topic, _ in payload.topics}
+            return dict.fromkeys(payload.names, denial)
         unknown = self.denials or {}
-        for topic, _ in payload.topics:
-            if not authorizer.allows(request, WRITE_TOPIC, topic):
-                known = [name for name, _ in payload.topics if name not in unknown]
-                return unknown | authorizer.denials(request, WRITE_TOPIC, known)
-        return unknown
+        known = [name for name in payload.names if name not in unknown]
+        return unknown | authorizer.denials(request, WRITE_TOPIC, known)
 
-    def refuse(self, topic: str, index: int, position: int, size: int, error: KafkaError) -> ProduceResult:
-        self.has_failed = True
-        return refuse_batch(self.handler.context, topic, self.buffer, (index, position, size), error)
+    def refuse(self, slot: int, error: KafkaError) -> ProduceResult:
+        topic, index, position, size = self.payload[slot]
+        note_refusal(self.handler.context, topic, self.buffer, (index, position, size), error)
+        return self.fail_batch(slot, error)
 
     def check_order(self, partition: Partition, position: int, size: int) -> None:
         """Raises KafkaError if the batch would overtake a refused one (rule refused-batch-first)."""
@@ -142,13 +143,12 @@ class ProduceOperation(ProduceCore):
             stored, now_ms = partition.log, context.clock.monotonic_ms()
             context.replicas.refused_batches.check(batch, stored.producer_state, now_ms, stored.topic_id)
 
-    def on_refusal(
-        self, topic: str, index: int, partition: Partition | None, position: int, size: int, error: KafkaError
-    ) -> ProduceResult:
+    def on_refusal(self, slot: int, partition: Partition | None, error: KafkaError) -> None:
         """`refuse` for an append that has failed. It is counted, and logged if the records are lost."""
-        result = self.refuse(topic, index, position, size, error)
+        result = self.refuse(slot, error)
         if partition is None:
-            return result
+            return
+        topic, index = partition.topic_partition
         stats = self.handler.context.traffic[topic]
         stats.produces += 1
         stats.failed_produces += 1
@@ -158,15 +158,12 @@ class ProduceOperation(ProduceCore):
             refusals.log((topic, reason), logging.WARNING, message, topic, index, reason, error)
         if not isinstance(error, NO_LOG_START) or isinstance(error, DecompressionError):
             result.log_start_offset = partition.log.log_start_offset
-        return result
 
     def refuse_all(self) -> object:
         """The response to a request that may append nothing."""
-        for topic, batches in self.payload.topics:
-            results = [self.refuse(topic, *batch, self._common_refusal(topic, *batch)) for batch in batches]
-            self.topics.append((topic, results))
-        self.has_failed = True
-        return self.respond_or_wait(False)
+        for slot, batch in enumerate(self.payload):
+            self.refuse(slot, self._common_refusal(*batch))
+        return self.respond_or_wait()
 
     def _common_refusal(self, topic: str, index: int, position: int, size: int) -> KafkaError:
         """An error of a single partition comes before the common one."""
@@ -205,25 +202,17 @@ class ProduceOperation(ProduceCore):
             self.request.connection.unmute()
             return
         self.addition_error = addition.error
-        await self._append_slow_batches(self.append_all())
+        await self._append_slow_batches(self.append_all() or [])
 
     # --- batches that wait before their append ---
 
-    def defer(
-        self,
-        partition: Partition,
-        results: list[ProduceResult],
-        position: int,
-        size: int,
-        reason: "KstoreError | Verification",
-    ) -> SlowAppend:
+    def defer(self, slot: int, partition: Partition, reason: "KstoreError | Verification") -> SlowAppend:
         if isinstance(reason, DiskWaitError):
             # Start the sync now, so that those of all partitions overlap.
             self.handler.context.flusher.when_writable(partition, None)
         elif isinstance(reason, KstoreError) and not isinstance(reason, SlowBatchError):
             raise reason
-        results.append(ProduceResult(partition.topic_partition.partition))  # replaced later
-        return SlowAppend(partition, results, len(results) - 1, position, size, reason)
+        return SlowAppend(slot, partition, reason)
 
     def append_later(self, slow: list[SlowAppend]) -> object:
         # Later requests of this connection have to wait, because batches of a producer are appended in order.
@@ -237,15 +226,16 @@ class ProduceOperation(ProduceCore):
             verifications = [each.reason for each in slow if not isinstance(each.reason, KstoreError)]
             await produce_checks.ask_coordinator(self, verifications)
             for append in slow:
-                append.results[append.slot] = await self._append_slow_batch(append)
+                await self._append_slow_batch(append)
         finally:
             self.buffer = None
             self.request.connection.unmute()
         self.hold_back()
-        self._complete(self.flush_first() if self.unflushed else self.respond_or_wait(True))
+        self._complete(self.flush_first() if self.unflushed else self.respond_or_wait())
 
-    async def _append_slow_batch(self, append: SlowAppend) -> ProduceResult:
-        context, (partition, _, _, position, size, reason) = self.handler.context, append
+    async def _append_slow_batch(self, append: SlowAppend) -> None:
+        context, (slot, partition, reason) = self.handler.context, append
+        _, _, position, size = self.payload[slot]
         checked: CheckedBatch | None = None
         while True:
             try:
@@ -264,15 +254,11 @@ class ProduceOperation(ProduceCore):
                 if self.handler.has_lost_session(self.payload.acks):
                     raise session_expired()
                 self.check_order(partition, position, size)
-                now_ms = context.clock.now_ms()
-                if checked is None:
-                    return self.append(partition, self.buffer, position, size, now_ms)
-                batch = checked.batch
-                return self.append(partition, batch.buffer, batch.position, batch.size_in_bytes, now_ms, checked)
+                return self.append(slot, context.clock.now_ms(), checked)
             except (SlowBatchError, DiskWaitError) as error:
                 reason = error.with_traceback(None)  # the traceback would keep this frame and its buffers alive
             except KafkaError as error:
-                return self.on_refusal(*partition.topic_partition, partition, position, size, error)
+                return self.on_refusal(slot, partition, error)
 
     def hold_back(self) -> None:
         connection, held_writers = self.request.connection, self.handler.context.held_writers
@@ -285,7 +271,7 @@ class ProduceOperation(ProduceCore):
         """Flushes the appended records, as `flush.messages` asks. Returns PENDING, or None for acks=0."""
         assert self.unflushed is not None
         self.handler.context.flusher.flush_all(self.unflushed, self._on_flushed)
-        return self.respond_or_wait(True) if self.payload.acks == 0 else PENDING
+        return self.respond_or_wait() if self.payload.acks == 0 else PENDING
 
     def _on_flushed(self, errors: dict[Partition, KafkaError]) -> None:
         try:
@@ -294,10 +280,8 @@ class ProduceOperation(ProduceCore):
                     self.request.connection.close("a produce with acks=0 was not flushed")
                 return
             if errors:
-                for partition in errors:
-                    self.uncommitted.pop(partition.topic_partition, None)
-                self.fail_partitions({partition.topic_partition: error for partition, error in errors.items()})
-            self._complete(self.respond_or_wait(True))
+                self._fail_partitions(errors)
+            self._complete(self.respond_or_wait())
         except Exception as error:
             self.fail(error)
 
@@ -308,42 +292,41 @@ class ProduceOperation(ProduceCore):
     def fail(self, error: Exception) -> None:
         fail_request(self.request, error)
 
-    def fail_partitions(self, errors: dict[TopicPartition, KafkaError]) -> None:
-        """Sets these errors in the results that had none."""
-        self.has_failed = True
-        for topic, results in self.topics:
-            for slot, result in enumerate(results):
-                error = errors.get(TopicPartition(topic, result.partition))
-                if error is not None and not result.error_code:
-                    results[slot] = failed(result.partition, error)
+    def fail_batch(self, slot: int, error: KafkaError) -> ProduceResult:
+        errors, message = getattr(error, "record_errors", None), str(error) or None
+        result = ProduceResult(self.payload[slot][1], error.code, record_errors=errors, error_message=message)
+        self.payload.fail(slot, result)
+        return result
+
+    def _fail_partitions(self, errors: dict[Partition, KafkaError]) -> None:
+        """Sets these errors for the batches that had none."""
+        by_key: dict[tuple[str, int], KafkaError] = {each.topic_partition: error for each, error in errors.items()}
+        for slot, (topic, index, _, _) in enumerate(self.payload):
+            if (topic, index) in by_key and slot not in (self.payload.failures or ()):
+                self.fail_batch(slot, by_key[topic, index])
 
     def add_leader_hints(self) -> list[NodeEndpoint]:
         """Names the current leaders of the partitions that this broker does not lead. Returns their endpoints."""
         if self.request.api_version < HINTS_FROM:
             return []
-        return hint_leaders(self.handler.context, self.request, self.topics)
+        failures = ((self.payload[slot][0], [result]) for slot, result in (self.payload.failures or {}).items())
+        return hint_leaders(self.handler.context, self.request, failures)
 
 
-def refuse_batch(
+def note_refusal(
     context: Context, topic: str, buffer: "Buffer", place: tuple[int, int, int], error: KafkaError
-) -> ProduceResult:
-    """The result of a batch that is not appended. Every refusal goes through here, so that later batches of the
-    producer wait for this one (rule refused-batch-first). `place` is partition, position and size."""
+) -> None:
+    """Every refusal of a batch goes through here, so that later batches of the producer wait for this one (rule
+    refused-batch-first). `place` is partition, position and size."""
     index, position, size = place
     batch = producer_batch(buffer, position, size)
     if batch is not None:
         partition = context.replicas.partitions.get((topic, index))
         producers = None if partition is None else partition.log.producer_state
         context.replicas.refused_batches.add((topic, index), batch, error, producers, context.clock.monotonic_ms())
-    return failed(index, error)
 
 
 def session_expired() -> NotLeaderOrFollowerError:
     return NotLeaderOrFollowerError(
         "the ZooKeeper session has expired or a disk hangs, another broker may be the leader"
     )
-
-
-def failed(index: int, error: KafkaError) -> ProduceResult:
-    errors = getattr(error, "record_errors", None)
-    return ProduceResult(index, error.code, record_errors=errors, error_message=str(error) or None)

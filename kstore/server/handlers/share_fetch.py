@@ -27,7 +27,6 @@ from kstore.protocol.messages.share_fetch import ShareFetchResponse as Response
 from kstore.server.context import Context
 from kstore.server.handlers.share_acknowledge import ShareRequest, identify
 from kstore.server.requests.cold_reads import warm_all
-from kstore.server.requests.purgatory import Timer
 from kstore.server.responses.respond import error_fields, respond, run_for
 from kstore.server.shares.sessions import OPENING_EPOCH, Session
 from kstore.server.shares.share_partition import SharePartition
@@ -90,7 +89,7 @@ class Fetch(ShareRequest):
     def __init__(self, context: Context, request: Request, session: Session, asked: ShareFetchRequest) -> None:
         super().__init__(context, request, session)
         self.partitions: dict[TopicPartition, SharePartition] = {}
-        self.timer: Timer | None = None
+        self.waiter: object = None  # set by the purgatory
         self._asked = asked
         self._deadline_ms = context.clock.monotonic_ms() + asked.max_wait_ms
         self._max_bytes = min(asked.max_bytes, context.config.fetch_max_bytes, MAX_RESPONSE_BYTES)

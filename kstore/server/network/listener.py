@@ -29,6 +29,7 @@ from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import is_kept
 from kstore.server.network.binding import LOCALHOST, listening_sockets
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
+from kstore.server.network.event_loop import BrokerLoop
 from kstore.server.network.old_clients import OldClientError, OldClients
 
 if TYPE_CHECKING:
@@ -85,8 +86,8 @@ class Listeners:
         self._dispatch = dispatch
         self._end_turn = end_turn
         self._turns = Turns(loop=loop, end_turn=end_turn)
-        # Watches the sockets of all clients, from the first one on.
         self._poller: Poller | None = None
+        self._is_closed = False
         self._readers = readers
         self._on_closed = on_closed
         self._limits = ConnectionLimits()
@@ -101,6 +102,14 @@ class Listeners:
     def request_memory(self) -> int:
         """Bytes of buffers that unfinished requests hold."""
         return self._budget.used
+
+    def poller(self) -> Poller | None:
+        """The poller for the sockets of clients and followers. None once the listeners are closed."""
+        if self._poller is None and not self._is_closed:
+            self._poller = Poller(self._loop, self._turns)
+            if isinstance(self._loop, BrokerLoop):
+                self._loop.sleep_in(self._poller)
+        return self._poller
 
     def secure(self, listeners: "SecuredListeners", find_credential: "FindCredential") -> None:
         """Creates the authenticator. To be called before `accept_all` if a listener has TLS or SASL."""
@@ -167,11 +176,14 @@ class Listeners:
         self._sockets.clear()
 
     def close(self) -> None:
+        self._is_closed = True
         self.stop_accepting()
         if self.authenticator is not None:
             self.authenticator.close()
         self.close_connections()
         if self._poller is not None:
+            if isinstance(self._loop, BrokerLoop):
+                self._loop.sleep_in(None)
             self._poller.close()
             self._poller = None
 
@@ -285,13 +297,11 @@ class Listeners:
         self, client: socket.socket, peer: tuple[str, int], listener: str, tls: "TlsStream | None" = None
     ) -> Connection:
         """Creates the connection for an accepted socket. It reads nothing before its `open`."""
-        if self._poller is None:
-            self._poller = Poller(self._loop, self._turns)
         connection = Connection(
             sock=client,
             peer=peer,
             listener_name=listener,
-            loop=self._poller,
+            loop=self.poller() or self._loop,
             dispatch=self._dispatch,
             turns=self._turns,
             readers=self._readers,

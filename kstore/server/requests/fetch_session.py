@@ -1,13 +1,9 @@
 """Creates and evicts fetch sessions (FetchSession.scala). `_native/requests/fetch_session.pyx` explains them."""
 
 import os
-from typing import TYPE_CHECKING
 
 from kstore._native.codec.produce_fetch import NO_SESSION
-from kstore._native.requests.fetch_session import MAX_INT32, NO_REPLICA, FetchPartition, FetchSessionCacheCore, Session
-
-if TYPE_CHECKING:
-    from kstore._native.requests.fetch_session import PartitionKey, Replica
+from kstore._native.requests.fetch_session import MAX_INT32, FetchSessionCacheCore, Session
 
 # A session younger than this is not evicted for a larger one. A session unused for longer is evicted for any other
 # (FetchSession.scala).
@@ -27,40 +23,25 @@ class FetchSessionCache(FetchSessionCacheCore):
         self._full_for = 0
         self._full_until_ms = 0
 
-    def create(
-        self,
-        partitions: "dict[PartitionKey, FetchPartition]",
-        *,
-        uses_topic_ids: bool,
-        replica: "Replica" = NO_REPLICA,
-        monotonic_ms: int,
-    ) -> int:
-        """Returns the id of a new session for these partitions, or NO_SESSION if there is no room."""
-        is_follower = replica != NO_REPLICA
-        if is_follower:
-            self._close_old_sessions_of(replica, monotonic_ms)
-        if not partitions or not self._make_room(len(partitions), is_follower, monotonic_ms):
-            return NO_SESSION
+    def add(self, session: Session, monotonic_ms: int) -> None:
+        """Gives the session of a full fetch an id, if there is room for it."""
+        if session.is_follower:
+            self._close_older_than(session, monotonic_ms)
+        if not session.size or not self._make_room(session.size, session.is_follower, monotonic_ms):
+            return
         session_id = NO_SESSION
         while session_id == NO_SESSION or session_id in self.sessions:
             session_id = int.from_bytes(os.urandom(4), "big") & MAX_INT32
-        self.sessions[session_id] = Session(
-            session_id,
-            partitions,
-            replica=replica,
-            subscriptions=self.subscriptions,
-            uses_topic_ids=uses_topic_ids,
-            monotonic_ms=monotonic_ms,
-        )
-        return session_id
+        session.begin(session_id, monotonic_ms)
+        self.sessions[session_id] = session
 
-    def _close_old_sessions_of(self, replica: "Replica", monotonic_ms: int) -> None:
+    def _close_older_than(self, new: Session, monotonic_ms: int) -> None:
         """Closes a follower's unused sessions and its sessions of earlier registrations, because only a session of a
         follower would evict them.
         """
         for session in list(self.sessions.values()):
-            if session.replica[0] == replica[0]:
-                is_earlier = session.replica[1] < replica[1]
+            if session.replica_id == new.replica_id:
+                is_earlier = session.replica_epoch < new.replica_epoch
                 if is_earlier or monotonic_ms - session.used_ms > FOLLOWER_SESSION_TIMEOUT_MS:
                     self.close(session.id)
 
@@ -86,8 +67,8 @@ class FetchSessionCache(FetchSessionCacheCore):
     def _find_victim(self, size: int, is_follower: bool, monotonic_ms: int) -> Session | None:
         consumers = [session for session in self.sessions.values() if not session.is_follower]
         if is_follower and consumers:
-            return min(consumers, key=lambda session: len(session.partitions))
+            return min(consumers, key=lambda session: session.size)
         candidates = self.sessions.values() if is_follower else consumers
         old = [session for session in candidates if monotonic_ms - session.created_ms > EVICTION_MS]
-        victim = min(old, key=lambda session: len(session.partitions), default=None)
-        return None if victim is None or len(victim.partitions) > size else victim
+        victim = min(old, key=lambda session: session.size, default=None)
+        return None if victim is None or victim.size > size else victim

@@ -5,15 +5,10 @@ after its timeout, or when the leader changes (DelayedProduce.scala, DelayedFetc
 """
 
 from collections.abc import Callable
-from typing import Protocol
 
 from kstore._native.requests import purgatory as native
 from kstore._native.requests.purgatory import FetchPurgatory as FetchPurgatory
 from kstore.model import TopicPartition
-
-
-class Timer(Protocol):
-    def cancel(self) -> object: ...
 
 
 class DelayedRequest:
@@ -22,12 +17,12 @@ class DelayedRequest:
     `partitions` has the offset that each partition waits for. `complete(timed_out)` sends the response.
     """
 
-    __slots__ = ("complete", "partitions", "timer")
+    __slots__ = ("complete", "partitions", "waiter")
 
     def __init__(self, partitions: dict[TopicPartition, int], complete: Callable[[bool], None]) -> None:
         self.partitions = partitions
         self.complete = complete
-        self.timer: Timer | None = None
+        self.waiter: object = None  # set by the purgatory
 
 
 class ProducePurgatory(native.Purgatory):
@@ -47,5 +42,5 @@ class DeletePurgatory(native.Purgatory):
         self._low_watermark = low_watermark
 
     def on_low_watermark(self, topic_partition: TopicPartition) -> None:
-        if self.watched.get(topic_partition):
+        if self.watchers.get(topic_partition):
             self.on_offset_reached(topic_partition, self._low_watermark(topic_partition))

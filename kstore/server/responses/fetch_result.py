@@ -30,13 +30,15 @@ def refuse_fetch(context: Context, request: Request, payload: FetchPayload, *, i
         return encode_fetch_response(request.correlation_id, request.api_version, 0, code, NO_SESSION, [])
     denial = TopicAuthorizationError("a follower needs ClusterAction on the cluster") if is_denied else None
     topics = []
-    for name, topic_id, partitions in payload.topics:
-        topic = name or context.topics.name_of(topic_id)
+    for key, partitions in payload.topics:
+        topic = context.topics.name_of(key) if payload.uses_topic_ids else key
         results = [
-            error_result(each.partition, denial or _refusal(context, topic, each.partition, each.current_leader_epoch))
+            error_result(
+                each["partition"], denial or _refusal(context, topic, each["partition"], each["current_leader_epoch"])
+            )
             for each in partitions
         ]
-        topics.append((name, topic_id, results))
+        topics.append((key, key, results))
     return encode_fetch_response(request.correlation_id, request.api_version, 0, NONE, NO_SESSION, topics)
 
 

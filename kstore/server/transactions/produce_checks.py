@@ -23,10 +23,10 @@ def add_partitions(operation: ProduceCore) -> "Addition | None":
     context, payload, buffer = operation.handler.context, operation.payload, operation.buffer
     found = [
         (partition, position)
-        for topic, batches in payload.topics
-        if topic not in (operation.denials or ()) and topic not in INTERNAL_TOPICS
-        for index, position, size in batches
-        if (partition := context.replicas.partitions.get((topic, index))) is not None
+        for topic, index, position, size in payload
+        if topic not in (operation.denials or ())
+        and topic not in INTERNAL_TOPICS
+        and (partition := context.replicas.partitions.get((topic, index))) is not None
         and is_transactional(buffer, position, size)
     ]
     if not found or payload.transactional_id is None:

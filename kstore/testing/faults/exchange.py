@@ -13,7 +13,7 @@ from kstore.protocol.error_responses.targets import Target
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import Message
 from kstore.replica.refused_batches import unknown_topic
-from kstore.server.handlers.produce import refuse_batch
+from kstore.server.handlers.produce import note_refusal
 from kstore.server.responses.respond import respond
 from kstore.testing.faults.fault import DELAY, ERROR, NO_ANSWER, WRONG_CHECKSUM, Fault, FaultList
 from kstore.testing.faults.frames import Frame, decode_response
@@ -168,4 +168,4 @@ class Exchange:
             topic = target.topic or unknown_topic(target.elements[0].topic_id)
             assert target.partition is not None
             records = target.elements[-1].records or b""
-            refuse_batch(self._request.context, topic, records, (target.partition, 0, len(records)), error)
+            note_refusal(self._request.context, topic, records, (target.partition, 0, len(records)), error)

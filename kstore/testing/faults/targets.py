@@ -51,7 +51,7 @@ class DecodedRequest:
             for topic in body.forgotten_topics_data
             for index in topic.partitions
         }
-        for each in session.partitions.values():
+        for each in session.partitions:
             if (each.topic, each.partition) not in forgotten:
                 name = {"topic_id": each.topic_id} if session.uses_topic_ids else {"topic": each.topic}
                 yield kind.FetchTopic(**name, partitions=[kind.FetchPartition(partition=each.partition)])

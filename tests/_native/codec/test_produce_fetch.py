@@ -4,7 +4,7 @@ import random
 import struct
 import tracemalloc
 from contextlib import suppress
-from operator import attrgetter
+from operator import itemgetter
 from typing import Any
 
 import pytest
@@ -32,7 +32,7 @@ every_request = pytest.mark.parametrize(
 MIB = 1 << 20
 
 
-FETCH_FIELDS = attrgetter(
+FETCH_FIELDS = itemgetter(
     "partition", "current_leader_epoch", "fetch_offset", "last_fetched_epoch", "log_start_offset", "max_bytes"
 )
 
@@ -41,38 +41,32 @@ def by_hand(request_class: type[Message], data: bytes, version: int, position: i
     """Returns the fields from the hand-written decoder, with records as bytes."""
     if request_class is FetchRequest:
         fetch = produce_fetch.decode_fetch(data, position, len(data), version)
-        names = [name for name in dir(fetch) if not name.startswith("_")]
-        topics = [(name, topic_id, list(map(FETCH_FIELDS, fields))) for name, topic_id, fields in fetch.topics]
+        names = [name for name in dir(fetch) if not name.startswith(("_", "uses_"))]
+        topics = [(key, list(map(FETCH_FIELDS, fields))) for key, fields in fetch.topics]
         return {name: getattr(fetch, name) for name in names} | {"topics": topics}
     produce = produce_fetch.decode_produce(data, position, len(data), version)
-    topics = [
-        (
-            name,
-            [(index, data[start : start + size] if size >= 0 else None) for index, start, size in partitions],
-        )
-        for name, partitions in produce.topics
-    ]
     return {
         "transactional_id": produce.transactional_id,
         "acks": produce.acks,
         "timeout_ms": produce.timeout_ms,
-        "topics": topics,
+        "topics": produce.keys,
+        "batches": [(key, index, data[at : at + size] if size >= 0 else None) for key, index, at, size in produce],
     }
 
 
 def by_table(request: Any, version: int) -> dict[str, Any]:
     """The same, from the message that the table decoded."""
     if type(request) is ProduceRequest:
+        keys = [topic.topic_id if version >= 13 else topic.name for topic in request.topic_data]
         return {
             "transactional_id": request.transactional_id,
             "acks": request.acks,
             "timeout_ms": request.timeout_ms,
-            "topics": [
-                (
-                    topic.topic_id if version >= 13 else topic.name,
-                    [(partition.index, partition.records) for partition in topic.partition_data],
-                )
-                for topic in request.topic_data
+            "topics": keys,
+            "batches": [
+                (key, partition.index, partition.records)
+                for key, topic in zip(keys, request.topic_data, strict=True)
+                for partition in topic.partition_data
             ],
         }
     has_state = version >= 15
@@ -89,7 +83,7 @@ def by_table(request: Any, version: int) -> dict[str, Any]:
         "rack_id": request.rack_id,
         "topics": [
             (
-                *named(topic, version),
+                named(topic, version),
                 [
                     (
                         partition.partition,
@@ -104,12 +98,12 @@ def by_table(request: Any, version: int) -> dict[str, Any]:
             )
             for topic in request.topics
         ],
-        "forgotten": [(*named(topic, version), topic.partitions) for topic in request.forgotten_topics_data],
+        "forgotten": [(named(topic, version), topic.partitions) for topic in request.forgotten_topics_data],
     }
 
 
-def named(topic: Any, version: int) -> tuple[str | None, bytes | None]:
-    return (None, topic.topic_id) if version >= 13 else (topic.topic, None)
+def named(topic: Any, version: int) -> str | bytes:
+    return topic.topic_id if version >= 13 else topic.topic
 
 
 @every_request
@@ -218,7 +212,7 @@ def test_a_fetch_of_ten_thousand_partitions_is_no_crowd() -> None:
     partitions = [FetchRequest.FetchPartition(partition=index, partition_max_bytes=1 << 20) for index in range(100)]
     topics = [FetchRequest.FetchTopic(topic=f"orders-{index}", partitions=partitions) for index in range(100)]
     data = FetchRequest(topics=topics).encode(12)
-    assert sum(len(topic[2]) for topic in produce_fetch.decode_fetch(data, 0, len(data), 12).topics) == 10_000
+    assert sum(len(topic[1]) for topic in produce_fetch.decode_fetch(data, 0, len(data), 12).topics) == 10_000
 
 
 # --- answers
@@ -230,6 +224,27 @@ def pair(struct_value: Any, first: str, second: str) -> tuple[int, int]:
 
 def endpoints_of(response: Any) -> list[tuple[int, str, int, str | None]]:
     return [(node.node_id, node.host, node.port, node.rack) for node in response.node_endpoints]
+
+
+def payload_for(version: int, topics: Any) -> Any:
+    """The decoded request that has these results."""
+    data = ProduceRequest(
+        topic_data=[
+            ProduceRequest.TopicProduceData(
+                **{"topic_id" if version >= 13 else "name": key},
+                partition_data=[ProduceRequest.PartitionProduceData(index=each.partition) for each in results],
+            )
+            for key, results in topics
+        ]
+    ).encode(version)
+    return produce_fetch.decode_produce(data, 0, len(data), version)
+
+
+def encode_produce_response(correlation_id: int, version: int, topics: Any, *rest: Any) -> bytes:
+    payload = payload_for(version, topics)
+    for slot, result in enumerate(result for _, results in topics for result in results):
+        payload.fail(slot, result)
+    return payload.encode_response(correlation_id, *rest)
 
 
 def produce_frame(response: Any, correlation_id: int, version: int) -> bytes:
@@ -252,9 +267,7 @@ def produce_frame(response: Any, correlation_id: int, version: int) -> bytes:
         )
         for topic in response.responses
     ]
-    return produce_fetch.encode_produce_response(
-        correlation_id, version, topics, response.throttle_time_ms, endpoints_of(response)
-    )
+    return encode_produce_response(correlation_id, version, topics, response.throttle_time_ms, endpoints_of(response))
 
 
 class Slice:
@@ -364,18 +377,16 @@ def test_an_answer_of_two_gib_or_more_is_refused() -> None:
 def test_leader_hints_are_left_out_where_the_version_has_no_room() -> None:
     produced = [("t", [ProduceResult(0, 6, -1, -1, -1, None, None, (2, 7))])]
     nodes = [(2, "host", 9092, None)]
-    assert produce_fetch.encode_produce_response(1, 9, produced, 0, nodes) == produce_fetch.encode_produce_response(
+    assert encode_produce_response(1, 9, produced, 0, nodes) == encode_produce_response(
         1, 9, [("t", [ProduceResult(0, 6, -1, -1, -1, None, None, None)])]
     )
-    assert len(produce_fetch.encode_produce_response(1, 10, produced, 0, nodes)) > 60
+    assert len(encode_produce_response(1, 10, produced, 0, nodes)) > 60
 
 
 @pytest.mark.parametrize("version", [-1, 0, 1, 2, 14])
 def test_versions_of_produce_that_are_not_spoken_are_refused(version: int) -> None:
     with pytest.raises(UnsupportedVersionError):
         produce_fetch.decode_produce(bytes(64), 0, 64, version)
-    with pytest.raises(UnsupportedVersionError):
-        produce_fetch.encode_produce_response(0, version, [])
 
 
 @pytest.mark.parametrize("version", [-1, 0, 3, 19])
@@ -389,7 +400,13 @@ def test_versions_of_fetch_that_are_not_spoken_are_refused(version: int) -> None
 @pytest.mark.parametrize("wrong", [(0,), (0,) * 9, ("x", 0, 0, 0, 0, None, None, None), 5])
 def test_a_result_of_the_wrong_shape_is_an_error_not_an_answer(wrong: Any) -> None:
     with pytest.raises((TypeError, ValueError)):
-        produce_fetch.encode_produce_response(0, 9, [("t", [wrong])])
+        payload_for(9, [("t", [ProduceResult(0)])]).fail(0, wrong)
+
+
+@pytest.mark.parametrize("slot", [-1, 1, 1 << 40])
+def test_slot_outside_the_request_is_refused(slot: int) -> None:
+    with pytest.raises(IndexError):
+        payload_for(9, [("t", [ProduceResult(0)])]).fail(slot, ProduceResult(0))
 
 
 # --- names that come again
@@ -397,7 +414,7 @@ def test_a_result_of_the_wrong_shape_is_an_error_not_an_answer(wrong: Any) -> No
 
 def test_a_topic_name_that_comes_again_is_the_same_str() -> None:
     data = ProduceRequest(topic_data=[ProduceRequest.TopicProduceData(name="orders")]).encode(9)
-    names = {id(produce_fetch.decode_produce(data, 0, len(data), 9).topics[0][0]) for _ in range(10)}
+    names = {id(produce_fetch.decode_produce(data, 0, len(data), 9).names[0]) for _ in range(10)}
     assert len(names) == 1
 
 
@@ -407,7 +424,7 @@ def test_names_that_meet_in_the_table_of_known_names_stay_apart() -> None:
     for _ in range(20_000):
         name = "".join(rng.choices(alphabet, k=rng.choice((0, 1, 2, 7, 8, 9, 20, 260))))
         data = ProduceRequest(topic_data=[ProduceRequest.TopicProduceData(name=name)]).encode(9)
-        assert produce_fetch.decode_produce(data, 0, len(data), 9).topics[0][0] == name
+        assert produce_fetch.decode_produce(data, 0, len(data), 9).names[0] == name
 
 
 # --- request headers
@@ -483,9 +500,7 @@ def test_nothing_is_kept_of_what_was_decoded_or_refused() -> None:
             produce_fetch.decode_fetch(data, 0, len(data), 12)
             with suppress(InvalidRequestError):
                 produce_fetch.decode_fetch(data, 0, len(data) - 1, 12)
-            produce_fetch.encode_produce_response(
-                1, 9, [("t" * 300, [ProduceResult(0, 0, 1 << 40, -1, 0, None, "e", None)] * 50)]
-            )
+            encode_produce_response(1, 9, [("t" * 300, [ProduceResult(0, 0, 1 << 40, -1, 0, None, "e", None)] * 50)])
 
     work()
     tracemalloc.start()

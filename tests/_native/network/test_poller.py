@@ -17,11 +17,12 @@ from tests._native.network.test_connection import answer, frame
 class Polled:
     """A poller on an event loop, and what happened."""
 
-    def __init__(self):
-        self.loop = asyncio.new_event_loop()
+    def __init__(self, loop=None):
+        self.loop = loop or asyncio.new_event_loop()
         self.loop.set_exception_handler(lambda loop, context: self.events.append(str(context["exception"])))
         self.events = []
-        self.turns = Turns(loop=self.loop, end_turn=lambda: self.events.append("end"))
+        self.end_turn = lambda: self.events.append("end")
+        self.turns = Turns(loop=self.loop, end_turn=lambda: self.end_turn())
         self.poller = Poller(self.loop, self.turns)
         self.sockets = []
         self.connections = []

@@ -184,6 +184,17 @@ def test_waiting_fetch_gets_no_records_after_its_acl_was_deleted(secured, admin,
     assert [(each.error_code, each.records) for each in alice.receive().responses[0].partitions] == [(29, b"")]
 
 
+def test_remembered_grant_holds_only_for_its_user_and_topic_and_ends_with_its_acl(admin, alice):
+    for topic in ("orders", "other"):
+        admin.create_topic(topic)
+        assert admin.produce(topic, batch(b"v")).error_code == 0
+    create_acls(admin, [acl("alice", "Write Topic orders")])
+    assert [alice.produce(topic, batch(b"v")).error_code for topic in ("orders", "other") * 2] == [0, 29] * 2
+    assert alice.fetch("orders", 0).error_code == 29
+    delete_acls(admin)
+    assert alice.produce("orders", batch(b"v")).error_code == 29
+
+
 def test_open_transaction_takes_no_batch_of_a_client_without_its_id(admin, alice):
     admin.create_topic("orders")
     create_acls(admin, [acl("alice", "Write Topic orders")])

@@ -7,6 +7,7 @@ from contextlib import closing
 import pytest
 import uvloop
 
+from kstore._native.codec.client_connection import Requester
 from kstore.cli.clients.pool import Pool
 from kstore.client.broker_client import BrokerClient
 from kstore.clock import ManualClock
@@ -42,6 +43,11 @@ def count(broker: Broker, name: str) -> float:
     metrics = broker.call(lambda app: list(collect(app.context, app.listeners)))
     (family,) = (each for each in metrics if each.name.endswith(name))
     return sum(sample.value for sample in family.samples)
+
+
+class Asking(Requester):
+    def __init__(self, next_request) -> None:
+        self.next_request = next_request
 
 
 @pytest.fixture
@@ -198,7 +204,7 @@ def test_broker_client_renews_on_the_same_connection(
                 responses.append(response)
                 return METADATA if len(responses) < 6 else None
 
-            await client.ask_series(METADATA, 9, next_request, timeout_ms=30_000)
+            await client.ask_series(METADATA, 9, Asking(next_request), timeout_ms=30_000)
             assert [len(each.brokers) for each in responses] == [1] * 6
             assert not alter_broker(broker.connect(), 1, {PLAIN_JAAS: jaas("PLAIN", "changed")})
             with pytest.raises(BrokerUnreachableError, match=r"failed re-authentication .* Invalid username"):
@@ -255,7 +261,7 @@ def test_broker_client_uses_the_current_login(
     async def use() -> None:
         with closing(BrokerClient.to(endpoint, lambda _: security, client_id="test")) as client:
             if is_series:
-                await client.ask_series(METADATA, 9, rotate_once, timeout_ms=30_000)
+                await client.ask_series(METADATA, 9, Asking(rotate_once), timeout_ms=30_000)
             else:
                 rotate_once(await client.ask(METADATA, 9, timeout_ms=30_000))
             await asyncio.gather(*(client.ask(METADATA, 9, timeout_ms=30_000) for _ in range(2)))

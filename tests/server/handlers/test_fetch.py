@@ -554,12 +554,16 @@ def test_a_fetch_whose_client_has_gone_waits_no_longer(broker, client):
     client.create_topic("nobody.waits")
     with broker.connect() as other:
         other.send(fetch_request({("nobody.waits", 0): 0}, min_bytes=1, max_wait_ms=2**31 - 1), 12)
-        broker.wait_for(lambda app: ("nobody.waits", 0) in app.context.effects.fetches.watched)
-    broker.wait_for(lambda app: ("nobody.waits", 0) not in app.context.effects.fetches.watched)
+        broker.wait_for(lambda app: watches_on(app, "nobody.waits") == 1)
+    broker.wait_for(lambda app: watches_on(app, "nobody.waits") == len(app.context.effects.fetches) == 0)
+
+
+def watches_on(app, topic):
+    return len(app.context.effects.fetches.watchers.get((topic, 0), ()))
 
 
 def waiters_on_both(app):
-    return len(app.context.effects.fetches.watched.get(("both.wait", 0), ()))
+    return watches_on(app, "both.wait")
 
 
 def test_fetch_that_fails_does_not_keep_others_waiting(broker, client, monkeypatch):
@@ -578,6 +582,6 @@ def test_fetch_that_fails_does_not_keep_others_waiting(broker, client, monkeypat
             return read(log, *arguments)
 
         monkeypatch.setattr(PartitionLog, "read", fail_once)
-        assert client.produce("both.wait", batch(b"x")).error_code == 0
+        assert client.produce("both.wait", batch(b"too large for the ring" * 1000)).error_code == 0
         assert first.receive().error_code == UnknownServerError.code
         assert len(second.receive().responses[0].partitions[0].records) > 0

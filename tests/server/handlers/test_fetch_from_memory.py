@@ -12,9 +12,7 @@ from itertools import count
 import pytest
 
 from kstore import errors
-from kstore._native.log.log import LogCore
 from kstore.log.partition.append import COORDINATOR
-from kstore.log.partition.partition_log import LOG_END, PartitionLog
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from tests.fix_broker import batch, fetch_request, records_in
@@ -28,25 +26,21 @@ UNKNOWN_TOPIC_ID = errors.UnknownTopicIdError.code
 
 
 @pytest.fixture
-def tell_twice(broker, monkeypatch):
+def tell_twice(broker):
     """Tells a story with and without memory, and compares. Returns the number of reads that memory served."""
 
     def tell_once(tale, *, uses_memory):
-        from_memory = []
-
-        def read(log, fetch_offset, max_bytes, upper_bound=LOG_END, min_one_message=True, wait=True, recent=None):
-            recent = recent if uses_memory else None
-            data = LogCore.read(log, fetch_offset, max_bytes, upper_bound, min_one_message, wait, recent)
-            from_memory.append(data.size > 0 and isinstance(data.records, bytes))
-            return data
-
-        with closing(Story(broker)) as story, monkeypatch.context() as patch:
-            patch.setattr(PartitionLog, "read", read)
+        with closing(Story(broker)) as story:
             # A log keeps its appends in memory from its first fetch on.
             story.fetch({0: 0, 1: 0, 2: 0})
-            assert len(from_memory) >= 3, "the native fetch calls the replaced method"
-            tale(story)
-            return (story.comparable_frames(), story.counters()), sum(from_memory)
+            ring = broker.call(lambda app: app.context.replicas.get(story.topic, 0).log.recent)
+            reads, largest_kept = ring.reads, ring.largest_kept
+            ring.largest_kept = largest_kept if uses_memory else 0
+            try:
+                tale(story)
+            finally:
+                ring.largest_kept = largest_kept
+            return (story.comparable_frames(), story.counters()), ring.reads - reads
 
     def tell(tale):
         outcome, from_memory = tell_once(tale, uses_memory=True)

@@ -14,7 +14,6 @@ import pytest
 from kstore._native.codec.produce_fetch import FINAL_EPOCH, NO_SESSION
 from kstore._native.network.connection import PENDING, Connection, Request, Turns
 from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.requests.fetch import has_nothing_new
 from kstore._native.requests.fetch_session import FULL_CHECK_MS, NOT_COMPARED
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
@@ -75,9 +74,10 @@ class Leader:
         logs: Any = SimpleNamespace()
         self.replicas = ReplicaManager(logs, broker_id=1)
         self.partitions = self.replicas.partitions
-        self.partitions.update({key: self._open(directory, key) for key in map(place, range(MANY))})
+        for number in range(MANY):
+            self.replicas.add(self._open(directory, place(number)))
         self.sessions = FetchSessionCache(10)
-        self.fetches = FetchPurgatory(self.timers, self.sessions.subscriptions)
+        self.fetches = FetchPurgatory(self.timers)
         deletes = DeletePurgatory(self.timers, lambda key: self.partitions[key].low_watermark)
         self.effects = Effects(ProducePurgatory(self.timers), self.fetches, deletes, {})
         self.context: Any = SimpleNamespace(
@@ -264,7 +264,7 @@ def looks(leader: Leader, monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
     def noted(*arguments: Any) -> Any:
         opened = open_session(*arguments)
-        found.extend(each.partition for each in opened.in_order())
+        found.extend(each.partition for each in opened.active())
         return opened
 
     monkeypatch.setattr(FetchSessionCache, "open", noted)
@@ -459,7 +459,7 @@ def test_a_removed_partition_is_reported_to_a_fetch_whose_partitions_are_idle(le
     follower = settled(leader, 2)
     asking = follower.ask()
     effects = leader.partitions[place(7)].resign()
-    leader.partitions.pop(place(7)).log.close()
+    leader.replicas.remove(place(7)).log.close()
     leader.effects.deliver(effects)
     assert {number: each.error_code for number, each in follower.told(asking).items()} == {7: 3}
 
@@ -485,7 +485,7 @@ def test_records_of_a_lost_response_are_sent_again(leader: Leader, looks: list[i
 
 
 def heard_of(leader: Leader) -> set[int]:
-    return {number for _, number in leader.sessions.subscriptions}
+    return {number for (_, number), watchers in leader.fetches.watchers.items() if len(watchers)}
 
 
 def test_a_session_subscribes_to_its_partitions_until_it_ends(leader: Leader) -> None:
@@ -558,34 +558,36 @@ def test_a_follower_that_asks_with_another_epoch_is_compared_again(leader: Leade
     assert {number: each.diverging_epoch.end_offset for number, each in first.fetch().items()} == {7: 0}
 
 
-# Each entry breaks one of the conditions for an idle partition.
-NEWS: dict[str, Callable[[Leader, Partition, Any, Any], object]] = {
-    "it is led no more": lambda leader, partition, want, asked: partition.resign(),
-    "there are records": lambda leader, partition, want, asked: leader.append(7),
-    "the epoch is not ours": lambda leader, partition, want, asked: setattr(want, "current_leader_epoch", EPOCH - 1),
-    "the watermark is not told": lambda leader, partition, want, asked: setattr(want, "sent_high_watermark", -1),
-    "the log's start is not told": lambda leader, partition, want, asked: setattr(want, "sent_log_start_offset", -1),
-    "it is not in sync": lambda leader, partition, want, asked: setattr(partition.leader, "isr", frozenset({1, 3})),
-    "its end is not known": lambda leader, partition, want, asked: setattr(
-        partition.leader.followers[2], "end_offset", -1
+# Each entry breaks one of the conditions for an idle partition. It gets the follower, the partition, and the entry of
+# the session.
+NEWS: dict[str, Callable[[Follower, Partition, Any], object]] = {
+    "it is led no more": lambda follower, partition, want: partition.resign(),
+    "there are records": lambda follower, partition, want: follower.leader.append(7),
+    "the epoch is not ours": lambda follower, partition, want: setattr(partition.leader, "epoch", EPOCH + 1),
+    "the watermark is not told": lambda follower, partition, want: setattr(want, "sent_high_watermark", -1),
+    "the log's start is not told": lambda follower, partition, want: setattr(want, "sent_log_start_offset", -1),
+    "it is not in sync": lambda follower, partition, want: setattr(partition.leader, "isr", frozenset({1, 3})),
+    "its end is not known": lambda follower, partition, want: setattr(partition.leader.followers[2], "end_offset", -1),
+    "it began anew": lambda follower, partition, want: setattr(partition.leader.followers[2], "broker_epoch", 69),
+    "its log's start is not known": lambda follower, partition, want: setattr(
+        partition.leader.followers[2], "log_start_offset", 3
     ),
-    "it began anew": lambda leader, partition, want, asked: setattr(asked, "replica_epoch", 71),
-    "its log's start is not known": lambda leader, partition, want, asked: setattr(want, "log_start_offset", 3),
-    "the logs are not compared": lambda leader, partition, want, asked: setattr(want, "compared_epoch", NOT_COMPARED),
-    "it is another topic": lambda leader, partition, want, asked: setattr(want, "topic_id", bytes(16)),
-    "the disk is gone": lambda leader, partition, want, asked: setattr(partition.log.log_dir, "failure", "gone"),
+    "the logs are not compared": lambda follower, partition, want: setattr(want, "compared_epoch", NOT_COMPARED),
+    "the disk is gone": lambda follower, partition, want: setattr(partition.log.log_dir, "failure", "gone"),
 }
 
 
-@pytest.mark.parametrize("news", NEWS)
-def test_a_partition_is_idle_only_if_nothing_has_changed(leader: Leader, news: str) -> None:
-    settled(leader, 2)
+@pytest.mark.parametrize("news", [*NEWS, None])
+def test_a_partition_is_idle_only_if_nothing_has_changed(leader: Leader, news: str | None) -> None:
+    """A read of the partition shows in the response, or in the leader's time of the last activity."""
+    follower = settled(leader, 2)
     ((_, session),) = leader.sessions.sessions.items()
-    partition, want = leader.partitions[place(7)], session.partitions[ID, 7]
-    asked = SimpleNamespace(replica_id=2, replica_epoch=70)
-    assert has_nothing_new(partition, want, 2, asked.replica_epoch)
-    NEWS[news](leader, partition, want, asked)
-    assert not has_nothing_new(partition, want, 2, asked.replica_epoch)
+    partition, state = leader.partitions[place(7)], leader.partitions[place(7)].leader
+    if news is not None:
+        NEWS[news](follower, partition, session.partitions[7])
+    leader.clock.advance(FULL_CHECK_MS)
+    is_read = 7 in follower.fetch() or state.last_activity_ms == leader.clock.monotonic_ms()
+    assert is_read == (news is not None)
 
 
 def test_throttle_holds_back_only_the_partition_that_is_out_of_sync(
@@ -784,7 +786,8 @@ def test_waiting_consumer_gets_records_of_an_idle_partition(leader: Leader, is_e
     commit(leader, 7)
     leader.effects.end_turn()
     assert with_records(asking) == [7]
-    assert (len(leader.fetches), leader.fetches.watched, leader.timers.callbacks) == (0, {}, [])
+    assert (len(leader.fetches), leader.timers.callbacks) == (0, [])
+    assert heard_of(leader) == (set() if is_evicted else set(range(MANY)))
 
 
 def test_waiting_consumer_gets_records_if_its_session_ends_in_the_turn_of_their_commit(leader: Leader) -> None:
@@ -823,9 +826,57 @@ def test_consumer_waits_until_its_partitions_together_have_min_bytes(leader: Lea
 
 def test_full_check_denies_the_idle_partitions_of_a_consumer_without_read(leader: Leader) -> None:
     leader.context.authorizer = Mock(is_enabled=True)
+    rules = leader.context.authorizer.acl_store().rules = SimpleNamespace(version=1)
     leader.handler = fetch.create_handler(leader.context)
     consumer = Consumer(leader)
+    rules.version, leader.context.authorizer.allows.return_value = 2, False
     leader.context.authorizer.require.side_effect = TopicAuthorizationError("denied")
     leader.clock.advance(FULL_CHECK_MS)
     (topic,) = consumer.ask().answer.responses
     assert [each.error_code for each in topic.partitions] == [TopicAuthorizationError.code] * MANY
+
+
+def test_session_whose_client_is_gone_stops_watching_and_still_gets_all_records(leader: Leader) -> None:
+    """So that it costs later appends nothing."""
+    consumer = Consumer(leader)
+    commit(leader, 7)
+    commit(leader, 7)
+    assert heard_of(leader) == set(range(MANY)) - {7}
+    assert with_records(consumer.ask()) == [7]
+    assert heard_of(leader) == set(range(MANY))
+
+
+def test_change_reaches_each_session_that_is_left(leader: Leader) -> None:
+    consumers = [Consumer(leader) for _ in range(5)]
+    for closed in (consumers.pop(0), consumers.pop(1), consumers.pop()):
+        leader.sessions.close(closed.session_id)
+    commit(leader, 7)
+    assert [with_records(each.ask()) for each in consumers] == [[7], [7]]
+
+
+def test_removed_partition_leaves_no_list_of_watchers(leader: Leader) -> None:
+    follower = settled(leader, 2)
+    leader.append(7)
+    log = leader.partitions[place(7)].log
+    leader.effects.deliver(leader.replicas.stop(place(7)))
+    log.close()
+    assert follower.fetch()[7].error_code
+    assert place(7) not in {*leader.fetches.watchers, *leader.effects.produces.watchers}
+
+
+def test_partition_is_returned_again_when_its_error_is_gone(leader: Leader) -> None:
+    follower = settled(leader, 2)
+    follower.known_epoch, follower.moved = EPOCH - 1, [7]
+    assert follower.fetch()[7].error_code == FENCED_LEADER_EPOCH
+    follower.known_epoch, follower.moved = EPOCH, [7]
+    assert follower.fetch()[7].error_code == 0
+    assert follower.fetch() == {}
+
+
+def test_partitions_take_turns_in_responses_that_have_room_for_one(leader: Leader) -> None:
+    consumer = Consumer(leader)
+    for number in (5, 3, 7):
+        commit(leader, number)
+    served = [number for _ in range(6) for number in with_records(consumer.ask(max_bytes=1))]
+    assert sorted(served[:3]) == [3, 5, 7]
+    assert served[3:] == served[:3]

@@ -4,6 +4,7 @@ import select
 import struct
 import threading
 from concurrent.futures import Executor, ThreadPoolExecutor
+from itertools import permutations
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -322,19 +323,19 @@ def test_an_old_epoch_is_refused(client):
 # Waiting for other replicas
 
 
-def with_follower(broker, topic, *, isr=(1, 2)):
+def with_follower(broker, topic, *, isr=(1, 2), partition=0):
     """Adds broker 2 to the leader's replicas and, by default, to its ISR. No real follower exists."""
 
     def change(app):
-        leader = app.context.replicas.get(topic, 0).leader
+        leader = app.context.replicas.get(topic, partition).leader
         leader.replicas, leader.isr, leader.followers = (1, 2), frozenset(isr), {2: ReplicaState(2)}
 
     broker.call(change)
 
 
-def follower_fetches(broker, topic, offset):
+def follower_fetches(broker, topic, offset, partition=0):
     def advance(app):
-        leader = app.context.replicas.get(topic, 0).leader
+        leader = app.context.replicas.get(topic, partition).leader
         leader.followers[2].end_offset = offset
         app.context.effects.deliver(leader.advance_high_watermark())
         app.context.effects.end_turn()
@@ -400,6 +401,40 @@ def test_waiting_acks_all_request_fails_after_a_leader_change(broker, client):
 
     broker.call(follow)
     assert client.receive().responses[0].partition_responses[0].error_code == NOT_LEADER
+
+
+def send_to_three_partitions(broker, client, topic):
+    client.create_topic(topic, 3)
+    for partition in range(3):
+        with_follower(broker, topic, partition=partition)
+    client.send(produce_request({(topic, n): GOOD for n in range(3)}, acks=-1, timeout_ms=20_000), 9)
+    broker.wait_for(lambda app: len(app.context.effects.produces) == 1)
+
+
+@pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
+def test_acks_all_waits_for_its_last_partition(broker, client, order):
+    topic = "last.{}{}{}".format(*order)
+    send_to_three_partitions(broker, client, topic)
+    for partition in order:
+        assert broker.call(lambda app: len(app.context.effects.produces)) == 1
+        follower_fetches(broker, topic, RecordBatch(GOOD, 0, len(GOOD)).last_offset + 1, partition)
+    assert [each.error_code for each in client.receive().responses[0].partition_responses] == [NONE] * 3
+
+
+@pytest.mark.parametrize("lost", range(3))
+def test_leader_change_fails_only_its_partition_of_a_waiting_request(broker, client, lost):
+    topic = f"one.lost.{lost}"
+    send_to_three_partitions(broker, client, topic)
+
+    def follow(app):
+        app.context.effects.deliver(app.context.replicas.get(topic, lost).become_follower(leader_id=2, epoch=1))
+        app.context.effects.end_turn()
+
+    broker.call(follow)
+    for partition in {0, 1, 2} - {lost}:
+        follower_fetches(broker, topic, RecordBatch(GOOD, 0, len(GOOD)).last_offset + 1, partition)
+    codes = [each.error_code for each in client.receive().responses[0].partition_responses]
+    assert codes == [NOT_LEADER if partition == lost else NONE for partition in range(3)]
 
 
 def test_a_follower_returns_not_leader_with_the_current_leader(broker, client):

@@ -1,6 +1,9 @@
 """Each partition of a Produce request has its own result, which agrees with its log and the counters of the topic."""
 
+import os
 import time
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -109,6 +112,38 @@ def test_partition_that_is_named_several_times_gets_each_batch(make_story, last,
         part.index = 0
     assert appended(story.client.ask(request, 9)) == [(NONE, 0), (NONE, 1), result]
     assert story.stored() == values
+
+
+@pytest.mark.parametrize("count", [63, 64, 65, 200])
+def test_request_may_have_more_batches_than_are_written_together(client, count):
+    topic = f"wide.{count}"
+    client.create_topic(topic, count)
+    request = produce_request({(topic, index): batch(b"%d" % index) for index in range(count)}, acks=-1)
+    for offset in range(2):
+        assert appended(client.ask(request, 9)) == [(NONE, offset)] * count
+    assert [client.values(topic, partition=n) for n in range(count)] == [[b"%d" % n] * 2 for n in range(count)]
+
+
+def make_read_only(file):
+    """Lets each write through this process's descriptors of the file fail."""
+    for link in list(Path("/proc/self/fd").iterdir()):
+        with suppress(FileNotFoundError):
+            if link.readlink() == file:
+                with file.open("rb") as readable:
+                    os.dup2(readable.fileno(), int(link.name))
+
+
+@pytest.mark.parametrize("failing", [0, 1, 2])
+def test_failed_write_within_a_request_acknowledges_only_batches_in_files(start_broker, failing):
+    broker = start_broker()
+    story = Story(broker)
+    story.produce(*[batch(b"first")] * 3)
+    files = [next(Path(broker.config.log_dirs[0], f"{story.topic}-{n}").glob("*.log")) for n in range(3)]
+    make_read_only(files[failing])
+    results = story.produce(*[batch(b"second")] * 3, acks=1)
+    story.close()
+    assert results[failing] == (errors.KafkaStorageError.code, -1)
+    assert [code == NONE for code, _ in results] == [b"second" in file.read_bytes() for file in files]
 
 
 def test_produce_without_acks_has_no_response(make_story):

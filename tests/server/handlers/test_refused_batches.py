@@ -1,6 +1,6 @@
 """After every refusal that a client retries, the producer's later batches wait for the refused one."""
 
-import errno
+import os
 from contextlib import contextmanager
 
 import pytest
@@ -9,10 +9,7 @@ from kstore import errors
 from kstore.clock import ManualClock
 from kstore.errors import KafkaError, KafkaStorageError, OutOfOrderSequenceError, RetriableError
 from kstore.log.partition import rolling
-from kstore.log.partition.append import AppendRules
-from kstore.log.segment.segment import Segment
-from kstore.replica.leader import Leader
-from kstore.replica.partition import Partition
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.refused_batches import REMEMBERED_MS
 from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 from kstore.server.transactions.verification import Verification
@@ -55,9 +52,9 @@ def raising(error):
 
 def unknown_partition(producer, _patch):
     key = (producer.topic, 0)
-    partition = producer.broker.call(lambda app: app.context.replicas.partitions.pop(key))
+    partition = producer.broker.call(lambda app: app.context.replicas.remove(key))
     yield errors.UnknownTopicOrPartitionError
-    producer.broker.call(lambda app: app.context.replicas.partitions.update({key: partition}))
+    producer.broker.call(lambda app: app.context.replicas.add(partition))
 
 
 def not_leader(producer, _patch):
@@ -73,18 +70,24 @@ def expired_session(producer, patch):
 
 
 def too_few_replicas(producer, patch):
-    patch.setattr(Leader, "has_min_isr", lambda _leader: False)
+    patch.setattr(producer.on_partition(lambda partition: partition.leader), "isr", frozenset())
     producer.acks = -1
     yield errors.NotEnoughReplicasError
 
 
 def full_disk(producer, patch):
-    patch.setattr(Segment, "write", raising(OSError(errno.ENOSPC, "full")))
+    """The write fails in the system call, between the passes of the request."""
+    records = producer.on_partition(lambda partition: partition.log.segments.active.records)
+    saved = os.dup(records.fileno())
+    with open("/dev/full", "wb") as full:
+        os.dup2(full.fileno(), records.fileno())
     yield KafkaStorageError
+    os.dup2(saved, records.fileno())
+    os.close(saved)
 
 
 def failed_roll(producer, patch):
-    patch.setattr(Segment, "fits", lambda *_arguments: False)
+    patch.setattr(producer.on_partition(lambda partition: partition.log.segments.active), "_index_full", True)
     patch.setattr(rolling, "roll", raising(KafkaStorageError("no file descriptor")))
     yield KafkaStorageError
 
@@ -96,7 +99,7 @@ def wrong_checksum(producer, _patch):
 
 
 def too_large(producer, patch):
-    patch.setattr(AppendRules, "check", raising(errors.MessageTooLargeError("to be split")))
+    patch.setattr(producer.on_partition(lambda partition: partition.log._rules), "max_message_bytes", 1)
     yield errors.MessageTooLargeError
 
 
@@ -137,7 +140,8 @@ def refuse(producer, refusal, *numbers):
 
 def any_error(kind):
     def refusal(producer, patch):
-        patch.setattr(Partition, "append_as_leader", raising(kind("refused")))
+        patch.setattr(producer.on_partition(lambda partition: partition.log), "_unsynced", True)
+        patch.setattr(PartitionLog, "prepare_append", raising(kind("refused")))
         yield kind
 
     refusal.__name__ = kind.__name__

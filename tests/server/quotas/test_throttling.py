@@ -133,7 +133,7 @@ def test_session_sends_after_the_pause_what_it_has_withheld(
     request = fetch_request({("t", 0): 1}, session_id=session_id, session_epoch=1, min_bytes=1, max_wait_ms=20_000)
     if waits:
         app.send(request, 12)
-        broker.wait_for(lambda app: any(each.delayed_fetch for each in app.context.fetch_sessions.sessions.values()))
+        broker.wait_for(lambda app: len(app.context.effects.fetches) == 1)
     admin.produce("t", batch(bytes(4800)), partition=1)
     throttled = app.receive() if waits else app.ask(request, 12)
     assert (throttled.error_code, throttled.session_id, throttled.responses) == (0, session_id, [])

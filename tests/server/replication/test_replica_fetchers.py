@@ -41,6 +41,8 @@ def test_partitions_that_a_fetcher_gave_up_can_be_removed() -> None:
         config=SimpleNamespace(**config),
         node_id=1,
         start_task=start,
+        clock=None,
+        effects=None,
     )
     member: Any = SimpleNamespace()
     fetchers = ReplicaFetchers(context, member)
@@ -78,6 +80,8 @@ def test_other_fetchers_take_over_when_their_number_changes() -> None:
         config=config,
         node_id=1,
         start_task=start,
+        clock=None,
+        effects=None,
     )
     member: Any = SimpleNamespace()
     fetchers = ReplicaFetchers(context, member)
@@ -111,6 +115,7 @@ class Fetching(FetchTask):
                 replica_fetch_backoff_ms=BACKOFF_MS,
                 follower_replication_throttled_rate=10,
             ),
+            effects=None,
             node_id=1,
             replicas=SimpleNamespace(partitions={partition.topic_partition: partition}, quotas=ReplicationQuotas(1)),
             start_task=lambda work: work.close(),
@@ -174,7 +179,7 @@ def test_many_new_partitions_cancel_one_request(fetching: Fetching) -> None:
     fetcher.limits = fetcher.limits._replace(wait_max_ms=500)
     fetching._is_fetching = True
     for _ in range(50):
-        fetching._next_request(clock.monotonic_ms())
+        fetcher.fetch_request(broker_epoch=5, monotonic_ms=clock.monotonic_ms())
         for _ in range(3):
             fetcher.add(partition)
             fetching.wake()
@@ -183,5 +188,5 @@ def test_many_new_partitions_cancel_one_request(fetching: Fetching) -> None:
         clock.advance(100)
     assert (len(closed), fetcher.has_long_wait) == (1, False)
     clock.advance(ADDING_MS)
-    fetching._next_request(clock.monotonic_ms())
+    fetcher.fetch_request(broker_epoch=5, monotonic_ms=clock.monotonic_ms())
     assert fetcher.has_long_wait

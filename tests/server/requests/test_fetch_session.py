@@ -1,35 +1,46 @@
 import pytest
 
-from kstore._native.codec.produce_fetch import FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, FetchFields, FetchResult
-from kstore._native.requests.fetch_session import MAX_INT32, NO_REPLICA, next_epoch
+from kstore._native.codec.produce_fetch import FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, decode_fetch
+from kstore._native.requests.fetch_session import FULL_CHECK_MS, MAX_INT32, next_epoch
 from kstore.errors import (
     FetchSessionIdNotFoundError,
     FetchSessionTopicIdError,
     InvalidFetchSessionEpochError,
 )
+from kstore.protocol.messages.fetch import FetchRequest
 from kstore.server.requests.fetch_session import EVICTION_MS, FOLLOWER_SESSION_TIMEOUT_MS, FetchSessionCache
-from kstore.server.requests.purgatory import FetchPurgatory
+
+ID = b"t" * 16
+CONSUMER = (-1, -1)
 
 
-def asked(*partitions, topic="t", offset=0, max_bytes=1000):
-    return (topic, None, [FetchFields(partition, -1, offset, -1, -1, max_bytes) for partition in partitions])
+def asked(*partitions, offset=0):
+    fields = [FetchRequest.FetchPartition(partition=each, fetch_offset=offset) for each in partitions]
+    return FetchRequest.FetchTopic(topic_id=ID, partitions=fields)
 
 
-def open_fetch(cache, *, session_id=0, epoch=INITIAL_EPOCH, topics=(), forgotten=(), ids=False, monotonic_ms=0):
-    return cache.open(
+def open_fetch(
+    cache, *, session_id=0, epoch=INITIAL_EPOCH, topics=(), forgotten=(), replica=CONSUMER, monotonic_ms=0, **options
+):
+    version = options.get("version", 17)
+    data = FetchRequest(
         session_id=session_id,
-        epoch=epoch,
+        session_epoch=epoch,
         topics=list(topics),
-        forgotten=list(forgotten),
-        uses_topic_ids=ids,
-        monotonic_ms=monotonic_ms,
-    )
+        forgotten_topics_data=[FetchRequest.ForgottenTopic(topic_id=ID, partitions=list(forgotten))],
+        replica_state=FetchRequest.ReplicaState(replica_id=replica[0], replica_epoch=replica[1]),
+    ).encode(version)
+    return cache.open(decode_fetch(data, 0, len(data), version), monotonic_ms, options.get("previous"))
 
 
-def found(cache, *topics, monotonic_ms=0):
-    opened = open_fetch(cache, topics=topics, monotonic_ms=monotonic_ms)
-    assert opened.may_create_session
-    return cache.create(opened.partitions, uses_topic_ids=False, monotonic_ms=monotonic_ms)
+def found(cache, *topics, replica=CONSUMER, monotonic_ms=0):
+    session = open_fetch(cache, topics=topics, replica=replica, monotonic_ms=monotonic_ms)
+    cache.add(session, monotonic_ms)
+    return session.id
+
+
+def numbers(partitions):
+    return [each.partition for each in partitions]
 
 
 def test_a_full_fetch_creates_a_session_and_the_next_one_names_nothing():
@@ -37,15 +48,15 @@ def test_a_full_fetch_creates_a_session_and_the_next_one_names_nothing():
     session_id = found(cache, asked(0, 1))
     assert session_id > 0
     opened = open_fetch(cache, session_id=session_id, epoch=1)
-    assert [want.partition for want in opened.in_order()] == [0, 1]
-    assert opened.session.epoch == 2
+    assert [want.partition for want in opened.active()] == [0, 1]
+    assert opened.epoch == 2
 
 
 def test_a_final_fetch_ends_its_session_and_creates_none():
     cache = FetchSessionCache(10)
     session_id = found(cache, asked(0))
     opened = open_fetch(cache, session_id=session_id, epoch=FINAL_EPOCH, topics=[asked(0)])
-    assert not opened.may_create_session
+    assert opened.id == NO_SESSION
     assert cache.sessions == {}
 
 
@@ -81,7 +92,7 @@ def test_a_session_keeps_to_names_or_to_ids():
     cache = FetchSessionCache(10)
     session_id = found(cache, asked(0))
     with pytest.raises(FetchSessionTopicIdError):
-        open_fetch(cache, session_id=session_id, epoch=1, ids=True)
+        open_fetch(cache, session_id=session_id, epoch=1, version=12)
 
 
 def test_a_session_takes_changes_additions_and_removals():
@@ -92,23 +103,22 @@ def test_a_session_takes_changes_additions_and_removals():
         session_id=session_id,
         epoch=1,
         topics=[asked(1, offset=50), asked(3)],
-        forgotten=[("t", None, [0])],
+        forgotten=[0],
     )
-    assert {want.partition: want.fetch_offset for want in opened.in_order()} == {1: 50, 2: 0, 3: 0}
+    assert {want.partition: want.fetch_offset for want in opened.active()} == {1: 50, 2: 0, 3: 0}
 
 
 def test_a_session_without_partitions_ends():
     cache = FetchSessionCache(10)
     session_id = found(cache, asked(0))
-    opened = open_fetch(cache, session_id=session_id, epoch=1, forgotten=[("t", None, [0])])
-    assert opened.partitions == {}
-    assert opened.session is None
+    opened = open_fetch(cache, session_id=session_id, epoch=1, forgotten=[0])
+    assert (opened.partitions, opened.id) == ([], NO_SESSION)
     assert cache.sessions == {}
 
 
 def test_a_fetch_without_partitions_creates_no_session():
     cache = FetchSessionCache(10)
-    assert cache.create({}, uses_topic_ids=False, monotonic_ms=0) == NO_SESSION
+    assert found(cache) == NO_SESSION
 
 
 def test_no_new_session_pushes_out_a_young_one():
@@ -145,58 +155,12 @@ def test_epochs_wrap_to_one():
     assert next_epoch(0) == 1
 
 
-def want_in(cache):
-    return next(iter(open_fetch(cache, topics=[asked(0)]).partitions.values()))
-
-
-def news(want, *, error_code=0, diverges=False, high_watermark=10, log_start_offset=0, must_send=False):
-    records, diverging = b"x" if must_send else b"", (1, 5) if diverges else None
-    return want.remember_sent(
-        FetchResult(0, error_code, high_watermark, -1, log_start_offset, None, -1, records, diverging)
-    )
-
-
-def test_an_unchanged_partition_is_left_out():
-    want = want_in(FetchSessionCache(1))
-    assert news(want)
-    assert not news(want)
-    assert news(want, must_send=True)
-    assert news(want, high_watermark=11)
-    assert news(want, high_watermark=11, log_start_offset=3)
-    assert not news(want, high_watermark=11, log_start_offset=3)
-
-
-def test_a_partition_is_returned_again_when_its_error_is_gone():
-    want = want_in(FetchSessionCache(1))
-    news(want)
-    assert news(want, error_code=3, high_watermark=-1, log_start_offset=-1)
-    assert news(want)
-
-
-def test_the_high_watermark_is_sent_again_after_a_divergence():
-    """A follower ignores the high watermark in a response that reports a diverging epoch."""
-    want = want_in(FetchSessionCache(1))
-    assert news(want, diverges=True)
-    assert news(want)
-    assert not news(want)
-
-
-def test_a_partition_that_gave_data_comes_last_next_time():
-    cache = FetchSessionCache(1)
-    session_id = found(cache, asked(0, 1, 2))
-    opened = open_fetch(cache, session_id=session_id, epoch=1)
-    opened.session.move_to_end(opened.session.partitions["t", 0])
-    assert [want.partition for want in opened.in_order()] == [1, 2, 0]
-
-
 def founded(cache, *topics, is_followers, replica=(2, 50), monotonic_ms=0):
-    opened = open_fetch(cache, topics=topics, monotonic_ms=monotonic_ms)
-    return cache.create(
-        opened.partitions,
-        uses_topic_ids=False,
-        replica=replica if is_followers else NO_REPLICA,
-        monotonic_ms=monotonic_ms,
-    )
+    return found(cache, *topics, replica=replica if is_followers else CONSUMER, monotonic_ms=monotonic_ms)
+
+
+def replica_of(session):
+    return session.replica_id, session.replica_epoch
 
 
 def test_follower_sessions_of_an_old_broker_epoch_or_without_use_are_closed():
@@ -204,9 +168,9 @@ def test_follower_sessions_of_an_old_broker_epoch_or_without_use_are_closed():
     for broker_epoch in (50, 50, 60):
         founded(cache, asked(0), is_followers=True, replica=(2, broker_epoch))
     other = founded(cache, asked(0), is_followers=True, replica=(3, 40))
-    assert sorted(session.replica for session in cache.sessions.values()) == [(2, 60), (3, 40)]
+    assert sorted(map(replica_of, cache.sessions.values())) == [(2, 60), (3, 40)]
     # A follower may have several fetchers. Only the session that has not been used lately is closed.
-    cache.open(other, 1, [], [], False, FOLLOWER_SESSION_TIMEOUT_MS, (3, 40))
+    open_fetch(cache, session_id=other, epoch=1, replica=(3, 40), monotonic_ms=FOLLOWER_SESSION_TIMEOUT_MS)
     used = founded(cache, asked(1), is_followers=True, replica=(2, 60), monotonic_ms=FOLLOWER_SESSION_TIMEOUT_MS)
     last = founded(cache, asked(1), is_followers=True, replica=(2, 60), monotonic_ms=FOLLOWER_SESSION_TIMEOUT_MS + 1)
     assert set(cache.sessions) == {other, used, last}
@@ -224,48 +188,43 @@ def test_a_follower_takes_the_place_of_a_consumer_and_keeps_it():
     # A follower's session is not evicted while it is in use, however old and small it is.
     monotonic_ms = EVICTION_MS + 1
     for session in list(cache.sessions.values()):
-        cache.open(session.id, 1, [], [], False, monotonic_ms, session.replica)
+        open_fetch(cache, session_id=session.id, epoch=1, replica=replica_of(session), monotonic_ms=monotonic_ms)
     assert founded(cache, asked(0, 1, 2, 3), is_followers=False, monotonic_ms=monotonic_ms) == NO_SESSION
     assert founded(cache, asked(0, 1), is_followers=True, monotonic_ms=monotonic_ms) != NO_SESSION
 
 
-def test_an_evicted_session_loses_its_subscriptions():
-    cache = FetchSessionCache(1)
-    session = cache.sessions[founded(cache, asked(0, 1), is_followers=True)]
-    for want in session.partitions.values():
-        session.deactivate(want)
-    assert sorted(cache.subscriptions) == [("t", 0), ("t", 1)]
-    founded(cache, asked(2), is_followers=True, monotonic_ms=EVICTION_MS + 1)
-    assert cache.subscriptions == {}
+def test_longest_unused_session_is_evicted():
+    cache = FetchSessionCache(2)
+    used, unused = found(cache, asked(0)), found(cache, asked(0))
+    open_fetch(cache, session_id=used, epoch=1, monotonic_ms=EVICTION_MS)
+    assert found(cache, asked(0), monotonic_ms=EVICTION_MS + 1) != NO_SESSION
+    assert (used in cache.sessions, unused in cache.sessions) == (True, False)
 
 
-def test_a_change_activates_an_idle_partition_and_ends_its_subscription():
-    """So a session whose client is gone costs later appends nothing."""
-    cache = FetchSessionCache(1)
-    session = cache.sessions[founded(cache, asked(0, 1), is_followers=False)]
-    for want in session.partitions.values():
-        session.deactivate(want)
-    assert session.active() == []
-    FetchPurgatory(None, cache.subscriptions).activate(("t", 1))
-    assert ([want.key for want in session.active()], list(cache.subscriptions)) == ([("t", 1)], [("t", 0)])
-
-
-def test_a_change_reaches_each_session_that_is_left():
-    cache = FetchSessionCache(10)
-    sessions = [cache.sessions[found(cache, asked(0))] for _ in range(5)]
-    for session in sessions:
-        session.deactivate(session.partitions["t", 0])
-    for closed in (sessions.pop(0), sessions.pop(1), sessions.pop()):
-        cache.close(closed.id)
-    FetchPurgatory(None, cache.subscriptions).activate(("t", 0))
-    assert ([len(session.active()) for session in sessions], cache.subscriptions) == ([1, 1], {})
-
-
-def test_a_forgotten_partition_is_not_read_again():
+def test_forgotten_partition_that_is_added_again_keeps_its_object_for_a_while():
     cache = FetchSessionCache(10)
     session = cache.sessions[found(cache, asked(0, 1))]
-    forgotten = session.partitions["t", 0]
-    open_fetch(cache, session_id=session.id, epoch=1, forgotten=[("t", None, [0])])
-    session.deactivate(forgotten)  # as an earlier fetch does that has waited for the disk
-    FetchPurgatory(None, cache.subscriptions).activate(("t", 0))
-    assert ([want.partition for want in session.active()], cache.subscriptions) == ([1], {})
+    first = session.partitions[0]
+    open_fetch(cache, session_id=session.id, epoch=1, forgotten=[0])
+    assert (numbers(session.active()), session.size) == ([1], 1)
+    open_fetch(cache, session_id=session.id, epoch=2, topics=[asked(0)])
+    assert (first in session.active(), session.size) == (True, 2)
+    open_fetch(cache, session_id=session.id, epoch=3, forgotten=[0, 0, 7], monotonic_ms=FULL_CHECK_MS)
+    open_fetch(cache, session_id=session.id, epoch=4, topics=[asked(0)], monotonic_ms=FULL_CHECK_MS)
+    assert (first in session.active(), session.size) == (False, 2)
+
+
+def test_full_fetch_uses_the_previous_session_of_its_connection_with_only_its_own_partitions():
+    cache = FetchSessionCache(0)
+    previous = open_fetch(cache, epoch=FINAL_EPOCH, topics=[asked(0, 1, 2)])
+    session = open_fetch(cache, epoch=FINAL_EPOCH, topics=[asked(3, 2), asked(0, 2, offset=9)], previous=previous)
+    assert session is previous
+    assert [(each.partition, each.fetch_offset) for each in session.active()] == [(3, 0), (2, 9), (0, 9)]
+    assert sorted(numbers(session.partitions)) == [0, 2, 3]
+
+
+@pytest.mark.parametrize("other", [{"replica": (2, 50)}, {"version": 12}])
+def test_full_fetch_of_another_kind_gets_its_own_session(other):
+    cache = FetchSessionCache(0)
+    previous = open_fetch(cache, epoch=FINAL_EPOCH, topics=[asked(0)])
+    assert open_fetch(cache, epoch=FINAL_EPOCH, previous=previous, **other) is not previous

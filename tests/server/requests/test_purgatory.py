@@ -52,7 +52,7 @@ def test_produce_completes_once_after_its_timeout():
     timers.callbacks[0].callback()
     purgatory.on_offset_reached(A, 10)
     assert answered == [True]
-    assert purgatory.watched == {}
+    assert purgatory.watchers == {}
 
 
 def test_completed_request_cancels_its_timer():

@@ -23,11 +23,11 @@ cdef const char *append(int size):
 """
 
 COMPLETES_EARLY = Mutant(
-    "acks-all/4",
+    "acks-all/5",
     "a waiting request is completed by any move of the high watermark",
-    "_native.requests.purgatory:Purgatory.note_offset",
-    "if offset >= <int64_t>awaited]",
-    "if True]",
+    "_native.requests.purgatory:OffsetWatch.on_change",
+    "offset >= self.end_offset",
+    "True",
     ("tests/server/requests/test_purgatory.py",),
 )
 

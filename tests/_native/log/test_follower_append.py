@@ -1,12 +1,12 @@
 """A follower's check of the batches from its leader equals a check of one batch after the other."""
 
 import random
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from kstore._native.batches.batch import iter_batches
-from kstore._native.batches.replicated import ReplicatedBatches
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from tests.log.build import NOW, batch, open_log
@@ -34,23 +34,30 @@ def stream(seed: int) -> bytearray:
     return data
 
 
+@pytest.fixture
+def log(tmp_path: Path):
+    with closing(open_log(tmp_path, LogConfig())) as log:
+        yield log
+
+
+def follow(log, data, *place, leader_epoch=ANY_EPOCH):
+    return log.append_as_follower(data, *place, leader_epoch=leader_epoch, now_ms=NOW)
+
+
 @pytest.mark.parametrize("seed", range(40))
-def test_the_same_is_found_as_in_one_batch_after_the_other(seed: int) -> None:
+def test_the_same_is_found_as_in_one_batch_after_the_other(seed: int, log) -> None:
     data = stream(seed)
     each = list(iter_batches(data))
-    found = ReplicatedBatches(data, next_offset=0, max_leader_epoch=ANY_EPOCH)
-    assert found.misplaced is None
+    found = follow(log, data)
     assert found.size_in_bytes == len(data)
-    assert (found.first_offset, found.next_offset) == (each[0].base_offset, each[-1].next_offset)
+    assert (found.first_offset, found.last_offset) == (each[0].base_offset, each[-1].last_offset)
     assert found.max_timestamp == max(item.max_timestamp for item in each)
     assert found.last_leader_epoch == each[-1].partition_leader_epoch
-    assert [item.position for item in found.with_producer] == [item.position for item in each if item.producer_id >= 0]
-    before = [None, *(item.partition_leader_epoch for item in each)]
-    assert found.epochs == [
-        (item.partition_leader_epoch, item.base_offset)
-        for item, last in zip(each, before, strict=False)
-        if item.partition_leader_epoch not in (-1, last)
-    ]
+    stored = [batch.last_offset for entry in log.producer_state.producers.values() for batch in entry.batches]
+    assert stored == [item.last_offset for item in each if item.producer_id >= 0][-5:]
+    starts = {item.partition_leader_epoch: item.base_offset for item in reversed(each)}
+    starts.pop(-1, None)
+    assert log.leader_epoch_cache.entries == sorted(starts.items())
 
 
 @pytest.mark.parametrize("seed", range(40))
@@ -78,7 +85,7 @@ def test_indexes_get_the_entries_that_each_batch_would_give_them(seed: int, tmp_
     log.close()
 
 
-def test_every_bit_that_a_crc_covers_is_checked_in_every_batch() -> None:
+def test_every_bit_that_a_crc_covers_is_checked_in_every_batch(log) -> None:
     data = batch(base_offset=0) + batch(base_offset=1) + batch(base_offset=2)
     starts = [item.position for item in iter_batches(data)]
     for start, end in zip(starts, [*starts[1:], len(data)], strict=True):
@@ -86,65 +93,48 @@ def test_every_bit_that_a_crc_covers_is_checked_in_every_batch() -> None:
             damaged = bytearray(data)
             damaged[place] ^= 1 << place % 8
             with pytest.raises(CorruptRecordError) as caught:
-                ReplicatedBatches(damaged, next_offset=0, max_leader_epoch=ANY_EPOCH)
+                follow(log, damaged)
             assert caught.value.position == start
+    assert log.log_end_offset == 0
 
 
-def test_wherever_it_is_torn_the_whole_batches_before_are_taken() -> None:
-    data = batch(base_offset=0) + batch(base_offset=1)
-    first = len(data) // 2
-    for end in range(len(data) + 1):
-        found = ReplicatedBatches(bytes(data[:end]), next_offset=0, max_leader_epoch=ANY_EPOCH)
-        assert found.size_in_bytes == end // first * first
-        # The same within a larger buffer.
-        found = ReplicatedBatches(b"before" + data, 6, 6 + end, next_offset=0, max_leader_epoch=ANY_EPOCH)
-        assert (found.position, found.size_in_bytes) == (6, end // first * first)
+def test_wherever_it_is_torn_the_whole_batches_before_are_taken(log) -> None:
+    first = len(batch())
+    for end in range(2 * first + 1):
+        data = batch(base_offset=log.log_end_offset) + batch(base_offset=log.log_end_offset + 1)
+        assert follow(log, b"before" + data, 6, end).size_in_bytes == end // first * first
 
 
-def test_nothing_is_taken_of_nothing() -> None:
-    found = ReplicatedBatches(b"", next_offset=5, max_leader_epoch=0)
-    assert (found.size_in_bytes, found.first_offset, found.next_offset) == (0, -1, 5)
-    assert (found.max_timestamp, found.last_leader_epoch, found.epochs, found.with_producer) == (-1, -1, [], [])
+def test_nothing_is_taken_of_nothing(log) -> None:
+    found = follow(log, b"")
+    assert (found.size_in_bytes, found.first_offset, found.max_timestamp, found.last_leader_epoch) == (0, -1, -1, -1)
 
 
-def test_a_length_or_a_format_that_no_batch_has_is_refused() -> None:
+def test_a_length_or_a_format_that_no_batch_has_is_refused(log) -> None:
     short = batch()
     short[8:12] = (10).to_bytes(4, "big")
     with pytest.raises(CorruptRecordError):
-        ReplicatedBatches(batch(base_offset=0) + short, next_offset=0, max_leader_epoch=ANY_EPOCH)
+        follow(log, batch(base_offset=0) + short)
     old = batch()
     old[16] = 1
     with pytest.raises(UnsupportedForMessageFormatError):
-        ReplicatedBatches(old, next_offset=0, max_leader_epoch=ANY_EPOCH)
+        follow(log, old)
 
 
-def test_a_batch_of_a_later_epoch_ends_it_and_need_not_be_right() -> None:
+def test_a_batch_of_a_later_epoch_ends_it_and_need_not_be_right(log) -> None:
     later = batch(base_offset=1, leader_epoch=3)
     later[-1] ^= 1
-    found = ReplicatedBatches(batch(base_offset=0, leader_epoch=2) + later, next_offset=0, max_leader_epoch=2)
-    assert (found.next_offset, found.misplaced) == (1, None)
+    assert follow(log, batch(base_offset=0, leader_epoch=2) + later, leader_epoch=2).last_offset == 0
 
 
-def test_a_batch_that_may_not_follow_is_told() -> None:
-    found = ReplicatedBatches(batch(2, base_offset=4) + batch(base_offset=5), next_offset=4, max_leader_epoch=0)
-    assert found.misplaced is not None
-    assert (found.misplaced.base_offset, found.next_offset) == (5, 6)
+def test_a_batch_that_may_not_follow_is_refused_with_all_others(log) -> None:
+    with pytest.raises(CorruptRecordError, match="offset 5 follows a batch that ends at 5"):
+        follow(log, batch(2, base_offset=4) + batch(base_offset=5))
+    assert log.log_end_offset == 0
 
 
-def test_limits_outside_of_the_buffer_are_refused() -> None:
+def test_limits_outside_of_the_buffer_are_refused(log) -> None:
     data = batch()
-    for position, limit in ((-1, -1), (0, len(data) + 1), (5, 4)):
-        with pytest.raises(ValueError, match="is not within a buffer"):
-            ReplicatedBatches(data, position, limit, next_offset=0, max_leader_epoch=0)
-
-
-def test_records_stay_where_they_are_while_it_lives() -> None:
-    data = batch()
-    found = ReplicatedBatches(data, next_offset=0, max_leader_epoch=0)
-    with pytest.raises(BufferError):
-        data.clear()
-    assert found.next_offset == 1
-    with pytest.raises(TypeError):
-        found.__init__(b"", next_offset=0, max_leader_epoch=0)  # type: ignore[misc]
-    del found
-    data.clear()
+    for position, size in ((-1, -1), (0, len(data) + 1), (len(data) + 1, -1)):
+        with pytest.raises(ValueError, match="not within a buffer"):
+            follow(log, data, position, size)

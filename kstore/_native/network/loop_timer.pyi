@@ -1,0 +1,9 @@
+from collections.abc import Callable
+
+from kstore._native.durations import Durations
+
+class LoopTimer:
+    def __init__(self, delays: Durations, now_ns: int, cpu_clock: Callable[[], int]) -> None: ...
+    @property
+    def due_ns(self) -> int: ...
+    def on_due(self, now_ns: int) -> int: ...

@@ -1,0 +1,28 @@
+"""Calls on sockets that never block. They keep the GIL unless they may copy much, because releasing it costs more."""
+
+cdef extern from "<sys/socket.h>" nogil:
+    enum:
+        MSG_DONTWAIT
+        MSG_NOSIGNAL
+        MSG_MORE
+        SHUT_WR
+    Py_ssize_t recv(int fd, void *buffer, size_t size, int flags)
+    Py_ssize_t send(int fd, const void *buffer, size_t size, int flags)
+    int shutdown(int fd, int how)
+
+cdef enum:
+    QUICK_COPY = 64 * 1024
+
+
+cdef inline Py_ssize_t receive_from(int fd, void *to, Py_ssize_t room) noexcept:
+    if room <= QUICK_COPY:
+        return recv(fd, to, room, MSG_DONTWAIT)
+    with nogil:
+        return recv(fd, to, room, MSG_DONTWAIT)
+
+
+cdef inline Py_ssize_t send_to(int fd, const void *data, Py_ssize_t size, int flags) noexcept:
+    if size <= QUICK_COPY:
+        return send(fd, data, size, flags)
+    with nogil:
+        return send(fd, data, size, flags)

@@ -1,0 +1,5 @@
+"""The field of the broker's context that requests read and that changes. `server/core_context.py` has the others."""
+
+
+cdef class ContextCore:
+    pass

@@ -1,0 +1,81 @@
+"""The event loop of `kstore-server`: asyncio's, which sleeps in the poller.
+
+The poller serves the sockets of clients and followers, and returns only when the loop has a callback, a timer or a
+descriptor that is due. So Produce and Fetch need one `epoll_wait` for a wake-up, and no turn of the loop.
+"""
+
+import asyncio
+import selectors
+import socket
+from collections.abc import Callable
+from contextvars import Context
+from functools import partial
+from typing import Any, TypeVarTuple
+
+from kstore._native.network.poller import Poller
+from kstore._native.system_clock import monotonic_s
+from kstore.server.lazy_threads import LazyThreads
+
+Arguments = TypeVarTuple("Arguments")
+
+# An upper limit for one sleep, which has to fit the system call.
+MAX_WAIT_S = 3600.0
+NAME_THREADS = 4
+
+
+class PollerSelector(selectors.DefaultSelector):
+    poller: Poller | None = None
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        if self.poller is None:
+            return super().select(timeout)
+        is_readable = self.poller.serve(MAX_WAIT_S if timeout is None else min(max(timeout, 0), MAX_WAIT_S))
+        return super().select(0) if is_readable else []
+
+
+class BrokerLoop(asyncio.SelectorEventLoop):
+    """Each method that gives the loop work tells the poller, because a request may have called it."""
+
+    time = staticmethod(monotonic_s)
+
+    def __init__(self) -> None:
+        self._waits = PollerSelector()
+        # A slow name server and a hung disk must not take each other's threads.
+        self._name_threads = LazyThreads("host-name", NAME_THREADS)
+        super().__init__(self._waits)
+
+    def sleep_in(self, poller: Poller | None) -> None:
+        """None ends that, before the poller is closed."""
+        if poller is not None:
+            poller.take_over(self._waits.fileno())
+        self._waits.poller = poller
+
+    def call_soon(
+        self, callback: Callable[[*Arguments], object], *arguments: *Arguments, context: Context | None = None
+    ) -> asyncio.Handle:
+        if self._waits.poller is not None:
+            self._waits.poller.has_woken_loop = True
+        return super().call_soon(callback, *arguments, context=context)
+
+    def call_at(
+        self,
+        when: float,
+        callback: Callable[[*Arguments], object],
+        *arguments: *Arguments,
+        context: Context | None = None,
+    ) -> asyncio.TimerHandle:
+        if self._waits.poller is not None:
+            self._waits.poller.has_woken_loop = True
+        return super().call_at(when, callback, *arguments, context=context)
+
+    def stop(self) -> None:
+        if self._waits.poller is not None:
+            self._waits.poller.has_woken_loop = True
+        super().stop()
+
+    async def getaddrinfo(self, host: bytes | str | None, port: bytes | str | int | None, **options: int) -> Any:
+        return await self.run_in_executor(self._name_threads, partial(socket.getaddrinfo, host, port, **options))
+
+    def close(self) -> None:
+        super().close()
+        self._name_threads.close()

@@ -1,0 +1,61 @@
+"""Connects a follower to its leader with a socket that the poller watches, as it does those of the clients."""
+
+import asyncio
+import socket
+import ssl
+from typing import TYPE_CHECKING, cast
+
+from kstore._native.network.peer_socket import PeerSocket
+from kstore._native.network.poller import Poller
+from kstore.client.broker_client import Link
+
+if TYPE_CHECKING:
+    from kstore._native.network.tls_stream import TlsStream
+
+READ_BYTES = 64 * 1024
+
+
+async def connect_in_poller(poller: Poller, link: Link, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+    """Raises OSError, which may be an SSLError."""
+    transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, host, port)
+    try:
+        if transport.is_closing():
+            raise ConnectionResetError("the connection was closed")
+        # The event loop cannot give up a socket, but the connection lives on in a duplicate.
+        sock: socket.socket = transport.get_extra_info("socket").dup()
+    finally:
+        transport.abort()
+    try:
+        sock.setblocking(False)
+        stream = None if tls is None else await shake_hands(sock, host, tls)
+        peer = PeerSocket(
+            sock,
+            poller=poller,
+            tls=stream,
+            connection=link.connection,
+            on_responses=link.end_requests,
+            on_lost=link.connection_lost,
+        )
+    except BaseException:
+        sock.close()
+        raise
+    link.connection_made(cast(asyncio.Transport, peer))
+
+
+async def shake_hands(sock: socket.socket, host: str, tls: ssl.SSLContext) -> "TlsStream":
+    # Imported only with TLS.
+    from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
+    from kstore.security.libssl import addresses_of
+
+    loop, incoming, outgoing = asyncio.get_running_loop(), ssl.MemoryBIO(), ssl.MemoryBIO()
+    session = tls.wrap_bio(incoming, outgoing, server_hostname=host)
+    while True:
+        try:
+            session.do_handshake()
+        except ssl.SSLWantReadError:
+            await loop.sock_sendall(sock, outgoing.read())
+            if not incoming.write(await loop.sock_recv(sock, READ_BYTES)):
+                raise ConnectionResetError("the connection was closed during the TLS handshake") from None
+        else:
+            await loop.sock_sendall(sock, outgoing.read())
+            return TlsStream(sock, session, incoming, outgoing, bytearray(SCRATCH_BYTES), addresses_of(session))

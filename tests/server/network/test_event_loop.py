@@ -1,0 +1,90 @@
+"""The event loop misses none of its own work while it sleeps in the poller."""
+
+import asyncio
+import socket
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from kstore._native.durations import Durations
+from kstore._native.network.loop_timer import LoopTimer
+from kstore.server.background_tasks import BEAT_MS, pause_ms
+from kstore.server.network.event_loop import BrokerLoop
+from tests._native.network.test_poller import Polled
+
+
+@pytest.fixture
+def polled():
+    polled = Polled(BrokerLoop())
+    polled.loop.sleep_in(polled.poller)
+    polled.loop.call_later(30, lambda: (polled.events.append("overslept"), polled.loop.stop()))
+    yield polled
+    polled.loop.sleep_in(None)
+    polled.close()
+
+
+def call_in_poller(polled, callback):
+    ours, theirs = polled.pair()
+    polled.poller.add_reader(ours.fileno(), lambda: (ours.recv(1), callback()))
+    theirs.send(b"x")
+
+
+def write_to_descriptor_of(loop, polled):
+    ours, theirs = polled.pair()
+    loop.add_reader(ours, loop.stop)
+    theirs.send(b"x")
+
+
+@pytest.mark.parametrize(
+    "stop",
+    [
+        lambda loop, _: loop.stop(),
+        lambda loop, _: loop.call_soon(loop.stop),
+        lambda loop, _: loop.call_later(0.001, loop.stop),
+        lambda loop, _: threading.Thread(target=loop.call_soon_threadsafe, args=(loop.stop,)).start(),
+        lambda loop, _: loop.create_task(asyncio.sleep(0)).add_done_callback(lambda _: loop.stop()),
+        write_to_descriptor_of,
+    ],
+    ids=["stop", "callback", "timer", "thread", "task", "descriptor"],
+)
+def test_work_from_a_request_wakes_the_loop(polled, stop):
+    call_in_poller(polled, lambda: stop(polled.loop, polled))
+    polled.loop.run_forever()
+    assert "overslept" not in polled.events
+
+
+def test_error_at_the_end_of_a_turn_is_logged_and_the_loop_goes_on(polled):
+    polled.end_turn = lambda: 1 / 0
+    for _ in range(2):
+        call_in_poller(polled, lambda: polled.loop.call_soon(polled.loop.stop))
+    polled.loop.run_forever()
+    assert polled.events == ["division by zero"]
+
+
+def test_timer_of_the_metrics_sees_a_blocked_loop(polled):
+    delays = Durations()
+    polled.poller.timer = LoopTimer(delays, time.monotonic_ns() - 2 * 10**9, time.thread_time_ns)
+    polled.run_once()
+    assert delays.seconds >= 1.5
+
+
+def test_host_names_are_found_while_all_default_threads_hang(polled):
+    release = threading.Event()
+    polled.loop.set_default_executor(ThreadPoolExecutor(1))
+    hung = polled.loop.run_in_executor(None, release.wait)
+    try:
+        found = polled.loop.run_until_complete(polled.loop.getaddrinfo("localhost", 1, family=socket.AF_INET))
+    finally:
+        release.set()
+    polled.loop.run_until_complete(hung)
+    assert found[0][4] == ("127.0.0.1", 1)
+
+
+@pytest.mark.parametrize("interval_ms", [250, 500, 1000, 15_001])
+@pytest.mark.parametrize("now_ms", [0, 1, 124, 126, 249.9, 10**9 + 0.5])
+def test_periodic_tasks_share_their_wake_ups(now_ms, interval_ms):
+    pause = pause_ms(now_ms, interval_ms)
+    assert (now_ms + pause) % BEAT_MS == pytest.approx(0)
+    assert abs(pause - interval_ms) <= BEAT_MS / 2
