@@ -239,6 +239,11 @@ class ReplacementWrite(GroupWrite[ClassicGroup]):
         )
         if not self.is_current:
             return
+        later = (each for each in context.state.in_flight if isinstance(each, ReplacementWrite) and each is not self)
+        if any(each.group is group for each in later):
+            # That record has the new id too, so it cannot be undone. The next generation writes the group again.
+            prepare_rebalance(group, context, "the replacement of a static member was not written")
+            return
         context.respond(group.take_join_ticket(member), group_append_error(error))
         context.timers.cancel((SESSION, group.group_id, member.member_id))
         group.change_protocols(member, replaced.protocols)

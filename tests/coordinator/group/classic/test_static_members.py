@@ -115,6 +115,16 @@ def test_a_replacement_that_could_not_be_written_is_undone(error: Exception, exp
     assert coordinator.state() == "Stable", "the old session timeout applies again"
 
 
+def test_refused_replacement_that_a_later_record_contains_starts_a_rebalance() -> None:
+    coordinator = Coordinator()
+    coordinator.stable_static_group("one", "two")
+    coordinator.hold_writes = True
+    tickets = [coordinator.join(group_instance_id=name) for name in ("one", "two")]
+    coordinator.fail_next_write(NotLeaderOrFollowerError())
+    coordinator.commit_held_writes()
+    assert [coordinator.response(ticket).generation_id for ticket in tickets] == [2, 2]
+
+
 def test_the_later_of_two_replacements_wins() -> None:
     coordinator = Coordinator()
     coordinator.stable_static_group("i")
