@@ -131,11 +131,12 @@ cluster-test: peers ## clusters on a real ZooKeeper
 	$(BIN)/pytest -q tests/zk tests/chaos
 
 # Three brokers under load and random faults for MINUTES. SEED=n repeats an earlier run. BESIDE_KAFKA=1 makes one of
-# the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.4 in place of ZooKeeper. A failure leaves
-# all directories and logs, and says where.
+# the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.4 in place of ZooKeeper. MAPPED=1 turns on
+# mapped appends. A failure leaves all directories and logs, and says where.
 chaos: peers ## three brokers under random faults: MINUTES=n
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
-		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft) $(if $(ROLLING),--rolling-restarts)
+		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft) $(if $(ROLLING),--rolling-restarts) \
+		$(if $(MAPPED),--mapped-appends)
 
 .PHONY: chaos-version-2 transaction-test franz-go-test security-test
 
@@ -209,7 +210,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
 	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/cli/test_log_verify.py tests/cli/test_log_repair.py \
-	    tests/log/storage/test_writeback.py \
+	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/server/network/test_event_loop.py \
 	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.

@@ -152,6 +152,16 @@ cdef extern from "ks_index.h" nogil:
     int64_t ks_index_value(const uint8_t *entries, size_t n, ks_index_field field)
     size_t ks_index_upper_bound(const uint8_t *entries, size_t count, ks_index_field field, int64_t target)
 
+cdef extern from "ks_tail.h" nogil:
+    enum:
+        KS_TAIL_PIECE
+        KS_TAIL_UNFINISHED
+    ctypedef struct ks_tail:
+        pass
+    int64_t ks_tail_prepare(int fd)
+    int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position)
+    void ks_tail_unmap(ks_tail *tail)
+
 cdef extern from "ks_file.h" nogil:
     int64_t ks_file_append(int fd, const uint8_t *data, size_t size, int64_t position)
     int64_t ks_file_check_cache(int fd)

@@ -59,6 +59,11 @@ def new_parser() -> argparse.ArgumentParser:
         metavar="TIME",
         help="begin such a check this often (default: 7d); SIGUSR1 begins one now",
     )
+    parser.add_argument(
+        "--mapped-appends",
+        action="store_true",
+        help="save CPU by copying small appends of busy logs into a memory mapping; for ext4 and XFS",
+    )
     parser.add_argument("--check", action="store_true", help="only check and print the configuration, and open nothing")
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
     return parser
@@ -168,6 +173,10 @@ def run_broker(options: argparse.Namespace) -> int:
         signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
     try:
         config = load_config(options)
+        if options.mapped_appends:
+            from kstore.log.mapped_appends import check_support  # a mistyped option does not wait for it
+
+            check_support(config.log_dirs)
     except (ConfigError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 2
@@ -182,7 +191,8 @@ def run_broker(options: argparse.Namespace) -> int:
     gc.freeze()  # until the logs are loaded
     gc.enable()
     try:
-        run(config, options.metrics_port, dict(options.create_topic), scrub_settings(options))
+        topics, scrub = dict(options.create_topic), scrub_settings(options)
+        run(config, options.metrics_port, topics, scrub, maps_appends=options.mapped_appends)
     except (KstoreError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 1

@@ -2,6 +2,8 @@
 `partition first_offset count crc sequence`, one per line.
 
     python -m tests.log.kill_victim DIRECTORY SEED
+
+With an odd seed its appends are mapped.
 """
 
 import os
@@ -38,6 +40,8 @@ def main(directory: str, seed: int) -> None:
     while True:
         number = chance.randrange(PARTITIONS)
         log = logs[number]
+        if seed % 2:
+            log.segments.active.records.map_appends()
         sequence = -1
         entry = log.producer_state.producers.get(PRODUCER_ID)
         if number == 0:

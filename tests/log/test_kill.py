@@ -80,6 +80,7 @@ def check_all(directory: Path, acknowledged: Acknowledged) -> None:
     manager = LogManager([str(directory)], CONFIG)
     manager.load_all(NOW, config_for)
     assert manager.offline == {}
+    assert not manager.dirs[0].has_lost_batches
     for number in range(PARTITIONS):
         log = manager.get(TopicPartition("victim", number))
         assert log is not None

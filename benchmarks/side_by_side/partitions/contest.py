@@ -56,11 +56,11 @@ class LoadContest:
         self.discarded = 0
 
     def measure(self, loads: Sequence[Load]) -> list[Figure]:
-        """Busy loads with the same security share their brokers, so that Kafka compiles the common code once."""
+        """Busy loads with the same settings share their brokers, so that Kafka compiles the common code once."""
         groups: dict[object, list[Load]] = {}
         for load in loads:
-            security = (load.is_secured, load.has_acls)
-            groups.setdefault(security if load.name in BUSY_LOADS else load.name, []).append(load)
+            settings = (load.is_secured, load.has_acls, load.maps_appends)
+            groups.setdefault(settings if load.name in BUSY_LOADS else load.name, []).append(load)
         found: dict[str, list[Figure]] = {}
         for group in groups.values():
             with JavaClients(self.workplace / "clients.log") as clients, self._running(group[0], clients) as sides:

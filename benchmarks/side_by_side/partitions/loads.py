@@ -46,6 +46,7 @@ class Load(NamedTuple):
     options: Mapping[str, object] = {}  # of Clients.java
     is_secured: bool = False
     has_acls: bool = False
+    maps_appends: bool = False  # only this kstore, because the other one may be older
     topics: int = 1
     groups: int = 0  # of one librdkafka consumer each
     unit: str = "record"  # what the clients count
@@ -118,6 +119,9 @@ BUSY_LOADS = {
             is_secured=True,
         ),
         Load("busy-low", f"{REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.4, 0.25)),
+        Load(
+            "busy-mapped", f"--mapped-appends. {REPLICATED}, 25,000 records/s", 3, 120, 25_000, None, maps_appends=True
+        ),
         Load("busy-tls", f"SASL_SSL. {REPLICATED}, 1,000 records/s", 3, 120, 1000, Goal(0.34, 0.2), is_secured=True),
         Load(
             "busy-low-consumers",
@@ -197,7 +201,7 @@ BUSY_LOADS = {
 LOADS = EVERYDAY_LOADS | BUSY_LOADS
 FIXED_RATE_LOADS = ["busy-steady", "busy-low", "busy-low-consumers", "busy-topics"]
 # Beside another kstore these run in many short pairs, on topics that stay.
-QUICK_LOADS = [*FIXED_RATE_LOADS, "wide-consumers"]
+QUICK_LOADS = [*FIXED_RATE_LOADS, "busy-mapped", "wide-consumers"]
 # Kafka's defaults. Other cells have fewer partitions and replicas, for a quick start.
 INTERNAL_TOPICS = {
     "offsets.topic.num.partitions": "50",
@@ -223,6 +227,9 @@ class Side:
                 broker.overrides |= INTERNAL_TOPICS | (AUTHORIZER if load.has_acls else {})
         self._access = secure(self.brokers, directory / "certificates") if load.is_secured else {}
         self._counters = [RequestCounter(broker) for broker in self.brokers]
+        if load.maps_appends and version == "kstore":
+            for broker in self.brokers:
+                broker.options = ["--mapped-appends"]
         self._topic_numbers = itertools.count()
 
     @property

@@ -10,11 +10,12 @@ from libc.stdint cimport int64_t
 from kstore._native.libkstore cimport ks_file_append
 from kstore._native.log.log cimport Append, LogCore
 from kstore._native.storage.file_records cimport FileRecords
+from kstore._native.storage.mapped_tail cimport MappedTail
 
 cdef struct Write:
     Append *append
-    # The FileHandle, which keeps `fd` open.
-    PyObject *handle
+    # The MappedTail if `fd` is -1, and else the FileHandle that keeps `fd` open.
+    PyObject *target
     int fd
     int64_t position
 
@@ -36,7 +37,7 @@ cdef int write_together(Append *appends, int count) except -1:
                 write_all(writes, total)
     finally:
         for number in range(total):
-            Py_DECREF(<object>writes[number].handle)
+            Py_DECREF(<object>writes[number].target)
     return 0
 
 
@@ -48,15 +49,23 @@ cdef bint prepare(Write *write, Append *append) except -1:
         return False
     if not isinstance(records, FileRecords) or not (<FileRecords>records).takes_direct_append(append.size):
         return False
-    handle = (<FileRecords>records)._handle
-    Py_INCREF(handle)
-    write[0] = Write(append, <PyObject *>handle, handle.fd, (<FileRecords>records).size_in_bytes)
+    cdef FileRecords file = <FileRecords>records
+    if file._tail is None:
+        write[0] = Write(append, <PyObject *>file._handle, file._handle.fd, file.size_in_bytes)
+    else:
+        write[0] = Write(append, <PyObject *>file._tail, -1, file.size_in_bytes)
+    Py_INCREF(<object>write.target)
     return True
 
 
 cdef void write_all(Write *writes, int count) noexcept nogil:
     cdef Write write
+    cdef Append *append
     for write in writes[:count]:
-        write.append.status = ks_file_append(write.fd, write.append.data, write.append.size, write.position)
-        if write.append.status < 0:
+        append = write.append
+        if write.fd < 0:
+            append.status = (<MappedTail>write.target).append(append.data, append.size, write.position)
+        else:
+            append.status = ks_file_append(write.fd, append.data, append.size, write.position)
+        if append.status < 0:
             return

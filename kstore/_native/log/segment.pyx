@@ -44,7 +44,7 @@ cdef class SegmentCore:
         )
 
     cpdef int64_t write(self, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t max_timestamp) except -1:
-        """Appends whole batches with one system call and returns their position. The caller indexes them.
+        """Appends whole batches with one write and returns their position. The caller indexes them.
 
         Raises OSError with nothing written.
         """

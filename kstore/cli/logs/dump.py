@@ -10,6 +10,7 @@ row too, and the dump continues after it.
 
 import os
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NamedTuple, TextIO
 
 from kstore._native.batches.batch import RecordBatch
@@ -30,9 +31,21 @@ from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.checks.batches import Damage, OldMessage, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
+from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
+from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.log.segment.used_bytes import ignore_zeros, may_be_mapped
+from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
+
+
+def may_end_with_zeros(file: LogFile) -> bool:
+    """True for the active segment of a broker that runs or was killed."""
+    path = Path(file.path).absolute()
+    root = path.parent.parent
+    is_unclean = (root / META_PROPERTIES).exists() and not (root / CLEAN_SHUTDOWN_FILE).exists()
+    return is_unclean and path == max(path.parent.glob(f"*{LOG_SUFFIX}"), default=None)
 
 
 class DumpOptions(NamedTuple):
@@ -99,7 +112,10 @@ class Dump:
         try:
             if not options.as_json:
                 yield BATCH_TITLE + "\n"
-            for position, found in walk(records, self._start_position(file)):
+            start = self._start_position(file)
+            if may_be_mapped(records.size_in_bytes) and may_end_with_zeros(file):
+                ignore_zeros(records, start)
+            for position, found in walk(records, start):
                 if isinstance(found, RecordBatch):
                     if found.last_offset < options.first_offset:
                         continue

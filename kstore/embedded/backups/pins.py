@@ -9,8 +9,9 @@ from time import monotonic, sleep
 from typing import NamedTuple
 from zlib import crc32
 
-from kstore.embedded.backups.preallocation import used_bytes
+from kstore._native.storage.file_records import FileRecords
 from kstore.errors import BackupError
+from kstore.log.segment.used_bytes import late_position, may_be_mapped, used_bytes
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
 
 PATIENCE_S = 30.0
@@ -102,9 +103,12 @@ class Pins(ExitStack):
     def _pin(self, path: str, *, is_active: bool) -> Pin:
         file = self.enter_context(FileIO(path))
         status = os.fstat(file.fileno())
-        size = used_bytes(file.fileno(), status.st_size) if is_active else status.st_size
+        size = status.st_size
+        if is_active:
+            position = late_position(FileRecords(path, writable=False)) if may_be_mapped(size) else 0
+            size = used_bytes(file.fileno(), size, min(position, size))
         tail_crc = _tail_crc(file, size)
-        version = f"{status.st_ino} {status.st_size} {status.st_ctime_ns} {tail_crc}"
+        version = f"{status.st_ino} {size} {status.st_ctime_ns} {tail_crc}"
         if version in self._copied_versions or file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:
             file.close()
         return Pin(path, status, size, tail_crc, version, None if file.closed else file)

@@ -9,9 +9,9 @@ from contextlib import suppress
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.embedded.backups.pins import ChangedError, Pin
-from kstore.embedded.backups.preallocation import LENGTH
 from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
+from kstore.log.segment.used_bytes import LENGTH
 from kstore.log.storage.directory import offset_of
 
 CHUNK_BYTES = 1024 * 1024

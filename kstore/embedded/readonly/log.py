@@ -30,6 +30,7 @@ from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
+from kstore.log.segment.used_bytes import may_be_mapped
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
@@ -163,7 +164,7 @@ class LogInFiles(QueueSource, Closable):
         names = self._names()
         with suppress(IndexError, FileNotFoundError):
             status = os.stat(self._paths_of(names, names.bases[-1]).log)
-            if is_settled(status.st_ctime_ns):
+            if is_settled(status.st_ctime_ns) and not may_be_mapped(status.st_size):
                 return self._start(names), names.bases[-1], status.st_ctime_ns, status.st_size
         return object()
 

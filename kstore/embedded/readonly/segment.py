@@ -12,6 +12,7 @@ from kstore._native.storage.index import TimeIndex
 from kstore.embedded.readonly.positions import Positions
 from kstore.errors import CorruptIndexError, CorruptRecordError
 from kstore.log.segment.segment_reader import BatchPosition
+from kstore.log.segment.used_bytes import ignore_zeros, may_be_mapped
 from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 from kstore.model import LONG_MAX
 
@@ -36,6 +37,8 @@ class OpenSegment:
         self.base_offset = paths.base_offset
         self._is_last = is_last
         self._records = FileRecords(paths.log, writable=False)
+        if is_last and may_be_mapped(self._records.size_in_bytes):
+            ignore_zeros(self._records, self._position(LONG_MAX))
 
     def find_record(self, offset: int) -> Record | None:
         return find_record(self._records, self._position(offset), offset)

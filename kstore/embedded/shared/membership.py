@@ -24,6 +24,7 @@ from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.dirs.dir_lock import LOCK_FILE, holder_of, in_use, locked_range, try_lock
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file
+from kstore.log.storage.directory import file_system_of
 from kstore.log.storage.log_dir import SHARED_FILE
 
 TURN, KEEPER, MEMBER = range(3)
@@ -53,7 +54,7 @@ class Membership:
         if not os.path.isdir(self._root):
             os.makedirs(self._root, exist_ok=True)
             fsync_directory(os.path.dirname(self._root))
-        if (kind := _file_system_of(self._root)) in NETWORK_FILE_SYSTEMS:
+        if (kind := file_system_of(self._root)) in NETWORK_FILE_SYSTEMS:
             raise ConfigError(f"{self._root}: shared=True needs a local file system, not {kind.decode()}")
         path = os.path.join(self._root, LOCK_FILE)
         descriptor = _forks.run_locked(self._open_file, path)
@@ -130,16 +131,6 @@ class Membership:
         self.descriptor = -1
         while self._files:
             self._files.pop().close()
-
-
-def _file_system_of(path: str) -> bytes:
-    """The type of the file system, or nothing if it is unknown."""
-    device = os.stat(path).st_dev
-    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
-        for line in mounts:
-            if line.split()[2] == b"%d:%d" % (os.major(device), os.minor(device)):
-                return line.partition(b" - ")[2].split()[0]
-    return b""
 
 
 def _after_fork() -> None:

@@ -12,6 +12,7 @@ from typing import NamedTuple, Protocol
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch, iter_batches
 from kstore._native.checksum import crc32c
+from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_reader import CRC_END, CRC_POSITION
 from kstore.model import LONG_MAX
@@ -27,6 +28,7 @@ CRC = struct.Struct(">I")
 
 
 ZEROS = "zeros to the end of the file"
+UNFINISHED_COPY = "an unfinished mapped append"
 
 
 class Readable(Protocol):
@@ -107,6 +109,8 @@ def read_at(records: Readable, position: int) -> RecordBatch | OldMessage | str:
         return f"the file ends {count_bytes(remaining)} into a batch"
     offset, length, _, magic = HEAD.unpack(head)
     size = length + LOG_OVERHEAD
+    if length >> 24 == UNFINISHED and records.size_in_bytes % PIECE_BYTES == 0:
+        return UNFINISHED_COPY
     if magic in (0, 1) and size >= SMALLEST_MESSAGE:
         if size > remaining:
             return f"the file ends {count_bytes(remaining)} into a message of {count_bytes(size)}"

@@ -32,6 +32,7 @@ from kstore.log.dirs.log_table import LogTable
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.space_check import SpaceCheck, large_loans
 from kstore.log.dirs.strays import IsStray
+from kstore.log.mapped_appends import MappedAppends
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -123,6 +124,7 @@ class LogManager(LogTable):
         self._retention_rolls = False
         self._flush_delays: Delays[PartitionLog] = Delays()
         self._idle_segments = IdleSegments()
+        self.mapped_appends: MappedAppends | None = None
         self._to_release: list[PartitionLog] = []
         self._rarely = RateLimitedLogger(logger)
         self._intervals = {
@@ -160,6 +162,8 @@ class LogManager(LogTable):
             work += self._free_space(now_ms)
         if self._is_due("idle_segments", monotonic_ms):
             self._idle_segments.roll_due(self.logs.values(), now_ms, monotonic_ms, rolls=self.cleaner.config.enable)
+        if self.mapped_appends is not None:
+            self.mapped_appends.tend(self.logs.values(), monotonic_ms)
         if self._is_due("descriptors", monotonic_ms):
             self._to_release = list(self.logs.values())
         self._release_descriptors()

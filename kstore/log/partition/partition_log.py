@@ -636,6 +636,7 @@ class PartitionLog(LogState):
         if self._is_durable():
             return None
         try:
+            self._active.records.trim()
             self._active.write_last_time_entry()
             self._active.flush_indexes()
         except OSError as error:

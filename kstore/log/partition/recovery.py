@@ -208,6 +208,13 @@ class Recovery:
                         segment.index_aborted_txn(state.aborted_txn(completed))
                     state.complete(completed)
         state.map_end_offset = max(state.map_end_offset, next_offset)
+        if position < segment.size and self._has_only_spare_zeros(segment, position, next_offset):
+            logger.info(
+                "%s: removing %d zeros after offset %d", self.topic_partition, segment.size - position, next_offset - 1
+            )
+            segment.truncate_at(position)
+            if segment is not self.segments.active:
+                segment.records.flush()  # The log syncs only the truncation of its active segment.
         removed = segment.size - position
         is_log_end = truncate and (removed or segment is self.segments.active)
         if last_gap and is_log_end and (error or not had_gaps):
@@ -235,6 +242,12 @@ class Recovery:
                 segment.is_time_confirmed = False
                 self.log_dir.suspect(self.topic_partition, segment.base_offset)
         return removed, next_offset
+
+    def _has_only_spare_zeros(self, segment: Segment, position: int, next_offset: int) -> bool:
+        """True if zeros follow the last batch, and no record is known to belong there (rule mapped-append)."""
+        following = self.segments.higher(segment.base_offset)
+        is_complete = next_offset >= self.recovery_point if following is None else next_offset == following.base_offset
+        return is_complete and segment.holds_only_zeros(position)
 
     def _fits_neighbours(self, segment: Segment, batch: Header, next_offset: int) -> bool:
         """False if damage explains a base offset that is too large for its segment."""

@@ -123,6 +123,10 @@ class SegmentFiles(SegmentCore):
         return records
 
     @property
+    def records_if_open(self) -> RecordsFile | None:
+        return self._records
+
+    @property
     def offset_index(self) -> OffsetIndexFile:
         return self._offsets(True)
 
@@ -366,7 +370,10 @@ class SegmentFiles(SegmentCore):
                 self._records = None
 
     def drop_handles(self) -> None:
-        """Drops the references to the files. They are closed when no slice of them is being sent."""
+        """Drops the references to the files. They are closed when no slice of them is being sent.
+
+        No append may follow, because the zeros of a mapping stay in the file.
+        """
         self._records = None
         self._drop_indexes()
 

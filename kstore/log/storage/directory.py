@@ -291,3 +291,13 @@ def parse_partition_metadata(content: bytes) -> bytes | None:
         return uuid_from_text(topic_id.removeprefix("topic_id: "))
     except ValueError:
         return None
+
+
+def file_system_of(path: str) -> bytes:
+    """The type of the file system, or nothing if it is unknown. Raises OSError."""
+    device = os.stat(path).st_dev
+    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
+        for line in mounts:
+            if line.split()[2] == b"%d:%d" % (os.major(device), os.minor(device)):
+                return line.partition(b" - ")[2].split()[0]
+    return b""

@@ -19,8 +19,9 @@ from kstore.cli.logs.files import LogFile
 from kstore.cli.terminal.output import count_text, timestamp_text
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
-from kstore.log.checks.batches import ZEROS, Damage, Found, OldMessage, count_bytes, walk
+from kstore.log.checks.batches import UNFINISHED_COPY, ZEROS, Damage, Found, OldMessage, count_bytes, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
+from kstore.log.segment.used_bytes import ignore_zeros
 from kstore.model import LONG_MAX
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
@@ -141,6 +142,8 @@ class SegmentCheck:
             size = records.size_in_bytes
             torn: tuple[int, Damage] | None = None
             try:
+                if self.is_last and self.log.situation.is_live:
+                    ignore_zeros(records, position)
                 for at, found in walk(records, position):
                     if isinstance(found, Damage) and found.is_tail and self.is_last and self.log.situation.is_live:
                         torn = at, found
@@ -227,18 +230,21 @@ class SegmentCheck:
         except KafkaError as error:
             self.findings.damaged(self.label, "records", f"the batch at offset {batch.base_offset}: {error}", position)
 
+    def _is_spare(self, damage: Damage) -> bool:
+        """True for an end of the segment in which no record belongs (rule mapped-append)."""
+        if self.is_last:
+            return damage.reason in (ZEROS, UNFINISHED_COPY)
+        return damage.reason == ZEROS and self.end_offset == self.next_base_offset
+
     def _damage(self, position: int, damage: Damage) -> None:
         self.log.producers.has_gaps = True
         situation = self.log.situation
+        if damage.is_tail and not situation.is_clean and self._is_spare(damage):
+            what = "zeros" if damage.reason == ZEROS else f"zeros and {damage.reason}"
+            text = f"{count_bytes(damage.size)} of {what} behind the last batch; the next start removes them"
+            self.findings.note(self.label, "preallocated", text, position)
+            return
         if damage.is_tail and self.is_last and not situation.is_clean:
-            if damage.reason == ZEROS:
-                self.findings.note(
-                    self.label,
-                    "preallocated",
-                    f"{count_bytes(damage.size)} of zeros behind the last batch; the next start removes them",
-                    position,
-                )
-                return
             advice = "" if situation.is_live else "; the next start removes it"
             self.findings.damaged(
                 self.label, "torn", f"torn tail, {damage.reason}: {count_bytes(damage.size)}{advice}", position

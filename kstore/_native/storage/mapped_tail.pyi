@@ -1,0 +1,4 @@
+PIECE_BYTES: int
+UNFINISHED: int
+
+class MappedTail: ...

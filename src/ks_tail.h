@@ -1,0 +1,33 @@
+/* Appends to a segment by a copy into a mapping of its end (rule mapped-append).
+ *
+ * The file grows by zeros, to a multiple of KS_TAIL_PIECE. This is the only part of the core with state: the
+ * handler of SIGBUS. So only one Cython module may call it.
+ */
+#ifndef KS_TAIL_H
+#define KS_TAIL_H
+
+#include "ks_base.h"
+
+enum {
+    KS_TAIL_PIECE = 128 * 1024,
+    /* The first byte of a batch's length during the copy. The batch then seems to end behind the file. */
+    KS_TAIL_UNFINISHED = 0x7e
+};
+
+/* All zero at first. */
+typedef struct {
+    uint8_t *window; /* the bytes of the file from `start` to `end`, or NULL */
+    int64_t start;
+    int64_t end;
+} ks_tail;
+
+/* Prepares the process and the descriptor for `ks_tail_append`. Not for several threads at once. */
+int64_t ks_tail_prepare(int fd);
+
+/* As ks_file_append, for whole batches. A fault in the mapping gives -EIO. */
+int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position);
+
+/* Leaves the file as it is. */
+void ks_tail_unmap(ks_tail *tail);
+
+#endif
