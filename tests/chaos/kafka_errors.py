@@ -1,7 +1,9 @@
 """The errors that Apache Kafka has logged in a cluster."""
 
 import re
+from pathlib import Path
 
+from kstore._native.batches.batch import iter_batches
 from tests.chaos.cluster import Cluster
 
 # A Kafka broker logs these errors when other brokers stop and start, and they are harmless. OutOfOrderSequenceException
@@ -28,3 +30,25 @@ def errors_of(cluster: Cluster) -> list[str]:
         wrong = re.findall(r"^\[[^]]*\] (?:ERROR|FATAL) .*\n.*$", log.read_text("utf-8", "replace"), re.MULTILINE)
         found += [f"{log.parent.parent.name}: {lines}" for lines in wrong if not EXPECTED_ERRORS.search(lines)]
     return found
+
+
+def is_resent_because_of_kafka(directory: Path, topic: str, duplicate: str) -> bool:
+    """True if a Kafka broker has called a batch of the producer out of order, and each copy has another epoch.
+
+    librdkafka then sends its unacknowledged records again (docs/guarantees.md). `directory` is that of the cluster.
+    """
+    places = [(int(partition), int(offset)) for partition, offset in re.findall(r"(\d+)@(\d+)", duplicate)]
+    refusal = rf"Out of order sequence number for producer (\d+) at offset \d+ in partition {re.escape(topic)}-\d+:"
+    for log in directory.glob("*/*.run/broker.log"):
+        refused = set(map(int, re.findall(refusal, log.read_text("utf-8", "replace"))))
+        writers = {
+            (batch.producer_id, batch.producer_epoch)
+            for partition, offset in places
+            for file in log.parent.parent.glob(f"*/{topic}-{partition}/*.log")
+            for batch in iter_batches(file.read_bytes(), allow_partial_tail=True)
+            if batch.base_offset <= offset <= batch.last_offset
+        }
+        producers = {producer_id for producer_id, _ in writers}
+        if len(writers) == len(places) and len(producers) == 1 and producers <= refused:
+            return True
+    return False

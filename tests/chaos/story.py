@@ -10,6 +10,7 @@ with Story(cluster, "orders") as story:
 import time
 from collections import Counter
 from collections.abc import Callable, Mapping
+from functools import partial
 from types import TracebackType
 from typing import NamedTuple, Self
 
@@ -17,6 +18,7 @@ from tests.chaos.checker import anomalies, exposed_anomalies
 from tests.chaos.cluster import Cluster
 from tests.chaos.faults import heal_everything
 from tests.chaos.history import History
+from tests.chaos.kafka_errors import is_resent_because_of_kafka
 from tests.chaos.load import (
     AiokafkaGroupReader,
     AiokafkaProducer,
@@ -181,7 +183,8 @@ class Story:
                 self.history.complaints.append(f"group {group} did not read everything in {self.recovery_s:.0f} s")
 
     def _judge(self, recovered: float) -> Report:
-        found = anomalies(self.history)
+        is_resent = partial(is_resent_because_of_kafka, self.cluster.directory, self.where.topic)
+        found = [each for each in anomalies(self.history) if each.kind != "duplicate" or not is_resent(str(each))]
         shown = [str(anomaly) for anomaly in found[:SHOWN_ANOMALIES]] + self.cluster.log_complaints()
         acked = len(self.history.acked)
         gap = max((producer.longest_gap_s for producer in self.producers), default=0.0)
