@@ -15,6 +15,7 @@ from kstore.errors import (
     InvalidRequestError,
     KafkaError,
     NotCachedError,
+    NotLeaderOrFollowerError,
     OffsetNotAvailableError,
     UnsupportedVersionError,
 )
@@ -28,7 +29,7 @@ from kstore.model import (
 )
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.protocol.schema import Message
-from kstore.replica.partition import DEBUGGING_CONSUMER
+from kstore.replica.partition import CONSUMER, DEBUGGING_CONSUMER
 from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
@@ -159,11 +160,15 @@ class Search:
         if timestamp in (LATEST_TIERED_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP):
             partition.require_leader(part.current_leader_epoch)
             return NOT_FOUND
+        replica_id = follower_or_consumer(partition, self.replica_id, is_from_broker=self.is_from_broker)
+        if timestamp == LATEST_TIMESTAMP and replica_id == CONSUMER and not self.context.backend.may_lead:
+            # Another leader may have reported a later end (rule session-expiry).
+            raise NotLeaderOrFollowerError(f"{partition.topic_partition} may have another leader")
         found = partition.list_offset(
             EARLIEST_TIMESTAMP if timestamp == EARLIEST_LOCAL_TIMESTAMP else timestamp,
             isolation_level=self.isolation_level,
             current_leader_epoch=part.current_leader_epoch,
             wait=wait,
-            replica_id=follower_or_consumer(partition, self.replica_id, is_from_broker=self.is_from_broker),
+            replica_id=replica_id,
         )
         return NOT_FOUND if found is None else found

@@ -16,6 +16,7 @@ from kstore.errors import (
 )
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
+from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.backends.zookeeper.controller_request_handler import ControllerRequestHandler
 from tests.fix_broker import Broker, Client, batch, produce_request
@@ -115,6 +116,18 @@ def test_acks_1_is_refused_until_the_registration_is_confirmed(
     confirm(True)
     if acks:
         assert client.produce(topic, batch(b"x"), acks=acks).base_offset == 1
+
+
+def test_end_offset_is_refused_until_the_registration_is_confirmed(
+    broker: Broker, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client.create_topic("replaced")
+    latest = ListOffsetsRequest.ListOffsetsPartition(partition_index=0, timestamp=-1)
+    topic = ListOffsetsRequest.ListOffsetsTopic(name="replaced", partitions=[latest])
+    for is_confirmed, code in ((False, NOT_LEADER), (True, 0)):
+        monkeypatch.setattr(type(broker.app.context.backend), "may_lead", is_confirmed)
+        response = client.ask(ListOffsetsRequest(replica_id=-1, topics=[topic]), 5)
+        assert response.topics[0].partitions[0].error_code == code
 
 
 def test_log_dir_failure_report_is_retried_until_it_is_stored(
