@@ -235,6 +235,13 @@ def test_tools_find_no_damage_after_a_kill(tmp_path, managers, capfd, rest):
         assert Kstore(capfd)("log", command, tmp_path / "topic-0").status == 0
 
 
+def test_dump_finds_no_damage_if_the_writer_passes_the_size_that_it_saw(tmp_path, managers, capfd, monkeypatch):
+    log = mapped(create(managers(tmp_path)))
+    fill(log, 1)
+    monkeypatch.setattr("kstore.cli.logs.dump.may_end_with_zeros", lambda _: fill(log, 200, value=b"v" * 1000) or True)
+    assert Kstore(capfd)("log", "dump", tmp_path / FIRST).status == 0
+
+
 def test_table_of_a_reader_sees_records_that_change_neither_size_nor_times(tmp_path, managers, monkeypatch):
     monkeypatch.setattr("kstore.embedded.readonly.log.is_settled", lambda _ns: True)
     log = mapped(create(managers(tmp_path)))

@@ -112,8 +112,8 @@ class Dump:
         try:
             if not options.as_json:
                 yield BATCH_TITLE + "\n"
-            start = self._start_position(file)
-            if may_be_mapped(records.size_in_bytes) and may_end_with_zeros(file):
+            start, size = self._start_position(file), records.size_in_bytes
+            if may_be_mapped(size) and may_end_with_zeros(file):
                 ignore_zeros(records, start)
             for position, found in walk(records, start):
                 if isinstance(found, RecordBatch):
@@ -132,7 +132,8 @@ class Dump:
                 elif isinstance(found, OldMessage):
                     self.damaged += not found.crc_valid
                     yield self._old_message_line(file, position, found)
-                else:
+                # A running broker may have been in the middle of the last batch.
+                elif not found.is_tail or os.fstat(records.fileno()).st_size <= size:
                     yield self._damage_line(file, position, found)
         finally:
             records.close()
