@@ -54,8 +54,11 @@ def test_application_changes_its_protocol_in_rolling_restarts(new_kstore_broker,
     broker = new_kstore_broker()
     broker.create_topic("t", partitions=PARTITIONS)
     with closing(Members(broker.bootstrap_servers, tmp_path)) as members:
-        running = [members.start(client, "classic") for _ in range(2)]
-        members.settle()
+        running = []
+        for _ in range(2):
+            # One by one, because librdkafka goes on fetching a partition that is revoked while it looks for its start.
+            running.append(members.start(client, "classic"))
+            members.settle()
         for protocol in ("consumer", "classic"):
             for _ in range(2):
                 members.stop(running.pop(0))
