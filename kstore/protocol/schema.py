@@ -22,7 +22,8 @@ with tables only creates one class per message. Structs and programs are created
 '''
 
 import threading
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeAlias, TypeVar, dataclass_transform
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Self, TypeAlias, TypeVar, cast, dataclass_transform
 
 from kstore._native.codec import wire
 from kstore.errors import UnsupportedVersionError
@@ -46,6 +47,8 @@ if TYPE_CHECKING:
 
 else:
     Struct = wire.Struct
+
+StructKind = TypeVar("StructKind", bound=wire.Struct)
 
 LATEST = 32767
 
@@ -251,6 +254,22 @@ class Message(Struct, metaclass=UnusedMessageType):
     def encode_frame(self, version: int, header: bytes) -> bytes:
         """A complete frame: its length, `header` and the message."""
         return wire.encode(self._programs.get(version) or compile_message(type(self), version), self, header)
+
+    @classmethod
+    def program(cls, version: int) -> wire.Program:
+        return cls._programs.get(version) or compile_message(cls, version)
+
+    @classmethod
+    def encoded(cls, kind: type[StructKind], structs: list[StructKind], version: int) -> list[StructKind]:
+        """The bytes of an array of this message's structs. They stand for the list, but only to be encoded."""
+        program = cls.program(version).part(kind)
+        assert program is not None, f"version {version} has no {kind.__qualname__}"
+        return cast("list[StructKind]", wire.EncodedArray(program, structs))
+
+
+def as_structs(_kind: type[StructKind], rows: Sequence[tuple[object, ...]]) -> list[StructKind]:
+    """Lets NamedTuples with fields of the struct stand for it, but only to be encoded (`_native/codec/wire.pyx`)."""
+    return cast("list[StructKind]", rows)
 
 
 MessageKind = TypeVar("MessageKind", bound=Message)

@@ -1,3 +1,7 @@
+from cpython.ref cimport Py_INCREF
+from cpython.tuple cimport PyTuple_SET_ITEM
+from cpython.type cimport PyType_IsSubtype
+
 from kstore._native.buffer cimport Cursor, Writer
 
 
@@ -16,6 +20,7 @@ cdef struct Op:
     bint nullable
     bint checked  # absent from this version: only the default may be written
     int tag
+    int number  # in the layout
     Py_ssize_t offset
     Py_ssize_t element_min_size
     Fallback fallback
@@ -54,8 +59,51 @@ cdef class Program:
     cdef Op* ops
     cdef Op* tags
     cdef Op* absent
+    # The class of the last row, and for each field of the layout its position in such a row, or -1.
+    cdef object row_type
+    cdef bytes row_columns
 
     cdef object read(self, Cursor* c)
     cdef int write(self, object value, Writer* w) except -1
     cdef int read_tags(self, Cursor* c, object made) except -1
-    cdef int write_tags(self, object value, Writer* w) except -1
+    cdef int write_tags(self, object value, const signed char* columns, Writer* w) except -1
+    cdef bytes columns_of(self, object row)
+
+
+cdef class EncodedArray:
+    cdef Program program
+    cdef readonly bytes data
+
+
+cdef class SharedRows(list):
+    cdef EncodedArray encoded
+
+
+cpdef bytes encode_versioned(Program program, object message)
+
+
+cdef extern from *:
+    """
+    static inline PyObject *ks_empty_row(PyObject *type, Py_ssize_t size) {
+        PyObject *row = PyType_GenericAlloc((PyTypeObject *)type, size);
+    #if PY_VERSION_HEX >= 0x030E0000
+        if (row != NULL)
+            ((PyTupleObject *)row)->ob_hash = -1; /* not known yet */
+    #endif
+        return row;
+    }
+    """
+    object ks_empty_row(object row_type, Py_ssize_t size)
+
+
+cdef inline object new_row(type row_type, tuple values):
+    """`row_type(*values)`, without the Python code of a NamedTuple."""
+    cdef Py_ssize_t i
+    if not PyType_IsSubtype(row_type, tuple):
+        raise TypeError(f"{row_type.__qualname__} is no row")
+    row = ks_empty_row(row_type, len(values))
+    for i in range(len(values)):
+        value = values[i]
+        Py_INCREF(value)
+        PyTuple_SET_ITEM(row, i, value)
+    return row

@@ -1,6 +1,12 @@
 """The table-driven message codec: a Program per struct and version, run over the bytes in both directions.
 
-Only `kstore.protocol.schema` uses this module, to turn a table into Layouts and Programs. Always true:
+`kstore.protocol.schema` turns a table into Layouts and Programs. A large response has cheaper forms of its structs:
+
+- A *row* is a NamedTuple with some fields of a struct. The other fields have their defaults.
+- An EncodedArray has the bytes of an array, so that many responses can use them.
+- SharedRows are both: a list of rows for other code, which is encoded only once.
+
+Always true:
 
 - A count or size is checked against the remaining bytes before it is used.
 - The recursion is not deeper than the schema.
@@ -9,6 +15,7 @@ Only `kstore.protocol.schema` uses this module, to turn a table into Layouts and
 - An error has the message, version and field.
 """
 
+cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE, PyList_New, PyList_SET_ITEM
@@ -16,6 +23,7 @@ from cpython.long cimport PyLong_Check
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
 from cpython.object cimport PyObject, PyTypeObject
 from cpython.ref cimport Py_INCREF, Py_XDECREF
+from cpython.tuple cimport PyTuple_GET_ITEM, PyTuple_GET_SIZE
 from cpython.unicode cimport PyUnicode_Check
 from libc.stdint cimport INT64_MIN, int32_t, int64_t, uint32_t, uint64_t
 from libc.string cimport memcpy
@@ -50,6 +58,9 @@ KINDS = {
 cdef enum:
     TAG_COST = 400
 
+cdef enum:
+    MAX_COLUMNS = 127
+
 cdef object NOT_GIVEN = object()
 cdef tuple no_arguments = ()
 cdef object member_descriptor = type(type("_Slotted", (), {"__slots__": ("a",)}).a)
@@ -66,6 +77,13 @@ cdef inline object slot_value(object made, Op* op):
     if value == NULL:
         raise AttributeError(f"{type(made).__qualname__} has no {op.path.decode()}: it was deleted")
     return <object>value
+
+
+cdef inline object field_value(object made, const signed char* columns, Op* op):
+    """A field of a struct, or with `columns` of a row."""
+    if columns == NULL:
+        return slot_value(made, op)
+    return fallback(op) if columns[op.number] < 0 else <object>PyTuple_GET_ITEM(made, columns[op.number])
 
 
 cdef inline void slot_set(object made, Py_ssize_t offset, object value) noexcept:
@@ -209,8 +227,12 @@ cdef class Program:
                 op = &self.absent[self.absent_count]
                 self.absent_count += 1
             elif tag >= 0:
+                # The tags are kept in order.
                 op = &self.tags[self.tag_count]
                 self.tag_count += 1
+                while op > self.tags and (op - 1).tag > tag:
+                    op[0] = (op - 1)[0]
+                    op -= 1
             else:
                 op = &self.ops[self.count]
                 self.count += 1
@@ -222,6 +244,7 @@ cdef class Program:
             op.nullable = nullable
             op.checked = not ignorable
             op.tag = tag
+            op.number = <int>i
             op.offset = layout.offsets[i]
             op.fallback = layout.fallbacks[i]
             op.default = <void*>layout.defaults[i]
@@ -297,58 +320,119 @@ cdef class Program:
     # --- writing
 
     cdef int write(self, object value, Writer* w) except -1:
-        cdef Py_ssize_t i
+        cdef Py_ssize_t i = 0
         cdef Op* op
-        if type(value) is not self.layout.cls:
-            raise TypeError(f"{self.layout.cls.__qualname__} wanted, not {value!r:.200}")
-        for i in range(self.count):
-            op = &self.ops[i]
-            try:
-                write_value(op, op.kind, self.flexible, slot_value(value, op), w)
-            except (TypeError, OverflowError, ValueError) as error:
-                if not getattr(error, "__notes__", None):
-                    error.add_note(f"in {self.place(i)}")
-                raise
+        cdef bytes row_columns = None if type(value) is self.layout.cls else self.columns_of(value)
+        cdef const signed char* columns = NULL
+        if row_columns is not None:
+            columns = <const signed char*><const char*>row_columns
+        try:
+            for i in range(self.count):
+                op = &self.ops[i]
+                write_value(op, op.kind, self.flexible, field_value(value, columns, op), w)
+        except (TypeError, OverflowError, ValueError) as error:
+            if not getattr(error, "__notes__", None):
+                error.add_note(f"in {self.place(i)}")
+            raise
         for i in range(self.absent_count):
             op = &self.absent[i]
-            if op.checked and not is_default(op, slot_value(value, op)):
+            if op.checked and not is_default(op, field_value(value, columns, op)):
                 raise UnsupportedVersionError(
                     f"{self.message.decode()} v{self.version} has no {op.path.decode()}, "
-                    f"so it cannot be {slot_value(value, op)!r:.200}"
+                    f"so it cannot be {field_value(value, columns, op)!r:.200}"
                 )
         if self.flexible:
-            self.write_tags(value, w)
+            self.write_tags(value, columns, w)
         return 0
+
+    cdef bytes columns_of(self, object row):
+        """The position in the row of each field, and then the length of the row. Raises TypeError."""
+        cdef bytes columns = self.row_columns
+        if type(row) is not self.row_type:
+            names = getattr(row, "_fields", None) if isinstance(row, tuple) else None
+            if names is None or len(names) > MAX_COLUMNS or not set(names) <= set(self.layout.names):
+                raise TypeError(f"{self.layout.cls.__qualname__} wanted, not {row!r:.200}")
+            columns = bytes([names.index(name) if name in names else 0xFF for name in self.layout.names] + [len(names)])
+            self.row_type, self.row_columns = type(row), columns
+        if PyTuple_GET_SIZE(row) != (<const char*>columns)[self.layout.count]:
+            raise TypeError(f"a {type(row).__qualname__} has {len(row)} values")
+        return columns
+
+    def part(self, cls):
+        """The program of a struct within this one. None if this version does not have it."""
+        if self.layout.cls is cls:
+            return self
+        for program in self.kept:
+            if type(program) is Program and (found := program.part(cls)) is not None:
+                return found
+        return None
 
     def place(self, Py_ssize_t index):
         return f"{self.message.decode()} v{self.version}: {self.ops[index].path.decode()}"
 
-    cdef int write_tags(self, object value, Writer* w) except -1:
+    cdef int write_tags(self, object value, const signed char* columns, Writer* w) except -1:
+        """Writes the known and the unknown tagged fields in the order of their tags."""
         cdef Py_ssize_t i
         cdef Op* op
-        unknown = (<Struct>value).unknown_tags
-        cdef list fields = None
-        cdef bytes data
+        unknown = (<Struct>value).unknown_tags if columns == NULL else None
+        cdef list others = sorted(unknown, reverse=True) if unknown else None
+        cdef Py_ssize_t count = 0 if others is None else len(others)
+        cdef int64_t last_tag = -1
         for i in range(self.tag_count):
+            count += not is_default(&self.tags[i], field_value(value, columns, &self.tags[i]))
+        write_uvarint(w, <uint32_t>count)
+        for i in range(self.tag_count if count else 0):
             op = &self.tags[i]
-            field = slot_value(value, op)
+            field = field_value(value, columns, op)
             if not is_default(op, field):
-                if fields is None:
-                    fields = []
-                fields.append((op.tag, tagged_bytes(op, field)))
-        if unknown:
-            fields = (fields or []) + list(unknown)
-        if fields is None:
-            return write_int8(w, 0)
-        fields.sort()
-        if unknown and len(dict(fields)) != len(fields):
-            raise ValueError(f"{self.message.decode()} v{self.version}: a tag twice in {fields!r:.200}")
-        write_uvarint(w, <uint32_t>len(fields))
-        for tag, data in fields:
-            write_uvarint(w, tag)
-            write_uvarint(w, <uint32_t>len(data))
-            write_raw(w, <const char*>data, len(data))
+                while others and others[len(others) - 1][0] < op.tag:
+                    write_unknown_tag(self, others.pop(), &last_tag, w)
+                write_tagged(op, field, w)
+                last_tag = op.tag
+        while others:
+            write_unknown_tag(self, others.pop(), &last_tag, w)
         return 0
+
+
+cdef int write_unknown_tag(Program program, tuple field, int64_t* last_tag, Writer* w) except -1:
+    cdef uint32_t tag = field[0]
+    cdef bytes data = field[1]
+    if tag == last_tag[0]:
+        raise ValueError(f"{program.message.decode()} v{program.version}: a tag twice: {tag}")
+    last_tag[0] = tag
+    write_uvarint(w, tag)
+    write_uvarint(w, <uint32_t>len(data))
+    return write_raw(w, <const char*>data, len(data))
+
+
+@cython.final
+cdef class EncodedArray:
+    """The bytes of an array of structs in one version. `program` is that of its elements."""
+
+    def __cinit__(self, Program program not None, list values not None):
+        cdef Writer w
+        cdef unsigned char scratch[1024]
+        self.program = program
+        writer_init(&w, scratch, sizeof(scratch))
+        try:
+            write_count(&w, program.flexible, len(values))
+            for value in tuple(values):
+                program.write(value, &w)
+            self.data = writer_finish(&w)
+        finally:
+            writer_free(&w)
+
+
+@cython.final
+cdef class SharedRows(list):
+    """Rows that never change. They keep their bytes in the last version that was written."""
+
+
+cdef int write_encoded(Op* op, EncodedArray array, Writer* w) except -1:
+    cdef Program given = array.program, wanted = <Program>op.program
+    if op.element != STRUCT or given.layout is not wanted.layout or given.version != wanted.version:
+        raise TypeError(f"an array of {given.layout.cls.__qualname__} v{given.version} does not belong here")
+    return write_raw(w, <const char*>array.data, len(array.data))
 
 
 cdef object fallback(Op* op):
@@ -454,18 +538,20 @@ cdef object read_array(Op* op, bint flexible, Cursor* c):
     return values
 
 
-cdef bytes tagged_bytes(Op* op, object value):
-    cdef Writer w
+cdef int write_tagged(Op* op, object value, Writer* w) except -1:
+    cdef Writer field
     cdef unsigned char scratch[256]
-    writer_init(&w, scratch, sizeof(scratch))
+    writer_init(&field, scratch, sizeof(scratch))
     try:
-        write_value(op, op.kind, True, value, &w)
-        return writer_finish(&w)
+        write_value(op, op.kind, True, value, &field)
+        write_uvarint(w, <uint32_t>op.tag)
+        write_uvarint(w, <uint32_t>field.size)
+        return write_raw(w, field.data, field.size)
     finally:
-        writer_free(&w)
+        writer_free(&field)
 
 
-cdef int64_t ranged(object value, int64_t low, int64_t high) except? -1:
+cdef inline int64_t ranged(object value, int64_t low, int64_t high) except? -1:
     if not PyLong_Check(value):
         raise TypeError(f"an int wanted, not {value!r:.200}")
     cdef int64_t number = value
@@ -553,6 +639,14 @@ cdef int write_buffer(bint flexible, object value, Writer* w) except -1:
 
 
 cdef int write_array(Op* op, bint flexible, object value, Writer* w) except -1:
+    cdef EncodedArray encoded
+    if type(value) is EncodedArray:
+        return write_encoded(op, <EncodedArray>value, w)
+    if type(value) is SharedRows and op.element == STRUCT:
+        encoded = (<SharedRows>value).encoded
+        if encoded is None or encoded.program is not <Program>op.program:
+            encoded = (<SharedRows>value).encoded = EncodedArray(<Program>op.program, list(value))
+        return write_encoded(op, encoded, w)
     cdef list values = value if type(value) is list else list(value)
     cdef Py_ssize_t count = PyList_GET_SIZE(values)
     cdef Py_ssize_t i
@@ -605,6 +699,21 @@ def encode(Program program not None, message, bytes header=None):
             if w.size - 4 > 0x7FFFFFFF:
                 raise OverflowError(f"a frame of {w.size - 4} bytes does not fit the wire")
             store_u32(w.data, <uint32_t>(w.size - 4))
+        return writer_finish(&w)
+    finally:
+        writer_free(&w)
+
+
+cpdef bytes encode_versioned(Program program, object message):
+    """The version as an int16, and the message: a key or a value of a coordinator's record."""
+    cdef Writer w
+    cdef unsigned char scratch[256]
+    if program is None:
+        raise TypeError("a Program wanted, not None")
+    writer_init(&w, scratch, sizeof(scratch))
+    try:
+        write_int16(&w, program.version)
+        program.write(message, &w)
         return writer_finish(&w)
     finally:
         writer_free(&w)
