@@ -2,7 +2,7 @@
 
 Arriving bytes are written into one socket. The broker reads them from the other with its own system calls and responds
 there. The response is read at once and sent through the simulated network. Requests are written one frame at a time,
-because a turn with several frames ends by the real clock (LONGEST_TURN_NS), which is not deterministic.
+and turns have no budget, because the real clock is not deterministic.
 """
 
 import fcntl
@@ -105,13 +105,15 @@ class ServerEnd:
         self._is_asked = False
         self._is_open = True
         link.ends[1] = self
+        turns = Turns(loop=self, end_turn=listeners._end_turn)
+        turns.budget_ns = 10**15
         connection = Connection(
             sock=self._theirs,
             peer=(link.names[0], 0),
             listener_name=endpoint.listener,
             loop=self,
             dispatch=listeners._dispatch,
-            turns=Turns(loop=self, end_turn=listeners._end_turn),
+            turns=turns,
             readers=listeners._readers,
             on_close=listeners._closed,
             budget=listeners._budget,

@@ -34,7 +34,7 @@ cdef class Poller:
 
     cdef int watch(self, int fd, object reader, object writer) except -1
     cdef int handle_all(self, int count) except -1
-    cdef int handle_together(self, int index, int count) except -1
+    cdef int handle_together(self, int count) except -1
     cdef int handle_event(self, int index) except -1
     cdef int call(self, object callback) except -1
     cdef int report(self, object what, object error) except -1

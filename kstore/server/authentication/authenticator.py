@@ -167,6 +167,7 @@ class Authenticator:
             gate = LoginGate(self._context, listener, self)
             connection.hand_over(dispatch=gate, budget=self._budget, max_frame=listener.source.max_login_bytes)
             give_up = arrival.place.evict = partial(self.on_refusal, connection, "the login took too long")
+            arrival.place.waits_for_turn = lambda: connection.waits_for_turn
             self._logins[connection] = _Login(gate, self._loop.call_at(arrival.deadline, give_up), arrival.place)
         else:
             self.successes[Attempt(listener.name, TLS)] += 1

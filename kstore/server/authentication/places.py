@@ -2,8 +2,8 @@
 
 The latest client gets the next free place, so that it need not wait for a whole crowd of stalled ones.
 
-The wait for the broker's threads costs no client its place. Otherwise a slow broker would close most clients of a crowd
-after it has computed their signatures, and they would all come back.
+The wait for the broker's threads or for a turn costs no client its place. Otherwise a slow broker would close most
+clients of a crowd after it has computed their signatures, and they would all come back.
 """
 
 import asyncio
@@ -21,6 +21,8 @@ class Place:
         self.granted = asyncio.Event()
         # True while the handshake waits for the broker's threads.
         self.is_computing = False
+        # True while a step of the login waits for the broker's event loop.
+        self.waits_for_turn: Callable[[], bool] = lambda: False
         self._places = places
 
     async def take(self) -> None:
@@ -30,7 +32,7 @@ class Place:
 
     def release(self) -> None:
         """Gives up the place, or the wait for it, and lets the next client in. May be called in any state."""
-        self.evict = lambda: None
+        self.evict, self.waits_for_turn = lambda: None, lambda: False
         self._places.waiting.pop(self, None)
         self._places.stalled_ms.pop(self, None)
         self._places.grant()
@@ -50,7 +52,7 @@ class Places:
 
     def sweep(self, interval_ms: int) -> None:
         """Counts intervals and reads no clock, because a late sweep means that the event loop was slow."""
-        stalled = [place for place in self.stalled_ms if not place.is_computing]
+        stalled = [place for place in self.stalled_ms if not (place.is_computing or place.waits_for_turn())]
         # Before the addition, because the first interval of a place is incomplete.
         overdue = [place for place in stalled if self.stalled_ms[place] >= CONTENDED_TIMEOUT_MS]
         for place in stalled:
