@@ -265,15 +265,20 @@ class Broker:
         """Returns when `condition` holds on the broker's loop."""
         wait_until(lambda: self.call(condition), timeout=TIMEOUT_S, what=repr(condition), interval=0.002)
 
+    def begin_stop(self) -> None:
+        """May be called on the broker's loop."""
+        if self._loop is not None:
+            loop, self._loop = self._loop, None
+            loop.call_soon_threadsafe(loop.stop)
+
     def stop(self) -> None:
         """Closes cleanly. Safe to call twice."""
         for client in self._clients:
             client.close()
-        if self._loop is not None and self._thread is not None:
-            self._loop.call_soon_threadsafe(self._loop.stop)
+        self.begin_stop()
+        if self._thread is not None:
             self._thread.join(TIMEOUT_S)
             assert not self._thread.is_alive()
-            self._loop = None
 
 
 StartBroker = Callable[..., Broker]

@@ -49,6 +49,8 @@ cdef class ProduceCore(Waiter):
     # None when all batches are appended. The connection goes on to receive then, and counts the memory as free.
     cdef public bytearray buffer
     cdef public object addition_error
+    # The first batch that `append_all` has not reached.
+    cdef Py_ssize_t next_slot
     cdef int32_t throttle_time_ms
     # Partition -> the offset below which the response waits for a flush. None if there is none.
     cdef readonly dict unflushed
@@ -68,7 +70,8 @@ cdef class ProduceCore(Waiter):
     cdef bint begins_transaction(self) except -1
     cdef bint is_in_transaction(self, PartitionCore partition, ProducedBatch *batch) except -1
 
-    cpdef list append_all(self)
+    cpdef list append_all(self, object refusal=*)
+    cdef bint is_time_over(self, int64_t *deadline_ms) except -1
     cdef void prefetch_from(self, Py_ssize_t first_slot) noexcept
     cdef int check_topic(self, PartitionCore partition, ProducedBatch *batch, bint is_closed) except -1
     cdef object check_batch(self, Planned *planned, Py_ssize_t slot, int64_t now_ms)

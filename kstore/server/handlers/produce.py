@@ -4,9 +4,10 @@ API 0, versions 3-13. Versions 0-2 are advertised for librdkafka and refused (KA
 KIP-467 errors of single records, KIP-951 current leader, KIP-516 topic ids.
 Kafka: KafkaApis.handleProduceRequest, ReplicaManager.appendRecords, ProduceRequest.json.
 
-A request gets its response at once, or after up to five waits: another broker verifies the transaction, a thread checks
-batches that take long to decompress, a new or truncated log is synced, a flush makes the records durable
-(`flush.messages`), and with acks=all the high watermark has to pass them.
+A request gets its response at once, or after up to six waits: other clients have their turns between the appends of a
+long request, another broker verifies the transaction, a thread checks batches that take long to decompress, a new or
+truncated log is synced, a flush makes the records durable (`flush.messages`), and with acks=all the high watermark has
+to pass them.
 
 `_native/requests/produce.pyx` has the path of every request, and calls this module for the rare steps.
 """
@@ -49,6 +50,7 @@ from kstore.server.responses.failure import fail_request
 from kstore.server.responses.leader_hints import PRODUCE_FROM as HINTS_FROM
 from kstore.server.responses.leader_hints import NodeEndpoint, hint_leaders
 from kstore.server.responses.respond import run_for
+from kstore.server.time_slices import next_slice
 from kstore.server.transactions import produce_checks
 
 if TYPE_CHECKING:
@@ -221,8 +223,12 @@ class ProduceOperation(ProduceCore):
         return PENDING
 
     async def _append_slow_batches(self, slow: list[SlowAppend]) -> None:
-        """Appends the batches after their waits, then responds."""
+        """Appends the batches for which the first turn had no time, and the slow ones after their waits. Responds."""
         try:
+            while self.has_more_batches:
+                await next_slice()
+                refusal = session_expired() if self.handler.has_lost_session(self.payload.acks) else None
+                slow += self.append_all(refusal) or []
             verifications = [each.reason for each in slow if not isinstance(each.reason, KstoreError)]
             await produce_checks.ask_coordinator(self, verifications)
             for append in slow:

@@ -12,6 +12,7 @@ import errno
 import logging
 import os
 import socket
+import time
 from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import suppress
@@ -31,6 +32,7 @@ from kstore.server.network.binding import LOCALHOST, listening_sockets
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
 from kstore.server.network.event_loop import BrokerLoop
 from kstore.server.network.old_clients import OldClientError, OldClients
+from kstore.server.time_slices import has_waiting_slices
 
 if TYPE_CHECKING:
     from kstore._native.network.tls_stream import TlsStream
@@ -51,6 +53,10 @@ ACCEPT_PAUSE_S = 0.1
 EXHAUSTED = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 # Connections that are accepted in one turn of the event loop.
 ACCEPTED_A_TURN = 64
+# The longest time for which a stop waits for turns, because busy clients never run out of requests.
+LAST_TURNS_S = 0.5
+# So many turns of the event loop may pass while a slice is handed from one task to the next.
+TURNS_BETWEEN_SLICES = 3
 # Log lines about misbehaving clients are rate-limited.
 WARNINGS_A_SWEEP = 20
 # A client id may have 32 KB; the log shows its beginning.
@@ -174,6 +180,18 @@ class Listeners:
             self._loop.remove_reader(listening)
             listening.close()
         self._sockets.clear()
+
+    async def finish_turns(self) -> None:
+        """Before a stop, handles the requests that only wait for their turn or their next slice."""
+        end = time.monotonic() + LAST_TURNS_S
+        turns_left = 0
+        while time.monotonic() < end:
+            if self._turns.has_work or has_waiting_slices():
+                turns_left = TURNS_BETWEEN_SLICES
+            if not turns_left:
+                return
+            turns_left -= 1
+            await asyncio.sleep(0)
 
     def close(self) -> None:
         self._is_closed = True

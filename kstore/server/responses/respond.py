@@ -1,6 +1,6 @@
 """Builds and sends response frames for the APIs whose messages are declared as tables."""
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypedDict
 
 from kstore._native.network.connection import PENDING, Request
@@ -9,9 +9,14 @@ from kstore.protocol.headers import encode_response_header
 from kstore.protocol.schema import Message
 from kstore.server.context import Context
 from kstore.server.responses.failure import fail_request, kept_body
+from kstore.server.time_slices import in_slices, run_slice
+from kstore.steps import Steps
 
 # An error message may quote several ids, each as long as a string can be.
 MAX_MESSAGE_LENGTH = 1000
+
+# Work that ends with a response, or with a coroutine for one.
+ResponseSteps = Steps[Message | Coroutine[object, None, Message]]
 
 
 class ErrorFields(TypedDict, total=False):
@@ -38,6 +43,46 @@ def respond_later(context: Context, request: Request, response: Coroutine[object
 
     run_for(context, request, answer())
     return PENDING
+
+
+def respond_after(
+    context: Context,
+    request: Request,
+    waiting: Awaitable[None] | None,
+    answer: Callable[[], Message],
+    refuse: Callable[[KafkaError], Message],
+) -> object:
+    """Responds at once if there is nothing to wait for, because a task costs as much as a small request."""
+    if waiting is None:
+        return respond(request, answer())
+
+    async def later() -> Message:
+        try:
+            await waiting
+        except KafkaError as error:
+            return refuse(error)
+        return answer()
+
+    return respond_later(context, request, later())
+
+
+def respond_in_slices(context: Context, request: Request, steps: ResponseSteps, *, is_question: bool = True) -> object:
+    """Returns the response if the steps take one slice, else PENDING. The later requests of the connection wait for the
+    last step, so that it does not see their effects."""
+    finished = run_slice(steps)
+    if finished is None:
+        request.connection.mute()
+        return respond_later(context, request, _after_later_slices(request, steps, is_question))
+    [response] = finished
+    return respond(request, response) if isinstance(response, Message) else respond_later(context, request, response)
+
+
+async def _after_later_slices(request: Request, steps: ResponseSteps, is_question: bool) -> Message:
+    try:
+        response = await in_slices(steps, is_question=is_question)
+    finally:
+        request.connection.unmute()
+    return response if isinstance(response, Message) else await response
 
 
 def run_for(context: Context, request: Request, work: Coroutine[object, None, None]) -> None:
