@@ -20,6 +20,10 @@ from kstore.server.healing.settings import DEFAULT_SCRUB, ScrubSettings
 if TYPE_CHECKING:
     from kstore.cluster.topic_changes import TopicSize
 
+# After each system call the event loop waits this long for a thread that runs Python. The default is 5 ms. Only this
+# program sets it, because the library and the fixtures run in their user's interpreter.
+SWITCH_INTERVAL_S = 0.0002
+
 
 def new_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
@@ -190,6 +194,7 @@ def run_broker(options: argparse.Namespace) -> int:
 
     gc.freeze()  # until the logs are loaded
     gc.enable()
+    sys.setswitchinterval(SWITCH_INTERVAL_S)
     try:
         topics, scrub = dict(options.create_topic), scrub_settings(options)
         run(config, options.metrics_port, topics, scrub, maps_appends=options.mapped_appends)

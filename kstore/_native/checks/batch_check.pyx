@@ -31,6 +31,10 @@ from kstore._native.storage.chunks cimport Chunk
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
 from kstore.errors import KafkaError
 
+cdef enum:
+    # The check offers the GIL after so many bytes, because the event loop cannot take it from native code.
+    BYTES_WITH_GIL = 32 * 1024
+
 
 @cython.final
 @cython.no_gc
@@ -90,8 +94,12 @@ cdef class BatchCheck:
         """
         cdef Chunk chunk = Chunk(data)
         cdef const uint8_t *p = chunk.start
+        cdef const uint8_t *held_from = p
         cdef int64_t size = ks_batch_size(p, chunk.end - p)
         while size > 0 and (not check_crc or has_valid_crc(p, size)):
+            if p - held_from > BYTES_WITH_GIL:
+                with nogil:
+                    held_from = p
             if self.take(p, position + (p - chunk.start), size):
                 if ks_load16(p + KS_BATCH_ATTRIBUTES) & KS_TRANSACTIONAL:
                     self.follow_transaction(data, p - chunk.start, p)
