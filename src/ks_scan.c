@@ -33,9 +33,8 @@ void ks_walk_start(struct ks_walk *walk, int fd, int64_t position, int64_t end, 
     walk->wait = wait;
 }
 
-/* Makes the header at `walk->next` readable, as far as the file goes. The bytes of it in the window, or
- * -errno. */
-static int64_t fill(struct ks_walk *walk, const uint8_t **header) {
+/* Makes the header at `walk->next` readable, as far as the file goes. Returns 0 or -errno. */
+static int64_t fill(struct ks_walk *walk) {
     int64_t offset = walk->next - walk->window_start;
     if (offset < 0 || offset + KS_BATCH_HEADER_SIZE > walk->window_size) {
         /* After a batch larger than the window the next header is most likely alone in it, too. */
@@ -48,19 +47,21 @@ static int64_t fill(struct ks_walk *walk, const uint8_t **header) {
         walk->window_size = n < 0 ? 0 : n;
         if (n < 0)
             return n;
-        offset = 0;
     }
-    *header = walk->window + offset;
-    return walk->window_size - offset;
+    return 0;
 }
 
 int64_t ks_walk_next(struct ks_walk *walk, const uint8_t **header) {
-    int64_t available = walk->end - walk->next;
-    if (available < KS_HEADER_UP_TO_MAGIC)
+    if (walk->end - walk->next < KS_HEADER_UP_TO_MAGIC)
         return 0;
-    int64_t readable = fill(walk, header);
-    if (readable < 0)
-        return readable;
+    int64_t status = fill(walk);
+    return status < 0 ? status : ks_next_in_window(walk, header);
+}
+
+int64_t ks_next_in_window(struct ks_walk *walk, const uint8_t **header) {
+    int64_t available = walk->end - walk->next, offset = walk->next - walk->window_start;
+    int64_t readable = walk->window_size - offset;
+    *header = walk->window + offset;
     if (readable < KS_HEADER_UP_TO_MAGIC)
         return 0; /* the file is shorter than we were told */
     int64_t size = ks_batch_size(*header, available);

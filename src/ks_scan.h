@@ -50,6 +50,9 @@ void ks_walk_start(struct ks_walk *walk, int fd, int64_t position, int64_t end, 
  * `walk->next` on the place. */
 int64_t ks_walk_next(struct ks_walk *walk, const uint8_t **header);
 
+/* The same without reading the file. The window must have the header, as far as the file goes. */
+int64_t ks_next_in_window(struct ks_walk *walk, const uint8_t **header);
+
 struct ks_found {
     int64_t base_offset;
     int64_t last_offset;

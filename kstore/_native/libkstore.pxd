@@ -200,6 +200,7 @@ cdef extern from "ks_scan.h" nogil:
         uint8_t window[4096]
     void ks_walk_start(ks_walk *walk, int fd, int64_t position, int64_t end, bint wait)
     int64_t ks_walk_next(ks_walk *walk, const uint8_t **header)
+    int64_t ks_next_in_window(ks_walk *walk, const uint8_t **header)
     struct ks_found:
         int64_t base_offset
         int64_t last_offset

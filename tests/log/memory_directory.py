@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
-from kstore.errors import CorruptRecordError
+from kstore.errors import CorruptIndexError, CorruptRecordError
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -294,8 +294,18 @@ class MemoryRecords:
         return None
 
     def search_for_timestamp(
-        self, timestamp: int, start_position: int = 0, start_offset: int = 0, *, wait: bool = True
+        self,
+        timestamp: int,
+        start_position: int = 0,
+        start_offset: int = 0,
+        *,
+        wait: bool = True,
+        entry: tuple[int, int] | None = None,
     ) -> tuple[int, int, int | None] | None:
+        if entry is not None:
+            first = next(iter(self.batch_headers(start_position)), None)
+            if first is None or (first.max_timestamp, first.last_offset) != entry:
+                raise CorruptIndexError(f"no batch {entry} at {start_position}")
         for header in self.batch_headers(start_position):
             if header.max_timestamp < timestamp or header.last_offset < start_offset:
                 continue

@@ -16,3 +16,8 @@ cdef class LogDirCore:
 
 cdef class LeaderEpochCacheCore:
     """`log/partition/leader_epoch.py` explains the field."""
+
+    def epoch_at_log_start(self, log_start_offset):
+        """The leader epoch of the first record, or -1 if it is unknown."""
+        cdef list entries = self.entries
+        return entries[0].epoch if entries and entries[0].start_offset <= log_start_offset else -1

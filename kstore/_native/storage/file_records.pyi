@@ -29,7 +29,13 @@ class FileRecords:
         self, target: int, start_position: int = 0, *, wait: bool = True
     ) -> tuple[int, int, int, int] | None: ...
     def search_for_timestamp(
-        self, timestamp: int, start_position: int = 0, start_offset: int = 0, *, wait: bool = True
+        self,
+        timestamp: int,
+        start_position: int = 0,
+        start_offset: int = 0,
+        *,
+        wait: bool = True,
+        entry: tuple[int, int] | None = None,
     ) -> tuple[int, int, int | None] | None: ...
     def largest_timestamp(self, start_position: int = 0) -> tuple[int, int]: ...
     def read_batch(self, position: int) -> RecordBatch | None: ...

@@ -7,6 +7,9 @@ from kstore._native.libkstore cimport ks_extent, ks_walk
 cdef RecordBatch read_batch(FileHandle handle, str path, int64_t position, int64_t size, bint wait)
 cdef object walk_error(int64_t status, str path, int64_t position)
 
+cdef enum:
+    NO_CONTROL_TYPE = -1
+
 cdef class BatchHeader:
     cdef readonly int64_t position
     cdef readonly int64_t size_in_bytes
@@ -20,6 +23,9 @@ cdef class BatchHeader:
     cdef readonly int32_t count
     cdef readonly int attributes
     cdef readonly int producer_epoch
+    # The type of its control record, or NO_CONTROL_TYPE if the scan has not seen a plain marker.
+    cdef int control_type
+    cdef int32_t coordinator_epoch
 
 cdef class HeaderIterator:
     cdef FileHandle _handle

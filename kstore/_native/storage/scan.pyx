@@ -25,6 +25,8 @@ from kstore._native.libkstore cimport (
     KS_BATCH_MAX_TIMESTAMP,
     KS_BATCH_PRODUCER_EPOCH,
     KS_BATCH_PRODUCER_ID,
+    KS_CODEC_MASK,
+    KS_CONTROL,
     KS_ECORRUPT,
     KS_EMAGIC,
     KS_ETRUNCATED,
@@ -34,6 +36,9 @@ from kstore._native.libkstore cimport (
     ks_load16,
     ks_load32,
     ks_load64,
+    ks_next_in_window,
+    ks_record,
+    ks_record_read,
     ks_scan,
     ks_scan_result,
     ks_walk_next,
@@ -65,7 +70,24 @@ cdef BatchHeader describe(const uint8_t *p, int64_t position, int64_t size):
     header.count = ks_load32(p + KS_BATCH_COUNT)
     header.attributes = ks_load16(p + KS_BATCH_ATTRIBUTES)
     header.producer_epoch = ks_load16(p + KS_BATCH_PRODUCER_EPOCH)
+    header.control_type = NO_CONTROL_TYPE
     return header
+
+
+cdef void add_marker(BatchHeader header, const uint8_t *batch, int64_t readable) noexcept:
+    """Notes the marker of a control batch if its bytes are at hand, which saves a read (EndTransactionMarker.java).
+
+    key: version int16 | type int16          value: version int16 | coordinator epoch int32
+    """
+    cdef ks_record record
+    if header.attributes & (KS_CONTROL | KS_CODEC_MASK) != KS_CONTROL or header.count < 1:
+        return
+    if readable < header.size_in_bytes:
+        return
+    if ks_record_read(batch + KS_BATCH_HEADER_SIZE, batch + header.size_in_bytes, &record) == NULL:
+        return
+    if record.key_size >= 4 and record.value_size >= 6:
+        header.control_type, header.coordinator_epoch = ks_load16(record.key + 2), ks_load32(record.value + 2)
 
 
 cdef object walk_error(int64_t status, str path, int64_t position):
@@ -89,6 +111,18 @@ cdef object walk_error(int64_t status, str path, int64_t position):
 cdef class BatchHeader:
     """The header of a batch in a file."""
 
+    @staticmethod
+    def copy_of(other):
+        """The fields of another object, such as a header from the file of a test."""
+        cdef BatchHeader header = BatchHeader.__new__(BatchHeader)
+        header.position, header.size_in_bytes = other.position, other.size_in_bytes
+        header.base_offset, header.last_offset = other.base_offset, other.last_offset
+        header.max_timestamp, header.attributes = other.max_timestamp, other.attributes
+        header.producer_id, header.producer_epoch = other.producer_id, other.producer_epoch
+        header.base_sequence, header.partition_leader_epoch = other.base_sequence, other.partition_leader_epoch
+        header.control_type = NO_CONTROL_TYPE
+        return header
+
     @property
     def next_offset(self):
         return self.last_offset + 1
@@ -108,13 +142,18 @@ cdef class HeaderIterator:
     def __next__(self):
         cdef const uint8_t *p
         cdef int64_t status
-        with nogil:
-            status = ks_walk_next(&self._walk, &p)
+        if self._walk.next + KS_BATCH_HEADER_SIZE <= self._walk.window_start + self._walk.window_size:
+            status = ks_next_in_window(&self._walk, &p)  # Keep the GIL, which may take long to come back.
+        else:
+            with nogil:
+                status = ks_walk_next(&self._walk, &p)
         if status < 0:
             raise walk_error(status, self._path, self._walk.next)
         if status == 0:
             raise StopIteration
-        return describe(p, self._walk.position, self._walk.size)
+        cdef BatchHeader header = describe(p, self._walk.position, self._walk.size)
+        add_marker(header, p, self._walk.window_start + self._walk.window_size - self._walk.position)
+        return header
 
 
 @cython.final
@@ -145,7 +184,10 @@ cdef class CheckedHeaders:
         memcpy(header, self.at(start), KS_BATCH_HEADER_SIZE)
         self.check_crc(header, start, size)
         self.valid_bytes = start + size
-        return describe(header, start, size)
+        cdef BatchHeader checked = describe(header, start, size)
+        if self.readable(start):
+            add_marker(checked, self.at(start), self.readable(start))
+        return checked
 
     cdef int check_crc(self, const uint8_t *header, int64_t start, int64_t size) except -1:
         cdef uint32_t stored = <uint32_t> ks_load32(header + KS_BATCH_CRC)

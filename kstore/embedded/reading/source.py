@@ -12,7 +12,7 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
-from kstore.log.producers.producer_replay import CONTROL
+from kstore.log.storage.files import CONTROL
 from kstore.model import LONG_MAX, TopicPartition
 
 

@@ -53,7 +53,7 @@ class Checkpoints:
     def _offsets(self, log_dir: LogDir, name: str) -> dict[TopicPartition, int]:
         not_loaded = self.not_loaded.get(log_dir.path, ())
         stored = log_dir.checkpoints[name].offsets
-        offsets = {tp: offset for tp, offset in stored.items() if tp in not_loaded}
+        offsets = {tp: stored[tp] for tp in not_loaded if tp in stored}
         for log in logs_in(log_dir, self._logs):
             if name == RECOVERY_POINT_CHECKPOINT:
                 offsets[log.topic_partition] = log.recovery_point

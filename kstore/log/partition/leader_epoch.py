@@ -286,9 +286,6 @@ class LeaderEpochCache(LeaderEpochCacheCore):
             floor = entry.epoch
         return UNDEFINED
 
-    def earliest_entry(self) -> EpochEntry | None:
-        return self.entries[0] if self.entries else None
-
 
 class FoundEpochs:
     """Adds the epochs of stored batches to a cache. One that only a single batch has, before a lower one, is damage."""
@@ -297,6 +294,11 @@ class FoundEpochs:
         self._cache = cache
         # The entries before the last batch, if it has begun an epoch.
         self._before: list[EpochEntry] | None = None
+
+    @property
+    def max_known_epoch(self) -> int:
+        """`add` would ignore a batch with this epoch or a lower one. A new epoch needs a look at the next batch."""
+        return self._cache.latest_epoch if self._before is None else -LONG_MAX
 
     def add(self, batch: Header) -> None:
         cache, before, epoch = self._cache, self._before, batch.partition_leader_epoch

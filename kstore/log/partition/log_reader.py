@@ -65,9 +65,7 @@ def offset_for_timestamp(log: LogState, timestamp: int, *, wait: bool = True) ->
     timestamps, such as LATEST_TIMESTAMP. Raises KafkaStorageError, and without `wait` NotCachedError."""
     log.log_dir.check()
     if timestamp in (EARLIEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP):
-        earliest = log.leader_epoch_cache.earliest_entry()
-        known = earliest is not None and earliest.start_offset <= log.log_start_offset
-        epoch = earliest.epoch if earliest is not None and known else NO_PARTITION_LEADER_EPOCH
+        epoch = log.leader_epoch_cache.epoch_at_log_start(log.log_start_offset)
         return TimestampAndOffset(NO_TIMESTAMP, log.log_start_offset, epoch)
     if timestamp == LATEST_TIMESTAMP:
         return TimestampAndOffset(NO_TIMESTAMP, log.log_end_offset, log.leader_epoch_cache.latest_epoch)

@@ -13,10 +13,11 @@ import logging
 from collections.abc import Iterator
 from contextlib import suppress
 
+from kstore._native.log.replay import SegmentRecovery
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.producers.producer_replay import apply_header, load_state, take_snapshot
+from kstore.log.producers.producer_replay import load_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
 from kstore.log.segment.segment import Segment
@@ -24,7 +25,7 @@ from kstore.log.segment.segments import Segments
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import DELETED_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
-from kstore.log.storage.files import CheckedHeaders, Header
+from kstore.log.storage.files import Header
 from kstore.log.storage.log_dir import DeletedFiles
 from kstore.log.storage.lost_pages import has_failed, restore_lost_pages
 
@@ -177,11 +178,17 @@ class Recovery:
         position = segment.prepare_recovery(from_offset)
         if has_failed(self.log_dir.path):
             restore_lost_pages(f"{self.directory.path}/{segment.file_names()[0]}", position)
-        next_offset = segment.base_offset
         checked = segment.records.check(position)
+        headers, recovered = iter(checked), SegmentRecovery(segment, state, position, from_offset, self.now_ms)
         error: CorruptRecordError | None = None
         last_gap, had_gaps = None, False
-        for batch in _whole_batches(segment, checked):
+        while True:
+            batch = self._next_odd_batch(segment, recovered, headers)
+            if recovered.position > position:
+                last_gap = None
+            position, next_offset = recovered.position, recovered.next_offset
+            if batch is None:
+                break
             last_offset = batch.last_offset
             if last_offset > segment.last_possible_offset and self._fits_neighbours(segment, batch, next_offset):
                 raise SegmentOverflowError(segment)
@@ -196,17 +203,10 @@ class Recovery:
             if is_gap and (position == 0 or next_offset > segment.base_offset):
                 last_gap, had_gaps = range(next_offset, batch.base_offset), self._has_gaps
                 self._has_gaps = True
-            segment.index_batch_header(position, batch.size_in_bytes, last_offset, batch.max_timestamp)
-            position += batch.size_in_bytes
-            next_offset = last_offset + 1
             if last_offset >= self._epochs_known_offset:
                 self._found_epochs.add(batch)
-            if batch.producer_id >= 0 and batch.last_offset >= state.map_end_offset:
-                completed = apply_header(state, segment, batch, now_ms=self.now_ms)
-                if completed is not None:
-                    if completed.is_aborted and last_offset >= from_offset:
-                        segment.index_aborted_txn(state.aborted_txn(completed))
-                    state.complete(completed)
+            recovered.add(batch)
+            position = recovered.position
         state.map_end_offset = max(state.map_end_offset, next_offset)
         if position < segment.size and self._has_only_spare_zeros(segment, position, next_offset):
             logger.info(
@@ -242,6 +242,18 @@ class Recovery:
                 segment.is_time_confirmed = False
                 self.log_dir.suspect(self.topic_partition, segment.base_offset)
         return removed, next_offset
+
+    def _next_odd_batch(self, segment: Segment, recovered: SegmentRecovery, headers: Iterator[Header]) -> Header | None:
+        """Recovers the batches before the next one with a gap, wrong offsets or a new leader epoch, and returns that.
+
+        None after the last valid batch. Raises UnsupportedForMessageFormatError for messages of format 0 or 1.
+        """
+        try:
+            return recovered.add_ordinary(headers, self._found_epochs.max_known_epoch, self._epochs_known_offset)
+        except UnsupportedForMessageFormatError as error:
+            if error.position is None or segment.holds_old_message(error.position):
+                raise
+            return None
 
     def _has_only_spare_zeros(self, segment: Segment, position: int, next_offset: int) -> bool:
         """True if zeros follow the last batch, and no record is known to belong there (rule mapped-append)."""
@@ -294,15 +306,6 @@ class Recovery:
         if names:
             delay = Delay(self.now_ms, self.config.file_delete_delay_ms)
             self.log_dir.files_to_unlink.append(DeletedFiles(self.directory, names, delay))
-
-
-def _whole_batches(segment: Segment, checked: CheckedHeaders) -> Iterator[Header]:
-    """The valid batch headers. Raises UnsupportedForMessageFormatError for messages of format 0 or 1."""
-    try:
-        yield from checked
-    except UnsupportedForMessageFormatError as error:
-        if error.position is None or segment.holds_old_message(error.position):
-            raise
 
 
 def _count_batches_after(segment: Segment, position: int) -> tuple[int, int]:

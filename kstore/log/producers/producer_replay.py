@@ -10,8 +10,9 @@ from itertools import chain
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
+from kstore._native.log.replay import read_marker, replay_producers
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
-from kstore.log.producers.producer_entry import MAX_SEQUENCE, CompletedTxn
+from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.hole import sound_parts
 from kstore.log.segment.segment import Segment
@@ -19,12 +20,6 @@ from kstore.log.segment.segments import Segments
 from kstore.log.storage.files import Header
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import LONG_MAX
-
-TRANSACTIONAL = 0x10
-CONTROL = 0x20
-
-# A marker has about 80 bytes. A larger control batch is not a marker and is not read into memory.
-LARGEST_MARKER = 64 * 1024
 
 # A smaller log without idempotent producers gets no snapshot, because its batch headers are read about as fast.
 SMALL_LOG_BYTES = 64 * 1024
@@ -65,42 +60,21 @@ def apply_batch(
     return None
 
 
-def apply_header(state: ProducerState, segment: Segment, header: Header, *, now_ms: int) -> CompletedTxn | None:
-    """Like `apply_batch`, but reads only the header, and the whole batch only for a marker."""
-    if header.attributes & CONTROL:
-        batch = _read_marker(segment, header)
-        return None if batch is None else apply_batch(state, batch, now_ms=now_ms)
-    sequence = header.base_sequence
-    if sequence >= 0:
-        sequence += header.last_offset - header.base_offset
-    state.append_data(
-        header.producer_id,
-        header.producer_epoch,
-        sequence if sequence <= MAX_SEQUENCE else sequence - MAX_SEQUENCE - 1,
-        header.base_offset,
-        header.last_offset,
-        header.max_timestamp,
-        now_ms=now_ms,
-        transactional=bool(header.attributes & TRANSACTIONAL),
-        segment_base_offset=segment.base_offset,
-        position=header.position,
-    )
-    return None
-
-
-def _read_marker(segment: Segment, header: Header) -> RecordBatch | None:
-    is_marker = header.attributes & CONTROL and header.size_in_bytes <= LARGEST_MARKER
-    return segment.records.read_batch(header.position) if is_marker else None
-
-
-def _headers(segments: Segments, start_offset: int, end_offset: int) -> Iterator[tuple[Segment, Header]]:
-    """The batches that have offsets in [start_offset, end_offset)."""
+def _scans(segments: Segments, start_offset: int, end_offset: int) -> Iterator[tuple[Segment, int, Iterator[Header]]]:
+    """Each segment with offsets in [start_offset, end_offset), the first of these, and its headers from about there."""
     for segment in segments.between(start_offset, end_offset):
         first_offset = max(segment.base_offset, start_offset)
         # Recovery may not have rebuilt the indexes of later segments yet.
         position = segment.offset_index.lookup(first_offset)[1] if first_offset > segment.base_offset else 0
         parts = sound_parts(segment.holes, position, segment.size)
-        for header in chain.from_iterable(segment.records.batch_headers(part.start, part.stop) for part in parts):
+        scans = (segment.records.batch_headers(part.start, part.stop) for part in parts)
+        yield segment, first_offset, chain.from_iterable(scans)
+
+
+def _headers(segments: Segments, start_offset: int, end_offset: int) -> Iterator[tuple[Segment, Header]]:
+    """The batches that have offsets in [start_offset, end_offset)."""
+    for segment, first_offset, headers in _scans(segments, start_offset, end_offset):
+        for header in headers:
             if header.base_offset >= end_offset:
                 break
             if header.last_offset >= first_offset:
@@ -132,7 +106,7 @@ def _may_lack_marker(segments: Segments, producer_id: int, offset: int) -> bool:
         if header.base_offset > offset:
             return True
         if header.producer_id == producer_id:
-            batch = _read_marker(segment, header)
+            batch = read_marker(segment, header)
             return batch is not None and batch.control_record() is None
         offset = header.last_offset + 1
     return offset < segments.active.base_offset
@@ -141,11 +115,8 @@ def _may_lack_marker(segments: Segments, producer_id: int, offset: int) -> bool:
 def replay(state: ProducerState, segments: Segments, end_offset: int, *, now_ms: int) -> None:
     """Adds all batches from `map_end_offset` up to `end_offset` to the state. Their producers count as active at
     `now_ms`, because the log does not have the time of an append."""
-    for segment, header in _headers(segments, state.map_end_offset, end_offset):
-        if header.producer_id >= 0:
-            completed = apply_header(state, segment, header, now_ms=now_ms)
-            if completed is not None:
-                state.complete(completed)
+    for segment, first_offset, headers in _scans(segments, state.map_end_offset, end_offset):
+        replay_producers(state, segment, headers, first_offset, end_offset, now_ms=now_ms)
     state.map_end_offset = max(state.map_end_offset, end_offset)
 
 

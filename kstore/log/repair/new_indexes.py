@@ -6,9 +6,10 @@ They are written as `.cleaned`, which a start deletes, and renamed when they are
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 
+from kstore._native.log.replay import apply_header
 from kstore.log.checks.direct_file import Pace
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.producers.producer_replay import apply_header, load_state
+from kstore.log.producers.producer_replay import load_state
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.hole import Hole, sound_parts
 from kstore.log.segment.page_cache_warmup import WarmupSegments

@@ -214,6 +214,22 @@ def find_offset_by_timestamp(
 ) -> TimestampAndOffset | None:
     """The first record from `start_offset` on whose timestamp is not below `timestamp`."""
     try:
+        entry = segment._times(wait).lookup(timestamp, wait)
+        if entry[0] >= 0 and entry[1] >= start_offset and not segment.holes:
+            # Both indexes mostly have an entry for the same batch. The first read of the search then confirms both.
+            _, position = segment._offsets(wait).lookup(entry[1], wait)
+            return _found(
+                segment.records.search_for_timestamp(timestamp, position, start_offset, wait=wait, entry=entry)
+            )
+    except (CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
+        pass  # The careful search finds out whether the log or an index is damaged.
+    return _search_carefully(segment, timestamp, start_offset, wait)
+
+
+def _search_carefully(
+    segment: SegmentFiles, timestamp: int, start_offset: int, wait: bool
+) -> TimestampAndOffset | None:
+    try:
         entry_timestamp, entry_offset = segment._times(wait).lookup(timestamp, wait)
         is_none = entry_timestamp < 0 and entry_offset == segment.base_offset
         if not (is_none or segment._rebuilt or _has_timestamp(segment, entry_offset, entry_timestamp, wait)):
@@ -230,6 +246,10 @@ def find_offset_by_timestamp(
     for hole in segment.holes:
         if hole.end > batch.position and (found is None or found[1] >= hole.first_offset):
             raise hole.read_error(segment._directory.path)
+    return _found(found)
+
+
+def _found(found: tuple[int, int, int | None] | None) -> TimestampAndOffset | None:
     if found is None:
         return None
     found_timestamp, offset, epoch = found

@@ -15,6 +15,9 @@ from kstore.errors import CorruptRecordError
 if TYPE_CHECKING:
     from typing_extensions import Buffer
 
+# The bit of a control batch in `Header.attributes`.
+CONTROL = 0x20
+
 
 class Header(Protocol):
     @property
@@ -56,7 +59,13 @@ class RecordsFile(Protocol):
         self, target: int, start_position: int = 0, *, wait: bool = True
     ) -> tuple[int, int, int, int] | None: ...
     def search_for_timestamp(
-        self, timestamp: int, start_position: int = 0, start_offset: int = 0, *, wait: bool = True
+        self,
+        timestamp: int,
+        start_position: int = 0,
+        start_offset: int = 0,
+        *,
+        wait: bool = True,
+        entry: tuple[int, int] | None = None,
     ) -> tuple[int, int, int | None] | None: ...
     def read_batch(self, position: int) -> RecordBatch | None: ...
     def batch_headers(

@@ -14,7 +14,7 @@ import pytest
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.storage.file_records import FileRecords, FileSlice
-from kstore.errors import CorruptRecordError, NotCachedError, UnsupportedForMessageFormatError
+from kstore.errors import CorruptIndexError, CorruptRecordError, NotCachedError, UnsupportedForMessageFormatError
 from tests._native.sample_batches import make_batch
 
 
@@ -333,6 +333,13 @@ def test_timestamp_search_looks_into_compressed_batches(path: Path) -> None:
     assert log.search_for_timestamp(137) == (137, 137, 2)
     assert log.search_for_timestamp(5, start_offset=60) == (60, 60, 2)
     assert log.search_for_timestamp(200) is None
+    first = next(log.batch_headers())
+    for timestamp in (0, 137):
+        entry = (first.max_timestamp, first.last_offset)
+        assert log.search_for_timestamp(timestamp, entry=entry) == (timestamp, timestamp, 2)
+    for entry in ((first.max_timestamp + 1, first.last_offset), (first.max_timestamp, first.last_offset + 1)):
+        with pytest.raises(CorruptIndexError, match="does not match"):
+            log.search_for_timestamp(137, entry=entry)
 
 
 def test_timestamp_search_in_a_slow_batch_is_left_to_one_that_may_wait(path: Path) -> None:

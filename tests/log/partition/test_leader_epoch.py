@@ -27,7 +27,7 @@ def test_empty_cache_returns_undefined_offsets() -> None:
     epochs = cache()
     assert epochs.latest_epoch == -1
     assert epochs.entries == []
-    assert epochs.earliest_entry() is None
+    assert epochs.epoch_at_log_start(0) == -1
     assert epochs.end_offset_for(0, LOG_END) == UNDEFINED
     assert epochs.end_offset_for(-1, LOG_END) == UNDEFINED
     epochs.truncate_from_start(5)
