@@ -4,10 +4,9 @@ Each is a consumer's Fetch, which leaders and followers of Kafka answer too, up 
 rack tells a kstore broker its purpose.
 """
 
-from contextlib import suppress
-
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch, iter_batches
-from kstore.errors import CorruptRecordError, UnknownServerError, UnsupportedForMessageFormatError
+from kstore._native.checks.sound_part import sound_part
+from kstore.errors import UnknownServerError
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.partition import Partition
@@ -43,20 +42,11 @@ def result_in(response: FetchResponse) -> "FetchResponse.PartitionData":
 def sound_batches(records: bytes, offset: int) -> list[RecordBatch]:
     """The batches of a read at `offset`, up to the first sign of damage.
 
-    A batch after a gap counts only if the next one does not overlap it, or if it is the only one. A kstore log has
-    checked that one (`check_gap`), and Kafka can be asked again (`begins_with`).
+    A lone batch after a gap counts. A kstore log has checked it (`check_gap`), and Kafka can be asked again
+    (`begins_with`).
     """
-    batches: list[RecordBatch] = []
-    follows_gap = is_whole = False
-    with suppress(CorruptRecordError, UnsupportedForMessageFormatError):
-        for batch in iter_batches(records, allow_partial_tail=True):
-            if not batch.is_crc_valid() or (batch.base_offset if batches else batch.last_offset) < offset:
-                break
-            follows_gap, offset = batch.base_offset > offset, batch.next_offset
-            batches.append(batch)
-        else:
-            is_whole = True
-    return batches[:-1] if follows_gap and not (is_whole and len(batches) == 1) else batches
+    size, _ = sound_part(records, offset)
+    return list(iter_batches(records, 0, size))
 
 
 def begins_with(records: bytes, lone: RecordBatch) -> bool:

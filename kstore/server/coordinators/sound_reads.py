@@ -8,12 +8,11 @@ import logging
 from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable
 
-from kstore._native.batches.batch import RecordBatch
+from kstore._native.checks.sound_part import sound_part
 from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptRecordError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.hole import AwaitsRepairError, LostRecordsError
-from kstore.replica.copy_reads import sound_batches
 
 logger = logging.getLogger(__name__)
 
@@ -26,8 +25,8 @@ async def sound_reads(
     end_offset: int,
     max_bytes: int,
     on_lost: Callable[[], object] = lambda: None,
-) -> AsyncIterator[list[RecordBatch]]:
-    """The batches from `offset` on that begin before `end_offset`, until `current_log` returns None.
+) -> AsyncIterator[memoryview]:
+    """The bytes of the batches from `offset` on that begin before `end_offset`, until `current_log` returns None.
 
     `on_lost` is called for each skipped range. The partition may be moved to another log meanwhile.
     Raises KafkaError, OSError.
@@ -38,8 +37,8 @@ async def sound_reads(
             found = log.read(offset, max_bytes)
             if not found.records:
                 return  # Compaction has removed all batches up to the end.
-            batches = await loop.run_in_executor(None, _read, found.records, offset)
-            if not batches:
+            batches, next_offset = await loop.run_in_executor(None, _read, found.records, offset, end_offset)
+            if next_offset == offset:
                 log.suspect(found.segment_base_offset)
         except LostRecordsError as error:
             logger.error("%s: %s are passed over, because they are damaged", log.topic_partition, error.hole)
@@ -47,10 +46,10 @@ async def sound_reads(
             offset = error.hole.end_offset
             continue
         except (AwaitsRepairError, CorruptRecordError):
-            batches = []
-        if batches:
-            yield [batch for batch in batches if batch.base_offset < end_offset]
-            offset, is_waiting = batches[-1].next_offset, False
+            next_offset = offset
+        if next_offset != offset:
+            yield batches
+            offset, is_waiting = next_offset, False
             continue
         if not is_waiting:
             logger.warning("%s: loading waits for a repair, offset=%d", log.topic_partition, offset)
@@ -58,5 +57,8 @@ async def sound_reads(
         await sleep(REPAIR_CHECK_S)
 
 
-def _read(records: bytes | FileSlice, offset: int) -> list[RecordBatch]:
-    return sound_batches(records if isinstance(records, bytes) else records.read(), offset)
+def _read(records: bytes | FileSlice, offset: int, end_offset: int) -> tuple[memoryview, int]:
+    """The sound batches, and the offset after them. It runs in a thread, nearly without the GIL."""
+    data = records if isinstance(records, bytes) else records.read()
+    size, next_offset = sound_part(data, offset, end_offset)
+    return memoryview(data)[:size], next_offset

@@ -3,7 +3,7 @@
 import logging
 from typing import TYPE_CHECKING
 
-from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.coordinator.share_state.shard import StateConfig, StateShard
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors import KafkaError
@@ -51,7 +51,7 @@ class StateRunner(ShardRunner[StateShard]):
         async for batches in sound_reads(
             lambda: None if self.is_gone else partition.log, offset, end_offset, max_bytes, on_lost
         ):
-            for batch in batches:
+            for batch in iter_batches(batches):
                 if batch.base_offset > offset:
                     self._log_gap(offset, batch.base_offset)
                 count += self._replay_batch(batch)

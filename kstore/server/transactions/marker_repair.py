@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.record import COMMIT_MARKER
 from kstore.coordinator.transaction.lost_markers import Decisions, StoredMarker
 from kstore.coordinator.transaction.metadata import PREPARE_COMMIT, PREPARED, TransactionMetadata
@@ -25,6 +25,7 @@ from kstore.model import TopicPartition
 from kstore.server.coordinators.coordinator_append import TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import ShardRunner
 from kstore.server.coordinators.sound_reads import sound_reads
+from kstore.server.time_slices import TimeSlices
 from kstore.server.transactions.marker_append import append_marker
 
 if TYPE_CHECKING:
@@ -182,9 +183,11 @@ async def _batches(
     context: "CoreContext", key: TopicPartition, offset: int, end_offset: int
 ) -> AsyncIterator[RecordBatch]:
     """The intact batches from `offset` on that begin before `end_offset`."""
+    slices = TimeSlices()
     async for batches in sound_reads(lambda: _log_of(context, key), offset, end_offset, READ_BYTES):
-        for batch in batches:
+        for batch in iter_batches(batches):
             yield batch
+            await slices.give_way()
 
 
 def _log_of(context: "CoreContext", key: TopicPartition) -> PartitionLog:
