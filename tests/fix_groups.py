@@ -12,6 +12,7 @@ from typing import Any
 
 from kstore.coordinator.group.config import GroupConfig, Timing
 from kstore.coordinator.group.decision_context import Metadata
+from kstore.coordinator.group.records import OffsetAndMetadata, offset_records
 from kstore.coordinator.group.requests import (
     CommitRequest,
     HeartbeatRequest,
@@ -31,6 +32,10 @@ DELAY_MS = GroupConfig().initial_rebalance_delay_ms
 RANGE = (("range", b"range metadata"),)
 SESSION_MS = 10_000
 REBALANCE_MS = 60_000
+
+
+def offset_record(group_id: str, topic: str, partition: int, offset: OffsetAndMetadata) -> tuple[bytes, bytes | None]:
+    return offset_records(group_id, [(topic, partition, offset)])[0]
 
 
 def subscription(*topics: str, version: int = 0) -> bytes:
@@ -262,7 +267,7 @@ class Coordinator:
         """The committed offset, -1 if there is none."""
         ((_, (fetched,)),) = self.shard.fetch_offsets(group_id, [(topic, [partition])])
         assert fetched.error_code == 0
-        return fetched.offset
+        return fetched.committed_offset
 
     def delete_groups(self, *group_ids: str) -> str:
         ticket = self._ticket("delete groups")

@@ -5,7 +5,7 @@ A copy is a layer of changes over a dictionary that never changes again. A thick
 
 from collections.abc import ItemsView, Iterator, Mapping, MutableMapping, ValuesView
 from enum import Enum
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -34,6 +34,12 @@ class Layered(MutableMapping[Key, Value], Generic[Key, Value]):
         if isinstance(value := self.layer[key], Removed):
             raise KeyError(key)
         return value
+
+    def get(self, key: Key, default: Any = None) -> Any:
+        """Faster than the inherited method, which raises and catches KeyError."""
+        if key not in self.layer:
+            return self.base.get(key, default)
+        return default if (value := self.layer[key]) is Removed.REMOVED else value
 
     def __contains__(self, key: object) -> bool:
         return self.layer[key] is not Removed.REMOVED if key in self.layer else key in self.base

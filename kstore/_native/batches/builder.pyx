@@ -138,6 +138,11 @@ cdef class BatchBuilder:
         """
         self.add(ks_sub64(offset, self._base_offset), timestamp, key, value, headers)
 
+    def extend_pairs(self, int64_t timestamp, pairs):
+        """Appends (key, value) pairs with one timestamp."""
+        for key, value in pairs:
+            self.add(<int64_t> self._last_offset_delta + 1, timestamp, key, value, ())
+
     def extend(self, records):
         """Appends Records, or (timestamp, key, value[, headers]) tuples, with the next offsets."""
         cdef Record record

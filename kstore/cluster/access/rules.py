@@ -46,9 +46,10 @@ class AccessRules:
         return self._acls.get(pattern, frozenset())
 
     def matching(self, wanted: AclFilter) -> set[Acl]:
-        if wanted.name is None or wanted.resource_type is ResourceType.ANY:
+        if wanted.name is None:
             return set(filter(wanted.matches, self))
-        return set(filter(wanted.matches, self._covering(wanted.resource_type, wanted.name)))
+        types = list(ResourceType) if wanted.resource_type is ResourceType.ANY else [wanted.resource_type]
+        return {acl for each in types for acl in self._covering(each, wanted.name) if wanted.matches(acl)}
 
     def replace(self, pattern: Pattern, acls: Iterable[Acl]) -> None:
         """Sets all ACLs of a pattern."""
@@ -72,6 +73,13 @@ class AccessRules:
             if len(name) <= MAX_CACHED_NAME_LENGTH:
                 self._remember(action, (principal, host, name), decision)
         return decision
+
+    def allowed(self, principal: str, host: str, action: Action, names: Iterable[str]) -> list[str]:
+        """The names for which `allows` is true."""
+        if principal in self._super_users:
+            return list(names)
+        known = self._decisions[action].get
+        return [name for name in names if known((principal, host, name)) or self.allows(principal, host, action, name)]
 
     def allows_some(self, principal: str, host: str, action: Action) -> bool:
         """True if the action is allowed on at least one resource, which need not exist (KIP-679)."""

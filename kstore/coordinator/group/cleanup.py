@@ -12,9 +12,9 @@
 """
 
 from collections.abc import Collection, Iterator, Sequence
+from itertools import chain
 
 from kstore.coordinator.group.classic.group import ClassicGroup
-from kstore.coordinator.group.committing import OffsetWrite
 from kstore.coordinator.group.decision_context import EXPIRY, DecisionContext, GroupWrite, commit_append_error
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.offsets import PartitionKey
@@ -281,22 +281,17 @@ def on_topics_deleted(topics: Collection[str], context: DecisionContext) -> None
     """
     existing = context.state.metadata.topics()
     for group in list(context.state.groups.values()):
-        partitions = [key for key in group.offsets.partitions_of(topics) if not _is_in_use(group, key, existing)]
-        if partitions and not group.is_dead:
-            write_tombstones(group, partitions, context, deletion=Deletion(None, []))
+        partitions = group.offsets.partitions_of(topics)
+        if partitions and not group.is_dead and (unused := _without_new_offsets(group, partitions, existing)):
+            write_tombstones(group, unused, context, deletion=Deletion(None, []))
 
 
-def _is_in_use(group: Group, key: PartitionKey, existing: Topics) -> bool:
-    """True if the partition has an offset of the existing topic: committed, in flight or in a transaction."""
-    topic, _ = key
-    if topic not in existing.by_name:
-        return False
-    offsets = group.offsets
-    known = [offsets.get(*key), *(each.get(key) for each in offsets.transactional.values())]
-    topic_ids = [each.topic_id for each in known if each is not None]
-    if isinstance(write := offsets.pending.get(key), OffsetWrite):
-        topic_ids.append(write.topic_id_of(topic))
-    return any(existing.has(topic, topic_id) for topic_id in topic_ids)
+def _without_new_offsets(group: Group, partitions: list[PartitionKey], existing: Topics) -> list[PartitionKey]:
+    """The partitions that have no offset of an existing topic: committed, in flight or in a transaction."""
+    committed = ((*key, offset) for key in partitions if (offset := group.offsets.get(*key)) is not None)
+    entries = chain(committed, group.offsets.uncommitted())
+    in_use = {(topic, partition) for topic, partition, offset in entries if existing.has(topic, offset.topic_id)}
+    return [key for key in partitions if key not in in_use]
 
 
 def delete_replaced_offsets(group: Group, context: DecisionContext) -> None:

@@ -12,6 +12,8 @@
 
 from collections.abc import Iterator, Sequence
 
+from kstore._native.groups.offsets import Entry, new_entries
+from kstore._native.groups.rows import FetchedTopic
 from kstore.coordinator.group.classic.group import ClassicGroup
 from kstore.coordinator.group.classic.membership import validate_generation
 from kstore.coordinator.group.classic.rebalance import renew_session
@@ -27,26 +29,20 @@ from kstore.coordinator.group.decision_context import (
 from kstore.coordinator.group.group import Group
 from kstore.coordinator.group.newer_groups import NewerGroup
 from kstore.coordinator.group.offsets import GroupOffsets
-from kstore.coordinator.group.records import NO_EXPIRY, OffsetAndMetadata, offset_record
+from kstore.coordinator.group.records import NO_EXPIRY, offset_records
 from kstore.coordinator.group.requests import NO_RETENTION_MS, UNKNOWN_MEMBER_ID, CommitRequest
-from kstore.coordinator.group.results import ErrorCodes, FetchedOffset
+from kstore.coordinator.group.results import ErrorCodes
 from kstore.coordinator.group.state import COMPLETING_REBALANCE
 from kstore.coordinator.group.topics import Topics
-from kstore.coordinator.writes import Marker, ProducerEpoch, Record, Ticket, is_too_long
+from kstore.coordinator.writes import Marker, ProducerEpoch, Ticket, is_too_long
 from kstore.errors import (
     NONE,
     GroupIdNotFoundError,
     KafkaError,
-    OffsetMetadataTooLargeError,
     RebalanceInProgressError,
     UnknownMemberIdError,
-    UnstableOffsetCommitError,
 )
-from kstore.model import ZERO_UUID
 
-INVALID_OFFSET = -1
-NO_LEADER_EPOCH = -1
-NO_METADATA = ""
 LAST_TIMESTAMP_MS = (1 << 63) - 1
 
 
@@ -57,23 +53,11 @@ def commit(group: Group, request: CommitRequest, context: DecisionContext, ticke
     if request.retention_time_ms != NO_RETENTION_MS:
         expire_timestamp_ms = min(context.wall_ms + request.retention_time_ms, LAST_TIMESTAMP_MS)
     limit = context.config.offset_metadata_max_bytes
-    group_id, wall_ms = request.group_id, context.wall_ms
-    codes: ErrorCodes = []
-    entries: list[tuple[str, int, OffsetAndMetadata]] = []
-    records: list[Record] = []
-    for topic, partition, offset, leader_epoch, metadata, topic_id in request.offsets:
-        if metadata is not None and (len(metadata) > limit or is_too_long(metadata)):
-            codes.append(OffsetMetadataTooLargeError.code)
-            continue
-        codes.append(NONE)
-        stored_id = topic_id if expire_timestamp_ms == NO_EXPIRY else ZERO_UUID  # a record has only one of the two
-        committed = OffsetAndMetadata(
-            offset, leader_epoch, metadata or NO_METADATA, wall_ms, expire_timestamp_ms, -1, stored_id
-        )
-        entries.append((topic, partition, committed))
-        records.append(offset_record(group_id, topic, partition, committed))
-    if records:
-        context.write(OffsetWrite(group, records, entries, codes, ticket, request.producer))
+    entries, codes = new_entries(
+        request.offsets, context.wall_ms, expire_timestamp_ms, lambda text: len(text) > limit or is_too_long(text)
+    )
+    if entries:
+        context.write(OffsetWrite(group, entries, codes, ticket, request.producer))
     else:
         context.respond(ticket, codes)
 
@@ -114,50 +98,30 @@ def _validate_commit(group: Group, request: CommitRequest, context: DecisionCont
 class OffsetWrite(GroupWrite[Group]):
     """Offsets that are being written. The OffsetCommit response depends on the outcome."""
 
-    __slots__ = ("codes", "entries", "ticket")
+    __slots__ = ("codes", "ticket")
 
     def __init__(
-        self,
-        group: Group,
-        records: Sequence[Record],
-        entries: Sequence[tuple[str, int, OffsetAndMetadata]],
-        codes: ErrorCodes,
-        ticket: Ticket,
-        producer: ProducerEpoch | None,
+        self, group: Group, entries: list[Entry], codes: ErrorCodes, ticket: Ticket, producer: ProducerEpoch | None
     ) -> None:
-        super().__init__(group, records, producer)
-        self.entries = entries
+        super().__init__(group, offset_records(group.group_id, entries), producer)
         self.codes = codes  # of all offsets in the request, including refused ones
         self.ticket = ticket
-        pending = group.offsets.pending
-        for topic, partition, _ in entries:
-            pending[topic, partition] = self
+        group.offsets.pending[self] = entries
 
     def may_share_batch(self) -> bool:
         return self.producer is None and self.follows is None
 
-    def topic_id_of(self, name: str) -> bytes:
-        return next(entry.topic_id for topic, _, entry in self.entries if topic == name)
-
     def on_committed(self, context: DecisionContext, base_offset: int) -> None:
-        offsets = self.group.offsets
-        for topic, partition, entry in self.entries:
-            offset, leader_epoch, metadata, commit_ms, expire_ms, _, topic_id = entry
-            known = OffsetAndMetadata(offset, leader_epoch, metadata, commit_ms, expire_ms, base_offset, topic_id)
-            if self.producer is None:
-                offsets.put(topic, partition, known)
-            else:
-                offsets.put_transactional(self.producer.id, topic, partition, known)
-            offsets.finish_write(topic, partition, self)
+        entries = self.group.offsets.pending.pop(self)
+        self.group.offsets.put_written(entries, base_offset, None if self.producer is None else self.producer.id)
         if self.producer is None:
-            context.state.committed_offsets += len(self.entries)
+            context.state.committed_offsets += len(entries)
         else:
             context.state.open_transactions.setdefault(self.producer.id, set()).add(self.group.group_id)
         context.respond(self.ticket, self.codes)
 
     def on_failed(self, context: DecisionContext, error: KafkaError) -> None:
-        for topic, partition, _ in self.entries:
-            self.group.offsets.finish_write(topic, partition, self)
+        del self.group.offsets.pending[self]
         error_code = commit_append_error(error).code
         context.respond(self.ticket, [error_code if code == NONE else code for code in self.codes])
         context.forget_if_unused(self.group)
@@ -203,32 +167,13 @@ def fetch(
     existing: Topics,
     *,
     require_stable: bool,
-) -> list[tuple[str, list[FetchedOffset]]]:
+) -> list[FetchedTopic]:
     """Committed offsets of `topics`, or of all topics if it is None. With `require_stable`, a partition with a commit
     in flight gets UNSTABLE_OFFSET_COMMIT, and the consumer retries (KIP-447)."""
     if offsets is None:
         offsets = _NO_OFFSETS
-    # The response has each partition once, even if the request repeats it, because metadata can be a thousand times as
-    # long as the request.
-    wanted: dict[str, dict[int, None]] = {}
-    for topic, partitions in offsets.valid(existing).items() if topics is None else topics:
-        wanted.setdefault(topic, {}).update(dict.fromkeys(partitions))
-    return [
-        (topic, [_fetch_one(offsets, topic, partition, existing, require_stable) for partition in partitions])
-        for topic, partitions in wanted.items()
-    ]
+    unstable = offsets.unstable() if require_stable else ()
+    return offsets.fetch_all(existing, unstable) if topics is None else offsets.fetch(topics, existing, unstable)
 
 
 _NO_OFFSETS = GroupOffsets()
-
-
-def _fetch_one(
-    offsets: GroupOffsets, topic: str, partition: int, existing: Topics, require_stable: bool
-) -> FetchedOffset:
-    if require_stable and not offsets.is_stable(topic, partition):
-        code = UnstableOffsetCommitError.code
-        return FetchedOffset(partition, INVALID_OFFSET, NO_LEADER_EPOCH, NO_METADATA, code)
-    known = offsets.get(topic, partition)
-    if known is None or existing.is_gone(known.topic_id):
-        return FetchedOffset(partition, INVALID_OFFSET, NO_LEADER_EPOCH, NO_METADATA, NONE)
-    return FetchedOffset(partition, known.offset, known.leader_epoch, known.metadata, NONE)

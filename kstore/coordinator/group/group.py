@@ -13,13 +13,13 @@ from kstore.errors import CoordinatorNotAvailableError, FencedInstanceIdError, U
 
 
 class GroupSummary(NamedTuple):
-    """Summary for metrics. `committed` has (partition, committed offset) for each topic."""
+    """Summary for metrics. `committed` is a copy of the offsets, by topic and partition."""
 
     group_id: str
     type: str
     state: str
     member_count: int
-    committed: list[tuple[str, list[tuple[int, OffsetAndMetadata]]]]
+    committed: dict[str, dict[int, OffsetAndMetadata]]
 
 
 class Group(ABC):
@@ -97,8 +97,8 @@ class Group(ABC):
     def member_count(self) -> int: ...
 
     def summary(self, existing: Topics) -> GroupSummary:
-        committed = [(topic, list(partitions.items())) for topic, partitions in self.offsets.valid(existing).items()]
-        return GroupSummary(self.group_id, self.TYPE, self.listed().state, self.member_count, committed)
+        committed = self.offsets.valid(existing)
+        return GroupSummary(self.group_id, self.TYPE, self.listed().group_state, self.member_count, committed)
 
 
 def check_instance(group_id: str, static_members: Mapping[str, str], instance_id: str, member_id: str) -> None:

@@ -5,7 +5,7 @@
 - A group whose record has members becomes stable. Each member has a full session timeout to come back.
 - A classic record wins over records of the consumer protocol with the same id, because it can only be the later one.
 - Offsets without a group record belong to a group that never had members.
-- Offsets of a transaction count after its commit marker. Without a marker they stay unstable.
+- `LastRecords` has applied the markers of transactions. The offsets of an open one stay unstable.
 
 (GroupMetadataManager.doLoadGroupsAndOffsets, GroupCoordinator.onGroupLoaded.)
 """
@@ -41,7 +41,7 @@ def replay(
 ) -> None:
     """Applies one record of the log.
 
-    `offset` is the base offset of the record's batch. `producer_id` is set if the batch is transactional. Raises
+    `offset` is the base offset of the record's batch. `producer_id` is set if its transaction is open. Raises
     CorruptRecordError without changing the state.
     """
     read = read_key(key)
@@ -114,14 +114,11 @@ def _replay_offset(
     committed = None if value is None else read_offset_value(value, offset)
     group = _group(state, group_id)
     offsets = group.offsets
-    if producer_id is None:
-        if committed is None:
-            offsets.remove(topic, partition)
-            offsets.drop_transactional(topic, partition)
-        else:
-            offsets.put(topic, partition, committed)
-    elif committed is None:
-        offsets.drop_transactional(topic, partition, producer_id)
+    if committed is None:
+        offsets.remove(topic, partition)
+        offsets.drop_transactional(topic, partition)
+    elif producer_id is None:
+        offsets.put(topic, partition, committed)
     else:
         offsets.put_transactional(producer_id, topic, partition, committed)
         state.open_transactions.setdefault(producer_id, set()).add(group_id)

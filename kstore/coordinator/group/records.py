@@ -5,10 +5,13 @@ id it has version 3. With its own expiry time it has version 1, which has no top
 (GroupCoordinatorRecordHelpers.java). All versions can be read. Each protocol has the values of its groups.
 """
 
-from functools import lru_cache
 from struct import Struct
 from typing import NamedTuple
 
+from kstore._native.codec.wire import Program, encode_versioned
+from kstore._native.groups.offset_records import encode_offsets
+from kstore._native.groups.offsets import Entry
+from kstore._native.groups.offsets import OffsetAndMetadata as OffsetAndMetadata
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
 from kstore.model import ZERO_UUID
@@ -30,18 +33,6 @@ NO_EXPIRY = -1
 
 _VERSION = Struct(">h")
 _NEWER_KEY_HEAD = Struct(">hh")  # record type, length of the group id
-
-
-class OffsetAndMetadata(NamedTuple):
-    """A committed offset."""
-
-    offset: int
-    leader_epoch: int
-    metadata: str
-    commit_timestamp_ms: int
-    expire_timestamp_ms: int = NO_EXPIRY
-    log_offset: int = -1  # base offset of its batch, which tells the later of two commits
-    topic_id: bytes = ZERO_UUID  # without an id the offset counts for any topic of its name
 
 
 class OffsetKey(NamedTuple):
@@ -68,32 +59,22 @@ class UnknownKey(NamedTuple):
 
 def encode_part(message: Message, version: int) -> bytes:
     """A key or a value: the version, and the message in that version."""
-    return _VERSION.pack(version) + message.encode(version)
+    return encode_versioned(message.program(version), message)
 
 
-@lru_cache(maxsize=512)  # A consumer that commits often names the same partitions each time.
-def offset_key(group_id: str, topic: str, partition: int) -> bytes:
-    return encode_part(OffsetCommitKey(group=group_id, topic=topic, partition=partition), OFFSET_KEY_VERSION)
+def offset_records(group_id: str, entries: list[Entry]) -> list[Record]:
+    return encode_offsets(group_id, entries, OffsetCommitKey.program(OFFSET_KEY_VERSION), _value_program)
 
 
-def offset_record(group_id: str, topic: str, partition: int, committed: OffsetAndMetadata) -> Record:
-    value = OffsetCommitValue(
-        offset=committed.offset,
-        leader_epoch=committed.leader_epoch,
-        metadata=committed.metadata,
-        commit_timestamp=committed.commit_timestamp_ms,
-        expire_timestamp=committed.expire_timestamp_ms,
-        topic_id=committed.topic_id,
-    )
+def _value_program(committed: OffsetAndMetadata) -> Program:
     if committed.expire_timestamp_ms != NO_EXPIRY:
-        version = OFFSET_VALUE_VERSION_WITH_EXPIRY
-    else:
-        version = OFFSET_VALUE_VERSION if committed.topic_id == ZERO_UUID else OFFSET_VALUE_VERSION_WITH_TOPIC_ID
-    return offset_key(group_id, topic, partition), encode_part(value, version)
+        return OffsetCommitValue.program(OFFSET_VALUE_VERSION_WITH_EXPIRY)
+    has_id = committed.topic_id != ZERO_UUID
+    return OffsetCommitValue.program(OFFSET_VALUE_VERSION_WITH_TOPIC_ID if has_id else OFFSET_VALUE_VERSION)
 
 
 def offset_tombstone(group_id: str, topic: str, partition: int) -> Record:
-    return offset_key(group_id, topic, partition), None
+    return encode_part(OffsetCommitKey(group=group_id, topic=topic, partition=partition), OFFSET_KEY_VERSION), None
 
 
 def group_key(group_id: str) -> bytes:

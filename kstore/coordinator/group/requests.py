@@ -3,10 +3,10 @@
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from kstore._native.groups.offsets import OffsetToCommit as OffsetToCommit
 from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import InvalidRequestError
-from kstore.model import ZERO_UUID
 
 UNKNOWN_MEMBER_ID = ""
 NO_GENERATION = -1
@@ -76,15 +76,6 @@ class HeartbeatRequest(NamedTuple):
     owned: frozenset[PartitionId] | None = None
     requires_member_id: bool = True  # from version 1 on, the client makes its member id (KIP-1082)
     may_describe: Callable[[str], bool] = lambda topic: True  # a pattern matches only these topics
-
-
-class OffsetToCommit(NamedTuple):
-    topic: str
-    partition: int
-    offset: int
-    leader_epoch: int = -1
-    metadata: str | None = None
-    topic_id: bytes = ZERO_UUID
 
 
 class CommitRequest(NamedTuple):

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from kstore._native.groups.rows import DescribedMember
 from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.writes import Ticket, Write
 from kstore.errors import KafkaError
@@ -68,23 +69,6 @@ Result = JoinResult | SyncResult | LeaveResult | HeartbeatResult | ErrorCodes
 Response = tuple[Ticket, Result | KafkaError]
 
 
-class FetchedOffset(NamedTuple):
-    partition: int
-    offset: int
-    leader_epoch: int
-    metadata: str
-    error_code: int
-
-
-class DescribedMember(NamedTuple):
-    member_id: str
-    group_instance_id: str | None
-    client_id: str
-    client_host: str
-    metadata: bytes
-    assignment: bytes
-
-
 class GroupDescription(NamedTuple):
     group_id: str
     state: str
@@ -95,7 +79,9 @@ class GroupDescription(NamedTuple):
 
 
 class ListedGroup(NamedTuple):
+    """It has the field names of the response, so the codec takes it as a row."""
+
     group_id: str
     protocol_type: str
-    state: str
-    type: str
+    group_state: str
+    group_type: str

@@ -11,6 +11,7 @@ Kafka's: Heartbeat succeeds, SyncGroup gets REBALANCE_IN_PROGRESS, and others ge
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 
+from kstore._native.groups.rows import FetchedTopic
 from kstore.coordinator.group import cleanup, committing, loading, streams_members
 from kstore.coordinator.group.classic import joining, membership, rebalance
 from kstore.coordinator.group.classic.group import ClassicGroup
@@ -44,7 +45,6 @@ from kstore.coordinator.group.requests import (
 from kstore.coordinator.group.results import (
     NO_DECISION,
     Decision,
-    FetchedOffset,
     GroupDescription,
     LeaveResult,
     LeftMember,
@@ -137,20 +137,16 @@ class GroupShard:
         return sum(len(group.offsets) for group in self.state.groups.values())
 
     def summaries(self) -> Iterator[GroupSummary]:
-        existing = self.state.metadata.topics()
-        return (group.summary(existing) for group in self.state.groups.values())
+        """The groups may change during the iteration."""
+        return (group.summary(self.state.metadata.topics()) for group in list(self.state.groups.values()))
 
     # --- loading and unloading ---
 
     def replay(self, key: bytes, value: bytes | None, *, offset: int, producer_id: int | None = None) -> None:
-        """Replays the next record of the log. `offset` is the base offset of its batch, `producer_id` is set if the
-        batch is transactional. After a CorruptRecordError the next record can be replayed."""
+        """Replays the next record of the log. `offset` is the base offset of its batch, `producer_id` is set if its
+        transaction is open. After a CorruptRecordError the next record can be replayed."""
         assert not self.is_loaded
         loading.replay(self.state, self._replayed_groups, key, value, offset=offset, producer_id=producer_id)
-
-    def replay_marker(self, producer_id: int, *, commit: bool) -> None:
-        """Replays a marker that ends a transaction."""
-        committing.end_transaction(self.state, producer_id, commit=commit)
 
     def finish_loading(self, monotonic_ms: int) -> Decision:
         self.is_loaded = True
@@ -434,7 +430,7 @@ class GroupShard:
         member_id: str | None = None,
         member_epoch: int = -1,
         monotonic_ms: int = 0,
-    ) -> list[tuple[str, list[FetchedOffset]]]:
+    ) -> list[FetchedTopic]:
         """Offsets of `topics`, or of all topics if it is None. An unknown group has no offsets. The state of the group
         does not matter, because some groups only store their offsets here."""
         self._check_group_id(group_id, may_be_empty=True)
@@ -482,12 +478,11 @@ class GroupShard:
         return describing.describe(group, self.config)
 
     def list_groups(self, states: Collection[str] = (), types: Collection[str] = ()) -> list[ListedGroup]:
-        """Groups in one of `states` and of one of `types`, ignoring case. An empty collection matches all."""
+        """Groups in one of `states` and of one of `types`, both in lower case. An empty collection matches all."""
         self._check_loaded()
-        wanted_states, wanted_types = set(map(str.lower, states)), set(map(str.lower, types))
         groups = self.state.groups.values()
-        listed = [each.listed() for each in groups if not each.is_dead and (not types or each.TYPE in wanted_types)]
-        return [each for each in listed if not states or each.state.lower() in wanted_states]
+        listed = [each.listed() for each in groups if (not types or each.TYPE in types) and not each.is_dead]
+        return [each for each in listed if each.group_state.lower() in states] if states else listed
 
     def delete_groups(self, ticket: Ticket, group_ids: Sequence[str], monotonic_ms: int) -> Decision:
         context = DecisionContext(self.state, monotonic_ms)

@@ -138,9 +138,6 @@ class StateShard:
             self._entries[each] = Entry(ShareState(old.head.state_epoch, UNSET, 0, 0), old.snapshot_epoch)
             self._unwritten.add(each)
 
-    def replay_marker(self, producer_id: int, *, commit: bool) -> None:
-        """The topic has no transactions."""
-
     def finish_loading(self, monotonic_ms: int) -> Decision:
         self.is_loaded = True
         self.next_deadline_ms = monotonic_ms + self._config.cleaning_interval_ms

@@ -136,9 +136,6 @@ class TransactionShard:
                 transactional_id, read_value(value), may_be_outdated=True
             )
 
-    def replay_marker(self, producer_id: int, *, commit: bool) -> None:
-        """Does nothing, because the records of `__transaction_state` are not transactional."""
-
     def replayed(self) -> list[tuple[str, TransactionMetadata]]:
         """All transactional ids with their state, before the end of the loading."""
         return [(name, transaction.metadata) for name, transaction in self._transactions.items()]

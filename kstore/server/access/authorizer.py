@@ -65,6 +65,13 @@ class Authorizer:
         connection = request.connection
         return self._store.rules.allows(connection.principal, java_address(connection.peer[0]), action, name)
 
+    def allowed(self, request: Request, action: Action, names: Iterable[str]) -> list[str]:
+        """The names for which `allows` is true."""
+        if self._store is None:
+            return list(names)
+        connection = request.connection
+        return self._store.rules.allowed(connection.principal, java_address(connection.peer[0]), action, names)
+
     def allows_some(self, request: Request, action: Action) -> bool:
         """True if the action is allowed on at least one resource."""
         if self._store is None:
@@ -85,7 +92,10 @@ class Authorizer:
         """The errors of the resources on which the action is denied."""
         if self._store is None:
             return {}
-        return {name: error for name in dict.fromkeys(names) if (error := self.denial(request, action, name))}
+        distinct = dict.fromkeys(names)
+        allowed = set(self.allowed(request, action, distinct))
+        denied = () if len(allowed) == len(distinct) else (name for name in distinct if name not in allowed)
+        return {name: error for name in denied if (error := self.denial(request, action, name))}
 
     def creation_denial(self, request: Request, topic: str) -> KafkaError | None:
         """The error if the client may not create the topic, else None.

@@ -8,8 +8,9 @@ import asyncio
 import logging
 from asyncio.tasks import sleep
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from kstore._native.batches.builder import BatchBuilder
@@ -55,7 +56,6 @@ class Shard(Protocol):
     @property
     def contents(self) -> str: ...  # for the log
     def replay(self, key: bytes, value: bytes | None, *, offset: int, producer_id: int | None = None) -> None: ...
-    def replay_marker(self, producer_id: int, *, commit: bool) -> None: ...
     def finish_loading(self, monotonic_ms: int) -> Decision: ...
     def unload(self, error: KafkaError | None = None) -> Decision: ...
     def on_committed(self, write: Write, *, base_offset: int, monotonic_ms: int) -> Decision: ...
@@ -254,11 +254,11 @@ class ShardRunner(Generic[ShardType]):
             self._context, settings.acks, timeout_ms, on_done=self._on_late_append, on_refusal=shared.refuse
         )
         self._pending += [(write, append) for write in shared.writes]
-        records = [record for write in shared.writes for record in write.records]
+        records = chain.from_iterable(write.records for write in shared.writes)
         batch = self._batch(shared.writes[0], records, settings.compression)
         append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch)
 
-    def _batch(self, write: Write, records: Sequence[Record], compression: int) -> bytearray:
+    def _batch(self, write: Write, records: Iterable[Record], compression: int) -> bytearray:
         """The marker of the write, or a batch of its producer with these records."""
         now_ms = self._context.clock.now_ms()
         if write.marker is not None:
@@ -271,8 +271,7 @@ class ShardRunner(Generic[ShardType]):
             base_sequence=NO_SEQUENCE if write.producer is None else 0,
             is_transactional=write.producer is not None,
         )
-        for key, value in records:
-            builder.append(now_ms, key, value)
+        builder.extend_pairs(now_ms, records)
         return builder.build()
 
     def _on_late_append(self) -> None:

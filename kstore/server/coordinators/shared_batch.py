@@ -4,6 +4,8 @@ The followers could not fetch them much earlier, and one batch costs each replic
 would (group commit; CoordinatorRuntime.java does the same with a timer).
 """
 
+from itertools import chain
+
 from kstore.coordinator.writes import Write
 from kstore.log.config import LogConfig
 
@@ -35,9 +37,8 @@ class SharedBatch:
 
     def add(self, write: Write) -> bool:
         """False if the batch has no room for the write."""
-        room = self._room
-        for key, value in write.records:
-            room -= RECORD_OVERHEAD_BYTES + len(key) + len(value or b"")
+        size = sum(map(len, filter(None, chain.from_iterable(write.records))))
+        room = self._room - size - RECORD_OVERHEAD_BYTES * len(write.records)
         if room < 0:
             return False
         self._room = room

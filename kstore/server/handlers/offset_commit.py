@@ -7,21 +7,36 @@ Kafka: KafkaApis.handleOffsetCommitRequest, OffsetCommitRequest.json
 Version 0, which kept offsets in ZooKeeper, is a commit without a member here, as version 1 is without one.
 """
 
+from collections.abc import Container, Sequence
+from itertools import repeat
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore._native.groups.offsets import OffsetToCommit, commit_results, offsets_to_commit
+from kstore._native.groups.rows import CommitResult
 from kstore._native.network.connection import Request
-from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
+from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.errors import KafkaError, UnknownTopicIdError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import READ_GROUP, READ_TOPIC
 from kstore.server.context import Context
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond
 
+if TYPE_CHECKING:
+    from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
+
+    AskedTopic = OffsetCommitRequest.OffsetCommitRequestTopic | TxnOffsetCommitRequest.TxnOffsetCommitRequestTopic
+
 MEMBER_EPOCH_FROM = 9
 IDS_FROM = 10
 
-TopicResult = OffsetCommitResponse.OffsetCommitResponseTopic
-PartitionResult = OffsetCommitResponse.OffsetCommitResponsePartition
+
+class TopicResult(NamedTuple):
+    name: str
+    topic_id: bytes
+    partitions: list[CommitResult]
 
 
 def handle(context: Context, request: Request) -> object:
@@ -34,10 +49,10 @@ def handle(context: Context, request: Request) -> object:
         denials = dict.fromkeys(names, denial)
     else:
         denials = context.authorizer.denials(request, READ_TOPIC, (name for name in names if name is not None))
-    checked = CheckedOffsets(context, asked, denials)
+    checked = CheckedOffsets(context, asked.topics, denials)
     if not checked.offsets:
-        return respond(request, checked.response([]))
-    pending = PendingResponse(request, checked.response)
+        return respond(request, answer(checked, []))
+    pending = PendingResponse(request, lambda outcome: answer(checked, outcome))
     commit = CommitRequest(
         asked.group_id,
         asked.member_id,
@@ -56,34 +71,36 @@ def handle(context: Context, request: Request) -> object:
 class CheckedOffsets:
     """The `offsets` of a request that the coordinator gets. The other partitions are denied or unknown."""
 
-    __slots__ = ("_open", "_topics", "offsets")
+    __slots__ = ("_denials", "_topics", "offsets")
 
-    def __init__(self, context: Context, asked: OffsetCommitRequest, denials: dict[str, KafkaError]) -> None:
+    def __init__(self, context: Context, topics: "Sequence[AskedTopic]", denials: dict[str, KafkaError]) -> None:
         self.offsets: list[OffsetToCommit] = []
-        self._open: list[PartitionResult] = []  # one for each of the offsets
-        self._topics: list[TopicResult] = []
+        self._denials = denials
+        # Each topic of the request, with the partitions that may get an offset.
+        self._topics: list[tuple[AskedTopic, Container[int]]] = []
         existing = context.topics.image.topics
-        for topic in asked.topics:
-            name, results = topic.name, []
-            known = None if name in denials else existing.get(name)
-            for each in topic.partitions:
-                index = each.partition_index
-                results.append(result := PartitionResult(partition_index=index))
-                if known is None or index not in known.partitions:
-                    result.error_code = skipped_code(name, denials)
-                    continue
-                offset, leader_epoch = each.committed_offset, each.committed_leader_epoch
-                self.offsets.append(
-                    OffsetToCommit(name, index, offset, leader_epoch, each.committed_metadata, known.id)
-                )
-                self._open.append(result)
-            self._topics.append(TopicResult(name=name or "", topic_id=topic.topic_id, partitions=results))
+        for topic in topics:
+            known = None if topic.name in denials else existing.get(topic.name)
+            self._topics.append((topic, () if known is None else known.partitions))
+            if known is not None:
+                self.offsets += offsets_to_commit(known.name, known.id, topic.partitions, known.partitions)
 
-    def response(self, outcome: ErrorCodes | KafkaError) -> OffsetCommitResponse:
+    def results(self, outcome: ErrorCodes | KafkaError) -> list[TopicResult]:
         """`outcome` has the error codes of the offsets, or is the error of all."""
-        for number, result in enumerate(self._open):
-            result.error_code = outcome[number] if isinstance(outcome, list) else outcome.code
-        return OffsetCommitResponse(topics=self._topics)
+        codes = iter(outcome) if isinstance(outcome, list) else repeat(outcome.code)
+        return [
+            TopicResult(
+                topic.name or "",
+                topic.topic_id,
+                commit_results(topic.partitions, existing, codes, skipped_code(topic.name, self._denials)),
+            )
+            for topic, existing in self._topics
+        ]
+
+
+def answer(checked: CheckedOffsets, outcome: ErrorCodes | KafkaError) -> OffsetCommitResponse:
+    topics = as_structs(OffsetCommitResponse.OffsetCommitResponseTopic, checked.results(outcome))
+    return OffsetCommitResponse(topics=topics)
 
 
 def skipped_code(topic: str | None, denials: dict[str, KafkaError]) -> int:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from kstore._native.network.connection import Request
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.group.decision_context import commit_append_error
-from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
+from kstore.coordinator.group.requests import CommitRequest
 from kstore.coordinator.group.results import ErrorCodes
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
@@ -20,11 +20,12 @@ from kstore.errors import (
     KafkaError,
 )
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest, TxnOffsetCommitResponse
+from kstore.protocol.schema import as_structs
 from kstore.replica.partition import Partition
 from kstore.server.access.actions import READ_GROUP, READ_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.context import Context
-from kstore.server.handlers.offset_commit import skipped_code
+from kstore.server.handlers.offset_commit import CheckedOffsets
 from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.transactions.verification import client_error
@@ -44,31 +45,16 @@ def handle(context: Context, request: Request) -> object:
     if request.api_version >= IDS_FROM:
         for topic in asked.topics:
             topic.name = context.topics.name_of(topic.topic_id)  # type: ignore[assignment]  # None for an unknown id
-    denials = denials_of(context.authorizer, request, asked)
-    topics = context.topics.image.topics
-    offsets = [
-        OffsetToCommit(
-            topic.name,
-            partition.partition_index,
-            partition.committed_offset,
-            partition.committed_leader_epoch,
-            partition.committed_metadata,
-            topics[topic.name].id,
-        )
-        for topic in asked.topics
-        if topic.name in topics and topic.name not in denials
-        for partition in topic.partitions
-        if partition.partition_index in topics[topic.name].partitions
-    ]
-    if not offsets:
-        return respond(request, answer([], asked, offsets, denials, request.api_version))
-    pending = PendingResponse(request, lambda result: answer(result, asked, offsets, denials, request.api_version))
+    checked = CheckedOffsets(context, asked.topics, denials_of(context.authorizer, request, asked))
+    if not checked.offsets:
+        return respond(request, answer(checked, [], request.api_version))
+    pending = PendingResponse(request, lambda outcome: answer(checked, outcome, request.api_version))
     commit = CommitRequest(
         group_id=asked.group_id,
         member_id=asked.member_id,
         group_instance_id=asked.group_instance_id,
         generation_id=asked.generation_id,
-        offsets=offsets,
+        offsets=checked.offsets,
         producer=ProducerEpoch(asked.producer_id, asked.producer_epoch),
         knows_group_errors=request.api_version >= IDS_FROM,
     )
@@ -173,32 +159,8 @@ class TransactionalCommit:
         )
 
 
-def answer(
-    result: ErrorCodes | KafkaError,
-    asked: TxnOffsetCommitRequest,
-    offsets: list[OffsetToCommit],
-    denials: dict[str, KafkaError],
-    version: int,
-) -> TxnOffsetCommitResponse:
-    if isinstance(result, CoordinatorLoadInProgressError) and version < LOADING_FROM:
-        result = CoordinatorNotAvailableError(str(result))
-    outcomes = [result.code] * len(offsets) if isinstance(result, KafkaError) else result
-    codes = {(each.topic, each.partition): code for each, code in zip(offsets, outcomes, strict=True)}
-    return TxnOffsetCommitResponse(
-        topics=[
-            TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic(
-                name=topic.name or "",
-                topic_id=topic.topic_id,
-                partitions=[
-                    TxnOffsetCommitResponse.TxnOffsetCommitResponsePartition(
-                        partition_index=partition.partition_index,
-                        error_code=codes.get(
-                            (topic.name, partition.partition_index), skipped_code(topic.name, denials)
-                        ),
-                    )
-                    for partition in topic.partitions
-                ],
-            )
-            for topic in asked.topics
-        ]
-    )
+def answer(checked: CheckedOffsets, outcome: ErrorCodes | KafkaError, version: int) -> TxnOffsetCommitResponse:
+    if isinstance(outcome, CoordinatorLoadInProgressError) and version < LOADING_FROM:
+        outcome = CoordinatorNotAvailableError(str(outcome))
+    topics = as_structs(TxnOffsetCommitResponse.TxnOffsetCommitResponseTopic, checked.results(outcome))
+    return TxnOffsetCommitResponse(topics=topics)

@@ -2,10 +2,10 @@
 
 import pytest
 
+from kstore._native.groups.rows import FetchedOffset
 from kstore.coordinator.group.config import GroupConfig
-from kstore.coordinator.group.records import OffsetKey, read_key, read_offset_value
+from kstore.coordinator.group.records import OffsetAndMetadata, OffsetKey, read_key, read_offset_value
 from kstore.coordinator.group.requests import OffsetToCommit
-from kstore.coordinator.group.results import FetchedOffset
 from kstore.errors import (
     CoordinatorNotAvailableError,
     FencedInstanceIdError,
@@ -46,7 +46,7 @@ def test_all_offsets_are_fetched_when_none_are_named() -> None:
     coordinator = Coordinator()
     coordinator.commit([OffsetToCommit("t", 0, 5), OffsetToCommit("u", 1, 6), OffsetToCommit("t", 2, 7)])
     fetched = dict(coordinator.shard.fetch_offsets("g", None))
-    assert {topic: [(one.partition, one.offset) for one in offsets] for topic, offsets in fetched.items()} == {
+    assert {topic: [one[:2] for one in offsets] for topic, offsets in fetched.items()} == {
         "t": [(0, 5), (2, 7)],
         "u": [(1, 6)],
     }
@@ -65,7 +65,7 @@ def test_a_commit_writes_kafkas_record() -> None:
     ((_, (key, value)),) = coordinator.log
     assert read_key(key) == OffsetKey("g", "t", 4)
     assert value is not None
-    assert read_offset_value(value, 0)[:5] == (5, 3, "note", START_MS, -1)
+    assert read_offset_value(value, 0) == OffsetAndMetadata(5, 3, "note", START_MS, log_offset=0)
 
 
 def test_the_timestamp_of_a_commit_is_wall_time() -> None:
@@ -129,7 +129,7 @@ def test_a_failed_append_fails_the_commit_and_keeps_the_old_offset(
     coordinator.fail_next_write(error)
     assert coordinator.response(ticket) == [expected.code, OffsetMetadataTooLargeError.code]
     assert coordinator.committed("t", 0) == 5
-    assert coordinator.shard.fetch_offsets("g", [("t", [0])], require_stable=True)[0][1][0].offset == 5
+    assert coordinator.shard.fetch_offsets("g", [("t", [0])], require_stable=True)[0][1][0].committed_offset == 5
 
 
 def test_a_group_is_removed_if_its_first_commit_fails() -> None:

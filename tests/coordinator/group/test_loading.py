@@ -4,14 +4,15 @@ from struct import pack
 
 import pytest
 
+from kstore._native.groups.rows import FetchedOffset
 from kstore.coordinator.group.classic.records import group_record, read_group_value
 from kstore.coordinator.group.config import GroupConfig
-from kstore.coordinator.group.records import OffsetAndMetadata, group_tombstone, offset_record, offset_tombstone
+from kstore.coordinator.group.records import OffsetAndMetadata, group_tombstone, offset_tombstone
 from kstore.coordinator.group.requests import OffsetToCommit
-from kstore.coordinator.group.results import FetchedOffset
 from kstore.coordinator.group.shard import GroupShard
 from kstore.errors import CorruptRecordError, UnstableOffsetCommitError
-from tests.fix_groups import DELAY_MS, SESSION_MS, START_MS, Coordinator, subscription
+from tests.fix_coordinator_log import CoordinatorLog
+from tests.fix_groups import DELAY_MS, SESSION_MS, START_MS, Coordinator, offset_record, subscription
 
 T0_AT_5 = [OffsetToCommit("t", 0, 5)]
 
@@ -62,7 +63,7 @@ def test_the_last_record_of_a_key_counts() -> None:
     for position, offset in enumerate((5, 7, 6)):
         shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(offset, -1, "", START_MS)), offset=position)
     shard.finish_loading(START_MS)
-    assert fetched(shard).offset == 6
+    assert fetched(shard).committed_offset == 6
 
 
 def test_a_tombstone_removes_an_offset() -> None:
@@ -128,7 +129,7 @@ def test_a_corrupt_record_raises_and_the_next_ones_are_loaded(key: bytes, value:
     with pytest.raises(CorruptRecordError):
         shard.replay(key, value, offset=1)
     shard.finish_loading(START_MS)
-    assert fetched(shard).offset == 5
+    assert fetched(shard).committed_offset == 5
 
 
 def test_a_group_record_with_duplicate_ids_is_corrupt() -> None:
@@ -201,52 +202,88 @@ def test_a_restart_during_a_rebalance_restores_the_last_generation() -> None:
     assert [coordinator.response(ticket).generation_id for ticket in tickets] == [2, 2]
 
 
-# --- transactions, which log directories of Kafka may have ---
+# --- transactions and damage ---
 
 
-def test_offsets_of_a_committed_transaction_are_returned() -> None:
-    shard = empty_shard()
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(5, -1, "", START_MS)), offset=0)
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(6, -1, "", START_MS)), offset=1, producer_id=9)
-    shard.replay_marker(9, commit=True)
+def at(offset: int) -> tuple[bytes, bytes | None]:
+    return offset_record("g", "t", 0, OffsetAndMetadata(offset, -1, "", START_MS))
+
+
+DAMAGED = at(0)[0], b"\x00\x63"
+
+
+def loaded(log: CoordinatorLog) -> GroupShard:
+    shard = log.load_into(empty_shard())
     shard.finish_loading(START_MS)
-    assert fetched(shard, require_stable=True).offset == 6
+    return shard
 
 
-def test_offsets_of_an_aborted_transaction_are_dropped() -> None:
-    shard = empty_shard()
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(6, -1, "", START_MS)), offset=1, producer_id=9)
-    shard.replay_marker(8, commit=True)
-    shard.replay_marker(9, commit=False)
-    shard.finish_loading(START_MS)
-    assert shard.group_count == 0
+@pytest.fixture
+def log() -> CoordinatorLog:
+    return CoordinatorLog()
 
 
-def test_offsets_of_an_open_transaction_are_not_stable() -> None:
-    shard = empty_shard()
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(5, -1, "", START_MS)), offset=0)
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(6, -1, "", START_MS)), offset=1, producer_id=9)
-    shard.finish_loading(START_MS)
-    assert fetched(shard).offset == 5
-    assert fetched(shard, require_stable=True).error_code == UnstableOffsetCommitError.code
+def test_offsets_of_a_committed_transaction_are_returned(log) -> None:
+    log.add(at(5))
+    log.add(at(6), producer_id=9)
+    log.end(9, commit=True)
+    assert fetched(loaded(log), require_stable=True).committed_offset == 6
 
 
-def test_a_commit_wins_over_an_earlier_record_of_a_transaction_that_ends_later() -> None:
-    shard = empty_shard()
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(6, -1, "", START_MS)), offset=0, producer_id=9)
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(7, -1, "", START_MS)), offset=1)
-    shard.replay_marker(9, commit=True)
-    shard.finish_loading(START_MS)
-    assert fetched(shard).offset == 7
+def test_offsets_of_an_aborted_transaction_are_dropped(log) -> None:
+    log.add(at(6), producer_id=9)
+    log.end(8, commit=True)
+    log.end(9, commit=False)
+    assert loaded(log).group_count == 0
 
 
-def test_a_tombstone_in_a_transaction_removes_only_offsets_of_that_transaction() -> None:
-    shard = empty_shard()
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(6, -1, "", START_MS)), offset=0, producer_id=9)
-    shard.replay(*offset_record("g", "t", 0, OffsetAndMetadata(8, -1, "", START_MS)), offset=1, producer_id=10)
-    shard.replay(*offset_tombstone("g", "t", 0), offset=2, producer_id=9)
-    shard.replay_marker(9, commit=True)
-    assert shard.offset_count == 0
-    shard.replay_marker(10, commit=True)
-    shard.finish_loading(START_MS)
-    assert fetched(shard).offset == 8
+def test_offsets_of_an_open_transaction_are_not_stable(log) -> None:
+    log.add(at(5))
+    log.add(at(6), producer_id=9)
+    assert fetched(loaded(log)).committed_offset == 5
+    assert fetched(loaded(log), require_stable=True).error_code == UnstableOffsetCommitError.code
+
+
+def test_a_commit_wins_over_an_earlier_record_of_a_transaction_that_ends_later(log) -> None:
+    log.add(at(6), producer_id=9)
+    log.add(at(7))
+    log.end(9, commit=True)
+    assert fetched(loaded(log)).committed_offset == 7
+
+
+def test_a_tombstone_in_a_transaction_removes_only_offsets_of_that_transaction(log) -> None:
+    log.add(at(6), producer_id=9)
+    log.add(at(8), producer_id=10)
+    log.add(offset_tombstone("g", "t", 0), producer_id=9)
+    log.end(9, commit=True)
+    assert loaded(log).offset_count == 0
+    log.end(10, commit=True)
+    assert fetched(loaded(log)).committed_offset == 8
+
+
+def test_a_tombstone_removes_an_offset_whose_key_has_version_0(log) -> None:
+    key, value = at(5)
+    log.add((b"\0\0" + key[2:], value))
+    assert fetched(loaded(log)).committed_offset == 5
+    log.add(offset_tombstone("g", "t", 0))
+    assert loaded(log).group_count == 0
+
+
+@pytest.mark.parametrize("sound_producer", [None, 8])
+@pytest.mark.parametrize("damaged_producer", [None, 8, 9])
+def test_the_record_before_a_damaged_one_counts(log, sound_producer, damaged_producer) -> None:
+    for record, producer_id in ((at(4), sound_producer), (at(5), sound_producer), (DAMAGED, damaged_producer)):
+        log.add(record, producer_id=producer_id)
+    log.end(8, commit=True)
+    log.end(9, commit=True)
+    assert fetched(loaded(log), require_stable=True) == FetchedOffset(0, 5)
+    assert len(log.errors) == 1
+
+
+def test_transactions_with_damaged_offsets_keep_the_last_sound_one(log) -> None:
+    for record in (at(5), DAMAGED, DAMAGED, (DAMAGED[0], at(6)[1] + b"!")):
+        log.add(record, producer_id=9)
+        log.end(9, commit=True)
+    log.add(DAMAGED, producer_id=9)
+    assert fetched(loaded(log), require_stable=True) == FetchedOffset(0, 5)
+    assert len(log.errors) == 1

@@ -4,7 +4,7 @@ import pytest
 
 from kstore.coordinator.group.consumer.member import Subscription
 from kstore.coordinator.group.consumer.records import GROUP_EPOCH, MATCHES, SUBSCRIPTION, GroupEpoch, Matches
-from kstore.coordinator.group.records import NewerKey, OffsetAndMetadata, newer_key, offset_record
+from kstore.coordinator.group.records import NewerKey, OffsetAndMetadata, newer_key
 from kstore.coordinator.group.requests import OffsetToCommit
 from kstore.coordinator.group.share import records as share
 from kstore.errors import (
@@ -15,7 +15,7 @@ from kstore.errors import (
     UnknownMemberIdError,
 )
 from tests.coordinator.group.consumer.shard_members import JOIN
-from tests.fix_groups import START_MS, Coordinator
+from tests.fix_groups import START_MS, Coordinator, offset_record
 
 
 def with_keys(*keys):

@@ -15,12 +15,12 @@ from kstore.coordinator.group.records import (
     OffsetKey,
     UnknownKey,
     group_tombstone,
-    offset_record,
     offset_tombstone,
     read_key,
     read_offset_value,
 )
 from kstore.errors import CorruptRecordError
+from tests.fix_groups import offset_record
 
 
 def text(value: str) -> bytes:

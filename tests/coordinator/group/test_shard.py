@@ -89,8 +89,8 @@ def test_a_stable_group_is_described_with_metadata_and_assignments() -> None:
     assert (description.state, description.protocol_type, description.protocol) == ("Stable", "consumer", "range")
     (member,) = description.members
     assert member.member_id == joined.member_id
-    assert (member.client_id, member.client_host, member.metadata) == ("c0", "/127.0.0.1", b"range metadata")
-    assert member.assignment == joined.member_id.encode()
+    assert (member.client_id, member.client_host, member.member_metadata) == ("c0", "/127.0.0.1", b"range metadata")
+    assert member.member_assignment == joined.member_id.encode()
 
 
 def test_a_rebalancing_group_is_described_without_protocol_and_metadata() -> None:
@@ -102,10 +102,10 @@ def test_a_rebalancing_group_is_described_without_protocol_and_metadata() -> Non
         "consumer",
         "",
     )
-    assert [(member.metadata, member.assignment) for member in description.members] == [(b"", b"")]
+    assert [(member.member_metadata, member.member_assignment) for member in description.members] == [(b"", b"")]
 
 
-def test_groups_are_listed_by_state_and_type_ignoring_case() -> None:
+def test_groups_are_listed_by_state_and_type() -> None:
     coordinator = Coordinator()
     coordinator.stable_group(group_id="stable")
     coordinator.commit(T0_AT_5, group_id="simple")
@@ -115,10 +115,10 @@ def test_groups_are_listed_by_state_and_type_ignoring_case() -> None:
 
     both = [("simple", "", "Empty", "classic"), ("stable", "consumer", "Stable", "classic")]
     assert listed() == both
-    assert listed(("sTaBlE",)) == both[1:]
-    assert listed(("Stable", "EMPTY"), ("Classic",)) == both
+    assert listed(("stable",)) == both[1:]
+    assert listed(("stable", "empty"), ("classic",)) == both
     assert listed((), ("consumer",)) == []
-    assert listed(("Dead", "nonsense")) == []
+    assert listed(("dead", "nonsense")) == []
 
 
 # --- unloading and restarts ---

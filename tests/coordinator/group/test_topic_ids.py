@@ -2,11 +2,11 @@
 
 import pytest
 
-from kstore.coordinator.group.records import OffsetAndMetadata, offset_record, read_offset_value
+from kstore.coordinator.group.records import OffsetAndMetadata, read_offset_value
 from kstore.coordinator.group.requests import OffsetToCommit
 from kstore.coordinator.group.topics import Topic, Topics
 from kstore.model import ZERO_UUID
-from tests.fix_groups import Coordinator
+from tests.fix_groups import Coordinator, offset_record
 
 OLD, NEW = b"old".ljust(16), b"new".ljust(16)
 
@@ -40,7 +40,7 @@ def test_offset_of_a_deleted_topic_is_hidden(coordinator, topic_id):
     set_topic(coordinator, topic_id)
     assert coordinator.committed("t", 0) == -1
     assert coordinator.shard.fetch_offsets("g", None) == []
-    assert [each.committed for each in coordinator.shard.summaries()] == [[]]
+    assert [each.committed for each in coordinator.shard.summaries()] == [{}]
 
 
 @pytest.mark.parametrize("restarts", [False, True])

@@ -5,8 +5,6 @@ from contextlib import suppress
 
 import pytest
 
-from kstore._native.batches.batch import iter_batches
-from kstore._native.batches.builder import BatchBuilder
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
 from kstore.coordinator.group.shard import GroupShard
@@ -15,9 +13,8 @@ from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.errors import KafkaError, NotEnoughReplicasError
 from kstore.model import TopicPartition
-from kstore.server.coordinators.coordinator_append import marker_batch
-from kstore.server.coordinators.log_replay import LastRecords, replay_entry
 from tests.coordinator.transaction import harness
+from tests.fix_coordinator_log import CoordinatorLog
 from tests.fix_groups import Coordinator
 
 SEEDS = range(40)
@@ -26,38 +23,9 @@ GROUPS, TOPICS = ("g", "h"), ("t", "u")
 DAY_MS = 24 * 60 * 60 * 1000
 
 
-class Log:
-    """Batches as the broker writes them, read as the broker reads them."""
-
-    def __init__(self):
-        self.content, self.end_offset = b"", 0
-
-    def append(self, write):
-        if write.marker is not None:
-            data = marker_batch(write.marker, 0)
-        else:
-            producer = write.producer
-            options = {"producer_id": producer.id, "producer_epoch": 0, "base_sequence": 0} if producer else {}
-            builder = BatchBuilder(is_transactional=producer is not None, **options)
-            for key, value in write.records:
-                builder.append(0, key, value)
-            data = builder.build()
-        base_offset = self.end_offset
-        self.content += base_offset.to_bytes(8) + bytes(data[8:])
-        self.end_offset += max(1, len(write.records))
-        return base_offset
-
-    def load_into(self, shard):
-        last = LastRecords()
-        last.take(iter_batches(self.content))
-        for _, *entry in last.in_order():
-            replay_entry(shard, *entry)
-        return shard
-
-
 class Groups(Coordinator):
     def __init__(self, choose):
-        self.choose, self.batches = choose, Log()
+        self.choose, self.batches = choose, CoordinatorLog()
         super().__init__(GroupConfig(offsets_retention_check_interval_ms=DAY_MS))
         self.hold_writes = True
 
@@ -75,7 +43,7 @@ class Groups(Coordinator):
             lambda: self.commit(offsets, group_id=group),
             lambda: self.apply(self.shard.commit_offsets(self._ticket("commit"), in_transaction, self.now_ms)),
             lambda: self.apply(self.shard.end_transaction(self._ticket("end"), marker, self.now_ms)),
-            lambda: self.delete_offsets(offsets[0][:2], group_id=group),
+            lambda: self.delete_offsets((topic, offsets[0].partition), group_id=group),
             lambda: self.delete_groups(group),
             lambda: self.on_topics_deleted(topic),
             lambda: self.join(group),
@@ -104,7 +72,7 @@ def test_loaded_groups_have_the_same_offsets(seed):
 
 class Transactions(harness.Coordinator):
     def __init__(self, choose):
-        self.choose, self.batches = choose, Log()
+        self.choose, self.batches = choose, CoordinatorLog()
         super().__init__(version=choose.choice((0, 1, 2)), expiry_check_interval_ms=DAY_MS)
 
     def finish_writes(self):

@@ -9,7 +9,7 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder, control_batch
 from kstore.clock import ManualClock
 from kstore.cluster.topic_names import GROUPS_TOPIC
-from kstore.coordinator.group.records import OffsetAndMetadata, offset_record
+from kstore.coordinator.group.records import OffsetAndMetadata
 from kstore.errors import KafkaStorageError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
@@ -17,6 +17,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.heartbeat import HeartbeatRequest
 from kstore.replica.log_copy import append_to_copy
 from kstore.server.coordinators import coordinator, log_replay, shard_runner
+from tests.fix_groups import offset_record
 from tests.server.handlers.raw_member import Member
 
 UNKNOWN_SERVER_ERROR, NONE = -1, 0

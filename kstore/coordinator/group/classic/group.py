@@ -12,13 +12,14 @@ This module keeps these facts consistent. `rebalance` and `membership` decide wh
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 
+from kstore._native.groups.members import described_members
 from kstore.coordinator.group.classic.member import Member
 from kstore.coordinator.group.classic.records import NO_STATE_TIMESTAMP, StoredGroup, group_record
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE, subscribed_topics
 from kstore.coordinator.group.group import Group, check_instance
 from kstore.coordinator.group.offsets import PartitionKey, commit_timestamp_ms
 from kstore.coordinator.group.records import OffsetAndMetadata, group_tombstone
-from kstore.coordinator.group.results import CLASSIC, DescribedMember, GroupDescription, JoinedMember, ListedGroup
+from kstore.coordinator.group.results import CLASSIC, GroupDescription, JoinedMember, ListedGroup
 from kstore.coordinator.group.state import (
     DEAD,
     EMPTY,
@@ -35,6 +36,7 @@ LAST_GENERATION = 0x7FFFFFFF
 
 class ClassicGroup(Group):
     __slots__ = (
+        "_description",
         "assignment_write",
         "generation_id",
         "initial_remaining_ms",
@@ -76,6 +78,7 @@ class ClassicGroup(Group):
         self.initial_remaining_ms: int | None = None
         self.new_member_added = False
         self.assignment_write: Write | None = None  # the assignment of this generation, while it is in flight
+        self._description: GroupDescription | None = None  # of the stable group, until it or a member changes
 
     def __repr__(self) -> str:
         facts = f"{self.state.value}, generation {self.generation_id}, {len(self.members)} members"
@@ -85,7 +88,7 @@ class ClassicGroup(Group):
 
     def transition_to(self, state: GroupState, wall_ms: int) -> None:
         assert self.state in VALID_PREVIOUS_STATES[state], f"{self} cannot become {state.value}"
-        self.state = state
+        self.state, self._description = state, None
         self.state_timestamp_ms = wall_ms
 
     def mark_dead(self) -> None:
@@ -157,7 +160,7 @@ class ClassicGroup(Group):
     def replace_static_member(self, old_member_id: str, new_member_id: str) -> Member:
         """Gives the member a new id. Requests with the old id are fenced from now on."""
         member = self.members.pop(old_member_id)
-        member.member_id = new_member_id
+        member.member_id, self._description = new_member_id, None
         self.members[new_member_id] = member
         assert member.group_instance_id is not None
         self.static_members[member.group_instance_id] = new_member_id
@@ -217,6 +220,8 @@ class ClassicGroup(Group):
         return self.supported_protocols.get(protocol_name, 0) == len(self.members)
 
     def _count_protocols(self, member: Member, change: int) -> None:
+        """Called for each member that comes, goes or changes its protocols."""
+        self._description = None
         for name in member.protocol_names:
             count = self.supported_protocols.get(name, 0) + change
             if count:
@@ -260,10 +265,9 @@ class ClassicGroup(Group):
             return frozenset()
         if self.protocol_name is None:
             return None
+        distinct = {member.metadata(self.protocol_name) for member in self.members.values()}
         try:
-            return frozenset().union(
-                *(subscribed_topics(member.metadata(self.protocol_name)) for member in self.members.values())
-            )
+            return frozenset().union(*map(subscribed_topics, distinct))
         except ValueError:
             return None  # the clients use another protocol with the type `consumer`
 
@@ -326,18 +330,14 @@ class ClassicGroup(Group):
 
     def describe(self) -> GroupDescription:
         """Describes the group. Includes metadata and assignments only if the group is stable."""
-        protocol = self.protocol_name if self.state is STABLE else None
-        members = [
-            DescribedMember(
-                member.member_id,
-                member.group_instance_id,
-                member.client_id,
-                member.client_host,
-                b"" if protocol is None else member.metadata(protocol),
-                b"" if protocol is None else member.assignment,
-            )
-            for member in self.members.values()
-        ]
+        if self.state is not STABLE:
+            return self._describe(None)
+        if self._description is None:
+            self._description = self._describe(self.protocol_name)
+        return self._description
+
+    def _describe(self, protocol: str | None) -> GroupDescription:
+        members = described_members(self.members, protocol)
         return GroupDescription(self.group_id, self.state.value, self.protocol_type or "", protocol or "", members)
 
     def listed(self) -> ListedGroup:

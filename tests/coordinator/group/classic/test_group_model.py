@@ -319,6 +319,8 @@ class GroupMachine(RuleBasedStateMachine):
         self.no_commit_is_lost()
         self.every_request_gets_a_response()
         self.state_is_consistent()
+        if self.group is not None and self.group.state is STABLE:
+            assert self.group.describe() == self.group._describe(self.group.protocol_name)
         self.replay_restores_the_same_state()
 
     @property

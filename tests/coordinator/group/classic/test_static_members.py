@@ -110,7 +110,7 @@ def test_a_replacement_that_could_not_be_written_is_undone(error: Exception, exp
     assert coordinator.error(ticket) is expected
     coordinator.heartbeat(old.member_id, 1, group_instance_id="i")
     (member,) = coordinator.shard.describe_group("g").members
-    assert (member.member_id, member.metadata) == (old.member_id, b"range metadata")
+    assert (member.member_id, member.member_metadata) == (old.member_id, b"range metadata")
     coordinator.advance(SESSION_MS - 1)
     assert coordinator.state() == "Stable", "the old session timeout applies again"
 

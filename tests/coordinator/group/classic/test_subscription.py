@@ -30,8 +30,9 @@ def test_an_empty_subscription_has_no_topics() -> None:
         b"\x00\x00\x00\x00\x00\x01\x00\x05abc",
         b"\x00\x00\x00\x00\x00\x01\x00\x02\xc3\x28",
         b"\x00\x00\x00\x00\x00\x02\x00\x01a\x00",
+        b"\x00\x00\x00\x00\x00\x01\x00\x01a",
     ],
-    ids=["empty", "short", "version", "negative", "many", "length", "cut", "utf-8", "cut-length"],
+    ids=["empty", "short", "version", "negative", "many", "length", "cut", "utf-8", "cut-length", "no user data"],
 )
 def test_invalid_metadata_raises_value_error(metadata: bytes) -> None:
     with pytest.raises(ValueError):  # noqa: PT011 - the message does not matter

@@ -1,0 +1,73 @@
+"""Encodes the records of many offsets. `coordinator/group/records.py` has their versions.
+
+In all versions a key ends with the partition, and a value has the offset after its version. Neighbors in a commit
+often differ only in these, so their records are copies with other numbers.
+"""
+
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
+from libc.stdint cimport int32_t, uint32_t, uint64_t
+
+from kstore._native.buffer cimport store_u32, store_u64
+from kstore._native.codec.wire cimport Program, encode_versioned, new_row
+from kstore._native.groups.offsets cimport OffsetAndMetadata
+
+from kstore._native.groups import rows
+
+cdef type OffsetKey = rows.OffsetKey, OffsetValue = rows.OffsetValue
+
+cdef enum:
+    VERSION_SIZE = 2
+    PARTITION_SIZE = 4
+
+
+def encode_offsets(str group_id not None, list entries not None, Program key_program not None, value_program_of):
+    """(key, value) of each entry. `value_program_of` chooses by the topic id and the expiry time of an offset."""
+    cdef OffsetAndMetadata offset, last = None
+    cdef bytes key = None, value = None
+    cdef Program value_program = None
+    cdef int32_t partition
+    cdef list records = []
+    last_topic = None
+    for topic, partition, each in entries:
+        offset = <OffsetAndMetadata?>each
+        if key is None or topic != last_topic:
+            key = encode_versioned(key_program, new_row(OffsetKey, (group_id, topic, partition)))
+        else:
+            key = copy_of(key)
+            store_u32(data_of(key) + len(key) - PARTITION_SIZE, <uint32_t>partition)
+        if last is None or not has_same_rest(offset, last):
+            if last is None or not has_same_version(offset, last):
+                value_program = <Program?>value_program_of(offset)
+            value = encode_versioned(value_program, row_of(offset))
+        else:
+            value = copy_of(value)
+            store_u64(data_of(value) + VERSION_SIZE, <uint64_t>offset.offset)
+        last_topic, last = topic, offset
+        records.append((key, value))
+    return records
+
+
+cdef inline object row_of(OffsetAndMetadata each):
+    commit_ms, expire_ms = each.commit_timestamp_ms, each.expire_timestamp_ms
+    return new_row(OffsetValue, (each.offset, each.leader_epoch, each.metadata, commit_ms, expire_ms, each.topic_id))
+
+
+cdef inline bint has_same_version(OffsetAndMetadata one, OffsetAndMetadata other) except -1:
+    return one.expire_timestamp_ms == other.expire_timestamp_ms and one.topic_id == other.topic_id
+
+
+cdef inline bint has_same_rest(OffsetAndMetadata one, OffsetAndMetadata other) except -1:
+    return (
+        one.leader_epoch == other.leader_epoch
+        and one.commit_timestamp_ms == other.commit_timestamp_ms
+        and one.metadata == other.metadata
+        and has_same_version(one, other)
+    )
+
+
+cdef inline bytes copy_of(bytes original):
+    return PyBytes_FromStringAndSize(original, len(original))
+
+
+cdef inline unsigned char* data_of(bytes new) noexcept:
+    return <unsigned char*>PyBytes_AS_STRING(new)

@@ -1,0 +1,293 @@
+"""The way of offsets from a commit request into a group, and from there into a response.
+
+An *entry* is (topic, partition, OffsetAndMetadata). `coordinator/group/offsets.py` explains the state of a group.
+"""
+
+cimport cython
+from libc.stdint cimport int32_t, int64_t
+
+from kstore._native.codec.wire cimport SharedRows, new_row
+
+from kstore._native.groups import rows
+from kstore.errors import NONE, OffsetMetadataTooLargeError, UnstableOffsetCommitError
+from kstore.model import ZERO_UUID
+
+cdef type CommitResult = rows.CommitResult, FetchedOffset = rows.FetchedOffset, FetchedTopic = rows.FetchedTopic
+cdef type FetchedTopicById = rows.FetchedTopicById
+cdef object no_error = NONE
+cdef tuple no_offset = tuple(FetchedOffset(0))
+
+cdef enum:
+    NO_EXPIRY = -1
+    SHARED_ROWS = 10_000
+
+# The results of topics without offsets, by their partitions. A lag exporter asks each group for all topics.
+cdef dict no_offsets = {}
+cdef Py_ssize_t no_offsets_size = 0
+
+
+@cython.final
+@cython.no_gc
+@cython.auto_pickle(True)
+cdef class OffsetToCommit:
+    cdef readonly str topic
+    cdef readonly int32_t partition
+    cdef readonly int64_t offset
+    cdef readonly int32_t leader_epoch
+    cdef readonly str metadata
+    cdef readonly bytes topic_id
+
+    def __init__(
+        self, str topic not None, int32_t partition, int64_t offset, int32_t leader_epoch=-1, str metadata=None,
+        bytes topic_id not None=ZERO_UUID,
+    ):
+        self.topic, self.partition, self.topic_id = topic, partition, topic_id
+        self.offset, self.leader_epoch, self.metadata = offset, leader_epoch, metadata
+
+    def __repr__(self):
+        return f"OffsetToCommit({self.topic}-{self.partition}, offset={self.offset})"
+
+
+@cython.final
+@cython.no_gc
+@cython.auto_pickle(True)
+cdef class OffsetAndMetadata:
+    """A committed offset."""
+
+    def __init__(
+        self, int64_t offset, int32_t leader_epoch, str metadata not None, int64_t commit_timestamp_ms,
+        int64_t expire_timestamp_ms=NO_EXPIRY, int64_t log_offset=-1, bytes topic_id not None=ZERO_UUID,
+    ):
+        self.offset, self.leader_epoch, self.metadata = offset, leader_epoch, metadata
+        self.commit_timestamp_ms, self.expire_timestamp_ms = commit_timestamp_ms, expire_timestamp_ms
+        self.log_offset, self.topic_id = log_offset, topic_id
+
+    def _values(self):
+        times = self.commit_timestamp_ms, self.expire_timestamp_ms
+        return self.offset, self.leader_epoch, self.metadata, *times, self.log_offset, self.topic_id
+
+    def __eq__(self, other):
+        return self._values() == other._values() if type(other) is OffsetAndMetadata else NotImplemented
+
+    def __repr__(self):
+        return f"OffsetAndMetadata{self._values()}"
+
+
+Entry = tuple[str, int, OffsetAndMetadata]
+
+
+# --- committing ---
+
+
+def offsets_to_commit(str topic not None, bytes topic_id not None, list asked not None, existing):
+    """The partitions of a request's topic whose numbers are in `existing`."""
+    cdef OffsetToCommit offset
+    cdef list offsets = []
+    for each in asked:
+        partition = each.partition_index
+        if partition in existing:
+            offset = OffsetToCommit.__new__(OffsetToCommit)
+            offset.topic, offset.partition, offset.topic_id = topic, partition, topic_id
+            offset.offset, offset.leader_epoch = each.committed_offset, each.committed_leader_epoch
+            offset.metadata = each.committed_metadata
+            offsets.append(offset)
+    return offsets
+
+
+def commit_results(list asked not None, existing, codes, skipped_code):
+    """The result of each partition of a request's topic. The iterator `codes` has those of `offsets_to_commit`."""
+    cdef list results = []
+    for each in asked:
+        partition = each.partition_index
+        results.append(new_row(CommitResult, (partition, next(codes) if partition in existing else skipped_code)))
+    return results
+
+
+def new_entries(offsets, int64_t commit_timestamp_ms, int64_t expire_timestamp_ms, is_too_large):
+    """The entries of the offsets whose metadata is not too large, and the error code of each offset."""
+    cdef OffsetToCommit offset
+    cdef OffsetAndMetadata stored
+    cdef list entries = [], codes = []
+    for each in offsets:
+        offset = <OffsetToCommit?>each
+        if offset.metadata and is_too_large(offset.metadata):
+            codes.append(OffsetMetadataTooLargeError.code)
+            continue
+        stored = OffsetAndMetadata.__new__(OffsetAndMetadata)
+        stored.offset, stored.leader_epoch, stored.metadata = offset.offset, offset.leader_epoch, offset.metadata or ""
+        stored.commit_timestamp_ms, stored.expire_timestamp_ms = commit_timestamp_ms, expire_timestamp_ms
+        stored.log_offset = -1
+        # A record has only one of the two.
+        stored.topic_id = offset.topic_id if expire_timestamp_ms == NO_EXPIRY else ZERO_UUID
+        entries.append((offset.topic, offset.partition, stored))
+        codes.append(no_error)
+    return entries, codes
+
+
+@cython.auto_pickle(True)
+cdef class GroupOffsetsCore:
+    cdef readonly dict committed, pending, transactional
+
+    def __init__(self):
+        self.committed, self.pending, self.transactional = {}, {}, {}
+
+    cpdef int put(self, str topic, object partition, OffsetAndMetadata committed) except -1:
+        """Stores a committed offset, unless a later one is known."""
+        cdef int64_t log_offset = (<OffsetAndMetadata?>committed).log_offset
+        cdef dict partitions = self.committed.get(topic)
+        if partitions is None:
+            partitions = self.committed[topic] = {}
+        cdef OffsetAndMetadata known = partitions.get(partition)
+        if known is None or known.log_offset <= log_offset:
+            partitions[partition] = committed
+        return 0
+
+    cpdef int put_transactional(self, producer_id, str topic, object partition, OffsetAndMetadata offset) except -1:
+        self.transactional.setdefault(producer_id, {})[topic, partition] = offset
+        return 0
+
+    def put_written(self, list entries not None, int64_t log_offset, producer_id):
+        """Stores the entries of the batch at `log_offset`. `producer_id` is None outside a transaction."""
+        for topic, partition, offset in entries:
+            (<OffsetAndMetadata?>offset).log_offset = log_offset
+            if producer_id is None:
+                GroupOffsetsCore.put(self, topic, partition, offset)
+            else:
+                GroupOffsetsCore.put_transactional(self, producer_id, topic, partition, offset)
+
+    def end_transaction(self, producer_id, *, bint commit):
+        cdef dict offsets = self.transactional.pop(producer_id, None)
+        if commit and offsets is not None:
+            for (topic, partition), offset in offsets.items():
+                GroupOffsetsCore.put(self, topic, partition, offset)
+
+    # --- fetching ---
+
+    def valid(self, existing):
+        """The committed offsets without those of deleted topics."""
+        cdef dict found, valid = {}
+        cdef GoneTopics gone = GoneTopics(existing)
+        for topic, partitions in self.committed.items():
+            found = {index: each for index, each in (<dict?>partitions).items() if not gone.has_offset(each)}
+            if found:
+                valid[topic] = found
+        return valid
+
+    def fetch_all(self, existing, unstable):
+        """`fetch` for the `valid` offsets."""
+        cdef OffsetAndMetadata offset
+        cdef list results, found = []
+        cdef GoneTopics gone = GoneTopics(existing)
+        cdef bint has_unstable = len(unstable) > 0
+        for topic, partitions in self.committed.items():
+            results = []
+            for partition, each in (<dict?>partitions).items():
+                offset = <OffsetAndMetadata?>each
+                if not gone.has_offset(offset):
+                    is_unstable = has_unstable and (topic, partition) in unstable
+                    results.append(unstable_row(partition) if is_unstable else offset_row(partition, offset))
+            if results:
+                found.append(new_row(FetchedTopic, (topic, results)))
+        return found
+
+    def fetch(self, topics, existing, unstable):
+        """A FetchedTopic for each (name, partitions). `unstable` has the (topic, partition) that get an error.
+
+        The result has each partition once, even if the request repeats it, because metadata can be a thousand times as
+        long as the request.
+        """
+        cdef dict committed
+        cdef list results, found = []
+        cdef GoneTopics gone = GoneTopics(existing)
+        cdef bint has_unstable = len(unstable) > 0
+        for topic, partitions in merged(topics).items():
+            committed, results = self.committed.get(topic), []
+            if committed is None and not has_unstable:
+                found.append(new_row(FetchedTopic, (topic, without_offsets(tuple(partitions)))))
+                continue
+            for partition in distinct(partitions):
+                if has_unstable and (topic, partition) in unstable:
+                    results.append(unstable_row(partition))
+                else:
+                    results.append(fetched(partition, None if committed is None else committed.get(partition), gone))
+            found.append(new_row(FetchedTopic, (topic, results)))
+        return found
+
+
+def with_topic_ids(list found not None, topics):
+    """The results of `fetch` for the names in `topics`, each with the `id` that it has there."""
+    cdef list results = []
+    get = topics.get
+    for each in found:
+        if (topic := get(each.name)) is not None:
+            results.append(new_row(FetchedTopicById, (topic.id, each.partitions)))
+    return results
+
+
+@cython.final
+cdef class GoneTopics:
+    """Asks `Topics.is_gone` once for a run of offsets with the same topic id."""
+
+    cdef object existing
+    cdef bytes last_id
+    cdef bint is_gone
+
+    def __cinit__(self, existing):
+        self.existing = existing
+
+    cdef bint has_offset(self, object each) except -1:
+        cdef OffsetAndMetadata offset = <OffsetAndMetadata?>each
+        if offset.topic_id != self.last_id:
+            self.last_id, self.is_gone = offset.topic_id, self.existing.is_gone(offset.topic_id)
+        return self.is_gone
+
+
+cdef dict merged(topics):
+    """Topic -> the partitions of all its mentions."""
+    cdef dict wanted = {}, copies = {}
+    for topic, partitions in topics:
+        if topic not in wanted:
+            wanted[topic] = partitions
+            continue
+        if topic not in copies:
+            wanted[topic] = copies[topic] = list(wanted[topic])
+        copies[topic].extend(partitions)
+    return wanted
+
+
+cdef list distinct(partitions):
+    cdef int64_t number, last = -1
+    cdef list numbers = partitions if type(partitions) is list else list(partitions)
+    for number in numbers:
+        if number <= last:
+            return list(dict.fromkeys(numbers))
+        last = number
+    return numbers
+
+
+cdef object fetched(object partition, OffsetAndMetadata known, GoneTopics gone):
+    if known is not None and not gone.has_offset(known):
+        return offset_row(partition, known)
+    return new_row(FetchedOffset, (partition, no_offset[1], no_offset[2], no_offset[3], no_offset[4]))
+
+
+cdef inline object offset_row(object partition, OffsetAndMetadata known):
+    return new_row(FetchedOffset, (partition, known.offset, known.leader_epoch, known.metadata, no_error))
+
+
+cdef object unstable_row(object partition):
+    return FetchedOffset(partition, error_code=UnstableOffsetCommitError.code)
+
+
+cdef object without_offsets(tuple partitions):
+    global no_offsets_size
+    results = no_offsets.get(partitions)
+    if results is None:
+        results = SharedRows([fetched(partition, None, None) for partition in distinct(partitions)])
+        if len(partitions) <= SHARED_ROWS:
+            if no_offsets_size + len(partitions) > SHARED_ROWS:
+                no_offsets.clear()
+                no_offsets_size = 0
+            no_offsets[partitions] = results
+            no_offsets_size += len(partitions)
+    return results
