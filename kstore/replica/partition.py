@@ -24,7 +24,6 @@ from kstore.model import (
     EARLIEST_TIMESTAMP,
     LATEST_TIMESTAMP,
     NO_LEADER,
-    READ_COMMITTED,
     ZERO_UUID,
     TopicPartition,
 )
@@ -212,9 +211,6 @@ class Partition(PartitionCore):
     def on_isr_refused(self, error_code: int, proposal: IsrProposed) -> tuple[Effect, ...]:
         return NO_EFFECTS if self.leader is None else self.leader.on_isr_refused(error_code, proposal)
 
-    def last_fetchable_offset(self, isolation_level: int) -> int:
-        return self.log.last_stable_offset if isolation_level == READ_COMMITTED else self.log.high_watermark
-
     def list_offset(
         self,
         timestamp: int,
@@ -229,6 +225,9 @@ class Partition(PartitionCore):
 
         The latest offset is the last committed one for consumers, and the log end for followers: a follower that
         truncated its log to the high watermark could never catch up.
+
+        `find_ends` in `_native/requests/list_offsets.pyx` answers most questions for an end itself. A new
+        reason for a refusal belongs into its `is_ordinary` too.
         """
         self.check_can_read(current_leader_epoch, leader_only=replica_id != DEBUGGING_CONSUMER)
         leader, is_end_known, last_fetchable = self.leader, True, self.log.log_end_offset
@@ -238,10 +237,7 @@ class Partition(PartitionCore):
             # Another replica has all committed records, so this log must lose a comparison (rule complete-data).
             last_fetchable = self.log.gap_offset
         if replica_id == CONSUMER:
-            last_fetchable = self.last_fetchable_offset(isolation_level)
-            # Withhold the latest offset until the high watermark reaches the start of this epoch, because it could go
-            # back (rule new-leader-watermark).
-            is_end_known = leader is None or self.log.high_watermark >= leader.epoch_start_offset
+            last_fetchable, is_end_known = self.last_fetchable_offset(isolation_level), self.is_end_known()
         if timestamp == LATEST_TIMESTAMP:
             if not is_end_known:
                 raise self._end_not_known()

@@ -28,6 +28,8 @@ cdef class PartitionCore:
     cpdef int check_epoch(self, int32_t current_leader_epoch) except -1
     cpdef LeaderCore require_leader(self, int32_t current_leader_epoch)
     cpdef int check_can_read(self, int32_t current_leader_epoch, bint leader_only) except -1
+    cpdef int64_t last_fetchable_offset(self, int isolation_level) except? -1
+    cpdef bint is_end_known(self) except -1
     cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch)
 
 

@@ -10,6 +10,7 @@ from kstore._native.log.fields cimport DiskSpaceCore
 from kstore._native.log.log cimport Append, LogCore
 from kstore._native.replica.leader cimport LeaderCore
 
+from kstore import model
 from kstore._native.log.append_rules import CLIENT, COORDINATOR
 from kstore.errors import (
     FencedLeaderEpochError,
@@ -19,6 +20,8 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     UnknownLeaderEpochError,
 )
+
+cdef int READ_COMMITTED = model.READ_COMMITTED
 
 
 cdef class PartitionCore:
@@ -93,6 +96,14 @@ cdef class PartitionCore:
     cpdef LeaderCore require_leader(self, int32_t current_leader_epoch):
         PartitionCore.check_can_read(self, current_leader_epoch, True)
         return self.leader
+
+    cpdef int64_t last_fetchable_offset(self, int isolation_level) except? -1:
+        return self.log.stable_offset() if isolation_level == READ_COMMITTED else self.log.high_watermark
+
+    cpdef bint is_end_known(self) except -1:
+        """False until the high watermark of a leader reaches the start of its epoch. Before that, the end for consumers
+        could go back (rule new-leader-watermark)."""
+        return self.leader is None or self.log.high_watermark >= <int64_t>self.leader.epoch_start_offset
 
     cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch):
         """The end of the last epoch that the reader's log has in common with ours, None if it has not diverged (rule

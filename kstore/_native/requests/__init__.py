@@ -1,7 +1,7 @@
-"""Produce and Fetch requests, and their waiting. This package belongs to the layer of `kstore.server`.
+"""Produce, Fetch and ListOffsets requests, and their waiting. This package belongs to the layer of `kstore.server`.
 
 A type whose name ends with Core has the work of every request. Its subclass in `kstore/server` has the rare steps.
 
 In dependency order: context, traffic, quotas, grants, watchers, purgatory, fetch_session, effects, flusher,
-dispatcher, fetch, produce, fetch_task.
+dispatcher, fetch, produce, fetch_task, list_offsets.
 """

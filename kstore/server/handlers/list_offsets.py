@@ -8,9 +8,11 @@ Kafka: KafkaApis.handleListOffsetRequest, ReplicaManager.fetchOffset, ListOffset
 The latest offset is the log end for a follower, and the end of the committed records for a consumer.
 """
 
-from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple, cast
 
 from kstore._native.network.connection import Request
+from kstore._native.requests.list_offsets import find_ends, repeated_partitions
 from kstore.errors import (
     InvalidRequestError,
     KafkaError,
@@ -28,13 +30,12 @@ from kstore.model import (
     MAX_TIMESTAMP,
 )
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
-from kstore.protocol.schema import Message
+from kstore.protocol.schema import Message, as_structs
 from kstore.replica.partition import CONSUMER, DEBUGGING_CONSUMER
 from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
-from kstore.server.responses.respond import respond, respond_later
-from kstore.server.time_slices import TimeSlices
+from kstore.server.responses.respond import ResponseSteps, respond_in_slices
 
 EARLIEST_PENDING_UPLOAD_TIMESTAMP = -6
 
@@ -48,107 +49,135 @@ SPECIAL_FROM = {
     EARLIEST_PENDING_UPLOAD_TIMESTAMP: 11,
 }
 LEADER_EPOCH_FROM = 4
+NOT_AVAILABLE_FROM = 5
 LEADER_NOT_AVAILABLE = 5
 NOT_FOUND = (-1, -1, -1)
-PARTITIONS_AT_ONCE = 500
+# So many partitions are searched again in one turn, after a thread has read their data.
+COLD_AT_ONCE = 64
+
+Asked = ListOffsetsRequest.ListOffsetsPartition
+
+
+class Found(NamedTuple):
+    partition_index: int
+    offset: int
+    leader_epoch: int
+    timestamp: int
+
+
+class End(NamedTuple):
+    partition_index: int
+    offset: int
+    leader_epoch: int
+
+
+class Refused(NamedTuple):
+    partition_index: int
+    error_code: int
+
+
+Result = Found | End | Refused
+
+
+class TopicResult(NamedTuple):
+    name: str
+    partitions: list[Result | None]  # None until the partition has its result
+
+
+class Lookup(NamedTuple):
+    """A question of the request, and the place for its result."""
+
+    topic: TopicResult
+    position: int
+    asked: Asked
 
 
 def handle(context: Context, request: Request) -> object:
-    version = request.api_version
-    asked = ListOffsetsRequest.decode(request.buffer, request.position, request.limit, version)
-    # A partition named twice is an error for each mention (ListOffsetsRequest.duplicatePartitions).
-    mentions = Counter((topic.name, part.partition_index) for topic in asked.topics for part in topic.partitions)
-    topics = []
-    search = Search(
-        context,
-        isolation_level=asked.isolation_level,
-        replica_id=asked.replica_id,
-        is_from_broker=may_be_from_broker(context, request),
-        version=version,
-    )
-    # Skip the topic ACLs for followers, and for the controller, which compares logs (rule last-replica-standing).
-    is_broker = (asked.replica_id >= 0 or asked.replica_id == DEBUGGING_CONSUMER) and search.is_from_broker
-    for topic in asked.topics:
-        denial = None if is_broker else context.authorizer.denial(request, DESCRIBE_TOPIC, topic.name)
-        partitions = []
-        for part in topic.partitions:
-            answer = ListOffsetsResponse.ListOffsetsPartitionResponse(partition_index=part.partition_index)
-            if denial:
-                answer.error_code = denial.code
-            elif mentions[(topic.name, part.partition_index)] > 1:
-                answer.error_code = InvalidRequestError.code
-            else:
-                search.left.append((topic.name, part, answer))
-            partitions.append(answer)
-        topics.append(ListOffsetsResponse.ListOffsetsTopicResponse(name=topic.name, partitions=partitions))
-    response = ListOffsetsResponse(topics=topics)
-    if len(search.left) > PARTITIONS_AT_ONCE:
-        return respond_later(context, request, found_in_slices(context, request, search, response))
-    missing = search(False)
-    if not missing:
-        return respond(request, response)
-    return respond_later(context, request, found_cold(context, request, search, missing, response))
-
-
-async def found_in_slices(context: Context, request: Request, search: "Search", response: Message) -> Message:
-    wanted, slices = search.left, TimeSlices()
-    for first in range(0, len(wanted), PARTITIONS_AT_ONCE):
-        search.left = wanted[first : first + PARTITIONS_AT_ONCE]
-        if not request.connection.closed and (missing := search(False)):
-            await found_cold(context, request, search, missing, response)
-        await slices.give_way()
-    return response
-
-
-async def found_cold(
-    context: Context, request: Request, search: "Search", missing: list[Warmup | None], response: Message
-) -> Message:
-    """Completes the response after a thread has read the missing data into the page cache."""
-    await context.cold_reads.until_found(missing, search, is_wanted=lambda: not request.connection.closed)
-    return response
+    asked = ListOffsetsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    search = Search(context, request, asked)
+    is_question = asked.replica_id == CONSUMER or not search.is_from_broker  # Elections wait for the others.
+    return respond_in_slices(context, request, search.answer(asked.topics), is_question=is_question)
 
 
 class Search:
-    """Looks up the offsets of the partitions in `left`. A partition that needs the disk stays for the next call."""
+    """Looks up the offsets of one request."""
 
-    __slots__ = ("context", "is_from_broker", "isolation_level", "left", "replica_id", "version")
+    __slots__ = ("cold", "context", "is_from_broker", "isolation_level", "replica_id", "request", "version")
 
-    def __init__(
-        self, context: Context, *, isolation_level: int, replica_id: int, is_from_broker: bool, version: int
-    ) -> None:
+    def __init__(self, context: Context, request: Request, asked: ListOffsetsRequest) -> None:
         self.context = context
-        self.is_from_broker = is_from_broker
-        self.isolation_level = isolation_level
-        self.replica_id = replica_id
-        self.version = version
-        # (topic, the partition of the request, its answer)
-        self.left: list[
-            tuple[str, ListOffsetsRequest.ListOffsetsPartition, ListOffsetsResponse.ListOffsetsPartitionResponse]
-        ] = []
+        self.request = request
+        self.is_from_broker = may_be_from_broker(context, request)
+        self.isolation_level = asked.isolation_level
+        self.replica_id = asked.replica_id
+        self.version = request.api_version
+        # The questions that need the disk.
+        self.cold: list[tuple[Lookup, Warmup | None]] = []
 
-    def __call__(self, wait: bool) -> list[Warmup | None]:
-        """Looks up the remaining partitions.
+    def answer(self, topics: list[ListOffsetsRequest.ListOffsetsTopic]) -> ResponseSteps:
+        # A partition named twice is an error for each mention (ListOffsetsRequest.duplicatePartitions).
+        repeated, results = repeated_partitions(topics), []
+        for topic in topics:
+            result, open_positions = self.begin_topic(topic, has_repeats=bool(repeated))
+            results.append(result)
+            for position in open_positions:
+                asked = topic.partitions[position]
+                if (topic.name, asked.partition_index) in repeated:
+                    result.partitions[position] = Refused(asked.partition_index, InvalidRequestError.code)
+                else:
+                    self.try_lookup(Lookup(result, position, asked), wait=False)
+                yield
+            yield
+        response = ListOffsetsResponse(topics=as_structs(ListOffsetsResponse.ListOffsetsTopicResponse, results))
+        return self.after_cold_reads(response) if self.cold else response
 
-        Without `wait`, returns the searches that need the disk instead of waiting for it.
-        """
-        cold = []
-        missing = []
-        for topic, part, answer in self.left:
-            try:
-                answer.timestamp, answer.offset, epoch = self.look_up(topic, part, wait=wait)
-                if self.version >= LEADER_EPOCH_FROM:
-                    answer.leader_epoch = epoch
-            except NotCachedError as error:
-                cold.append((topic, part, answer))
-                missing.append(error.warmup)
-            except OffsetNotAvailableError as error:
-                answer.error_code = error.code if self.version >= 5 else LEADER_NOT_AVAILABLE
-            except KafkaError as error:
-                answer.error_code = error.code
-        self.left = cold
-        return missing
+    def begin_topic(
+        self, topic: ListOffsetsRequest.ListOffsetsTopic, *, has_repeats: bool
+    ) -> tuple[TopicResult, Sequence[int]]:
+        """The results that need no search, and the positions of the others."""
+        context, name = self.context, topic.name
+        # Skip the topic ACLs for followers, and for the controller, which compares logs (rule last-replica-standing).
+        is_broker = self.is_from_broker and (self.replica_id >= 0 or self.replica_id == DEBUGGING_CONSUMER)
+        if not is_broker and (denial := context.authorizer.denial(self.request, DESCRIBE_TOPIC, name)):
+            return TopicResult(name, [Refused(each.partition_index, denial.code) for each in topic.partitions]), ()
+        if has_repeats or self.replica_id != CONSUMER or not context.backend.may_lead:
+            return TopicResult(name, [None] * len(topic.partitions)), range(len(topic.partitions))
+        of_topic, has_epochs = context.replicas.topics.get(name), self.version >= LEADER_EPOCH_FROM
+        ends, open_positions = find_ends(of_topic, topic.partitions, self.isolation_level, has_epochs, End)
+        return TopicResult(name, cast("list[Result | None]", ends)), open_positions
 
-    def look_up(self, topic: str, part: ListOffsetsRequest.ListOffsetsPartition, *, wait: bool) -> tuple[int, int, int]:
+    async def after_cold_reads(self, response: Message) -> Message:
+        """Completes the response after threads have read the missing data into the page cache."""
+        cold, connection = self.cold, self.request.connection
+        for first in range(0, len(cold), COLD_AT_ONCE):
+            self.cold = cold[first : first + COLD_AT_ONCE]
+            missing = [warmup for _, warmup in self.cold]
+            await self.context.cold_reads.until_found(missing, self.retry, is_wanted=lambda: not connection.closed)
+            if connection.closed:
+                return ListOffsetsResponse()
+        return response
+
+    def retry(self, wait: bool) -> list[Warmup | None]:
+        """Looks up the cold partitions again. Without `wait`, returns the reads that are still missing."""
+        cold, self.cold = self.cold, []
+        for lookup, _ in cold:
+            self.try_lookup(lookup, wait=wait)
+        return [warmup for _, warmup in self.cold]
+
+    def try_lookup(self, lookup: Lookup, *, wait: bool) -> None:
+        """Sets the result, or adds the question to `cold`."""
+        (name, results), position, asked = lookup
+        try:
+            timestamp, offset, epoch = self.look_up(name, asked, wait=wait)
+            epoch = epoch if self.version >= LEADER_EPOCH_FROM else -1
+            results[position] = Found(asked.partition_index, offset, epoch, timestamp)
+        except NotCachedError as error:
+            self.cold.append((lookup, error.warmup))
+        except KafkaError as error:
+            is_too_new = isinstance(error, OffsetNotAvailableError) and self.version < NOT_AVAILABLE_FROM
+            results[position] = Refused(asked.partition_index, LEADER_NOT_AVAILABLE if is_too_new else error.code)
+
+    def look_up(self, topic: str, part: Asked, *, wait: bool) -> tuple[int, int, int]:
         """Finds (timestamp, offset, leader epoch) in one partition; all -1 if no record is that late.
 
         A request for a tiered offset gets -1 too, because kstore has no tiered storage. Raises NotCachedError.

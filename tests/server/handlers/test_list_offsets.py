@@ -184,6 +184,6 @@ def test_a_timestamp_in_a_batch_that_takes_long_to_decompress_is_found(client):
 
 
 def test_large_request_is_answered_in_slices(client, times, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kstore.server.handlers.list_offsets.PARTITIONS_AT_ONCE", 2)
+    monkeypatch.setattr("kstore.server.time_slices.SLICE_S", -1)
     parts = ask(client, times, *(Wanted(partition_index=index, timestamp=LATEST) for index in (2, 1, 0)))
     assert [(part.error_code, part.offset) for part in parts] == [(UNKNOWN_TOPIC, -1), (NONE, 0), (NONE, 5)]

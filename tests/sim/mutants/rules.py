@@ -188,9 +188,9 @@ MUTANTS = (
     Mutant(
         "new-leader-watermark/3",
         "a new leader tells its old high watermark as the end",
-        "replica.partition:Partition.list_offset",
-        "is_end_known = leader is None or self.log.high_watermark >= leader.epoch_start_offset",
-        "is_end_known = True",
+        "_native.replica.partition:PartitionCore.is_end_known",
+        "return self.leader is None or",
+        "return True or",
         ("tests/replica", "tests/server/handlers/test_list_offsets.py"),
     ),
     Mutant(
@@ -685,9 +685,9 @@ MUTANTS = (
     Mutant(
         "transaction-offsets/2",
         "offsets are stable during a transaction",
-        "coordinator.group.committing:_fetch_one",
-        "if require_stable and",
-        "if False and",
+        "coordinator.group.committing:fetch",
+        "if require_stable else",
+        "if False else",
         ("tests/coordinator/group/test_loading.py",),
     ),
     Mutant(
