@@ -6,6 +6,8 @@ Kafka: DescribeTopicPartitionsRequestHandler.java, KRaftMetadataCache.getTopicMe
 DescribeTopicPartitionsRequest.json
 """
 
+from typing import NamedTuple
+
 from kstore._native.network.connection import Request
 from kstore.cluster.image import TopicImage
 from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
@@ -15,10 +17,26 @@ from kstore.protocol.messages.describe_topic_partitions import (
     DescribeTopicPartitionsRequest,
     DescribeTopicPartitionsResponse,
 )
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
 from kstore.server.context import Context
-from kstore.server.responses.live_brokers import partition_state
+from kstore.server.responses.live_brokers import kept_descriptions, partition_state
 from kstore.server.responses.respond import respond
+
+Partition = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponsePartition
+
+
+class PartitionRow(NamedTuple):
+    """It has no error code for a partition without a leader. As in Kafka, only the leader id shows that."""
+
+    partition_index: int
+    leader_id: int
+    leader_epoch: int
+    replica_nodes: tuple[int, ...]
+    isr_nodes: tuple[int, ...]
+    eligible_leader_replicas: tuple[int, ...]
+    last_known_elr: tuple[int, ...]
+    offline_replicas: list[int]
 
 
 def handle(context: Context, request: Request) -> object:
@@ -31,7 +49,7 @@ def handle(context: Context, request: Request) -> object:
     most = context.config.max_request_partition_size_limit
     limit = max(1, min(most, asked.response_partition_limit))
     authorizer = context.authorizer
-    answer = page(context, asked, [name for name in names if authorizer.allows(request, DESCRIBE_TOPIC, name)], limit)
+    answer = page(context, request, asked, authorizer.allowed(request, DESCRIBE_TOPIC, names), limit)
     for topic in answer.topics:
         topic.topic_authorized_operations = authorizer.operations(request, TOPIC_ACTIONS, topic.name or "")
     if asked.topics:
@@ -55,12 +73,12 @@ def wanted_names(context: Context, asked: DescribeTopicPartitionsRequest) -> lis
 
 
 def page(
-    context: Context, asked: DescribeTopicPartitionsRequest, names: list[str], limit: int
+    context: Context, request: Request, asked: DescribeTopicPartitionsRequest, names: list[str], limit: int
 ) -> DescribeTopicPartitionsResponse:
     """At most `limit` partitions of the topics `names`, the first topic from the cursor's partition on."""
     answer = DescribeTopicPartitionsResponse(topics=[])
     cursor = asked.cursor
-    remaining = limit
+    remaining, kept = limit, kept_descriptions(context, request)
     for name in names:
         if remaining == 0:
             answer.next_cursor = cursor_at(name, 0)
@@ -71,7 +89,11 @@ def page(
             continue
         start = cursor.partition_index if cursor is not None and cursor.topic_name == name else 0
         end = min(len(topic.partitions), start + remaining)
-        answer.topics.append(describe(context, topic, range(start, end)))
+        is_whole = end - start == len(topic.partitions)
+        partitions = (is_whole and kept.get(name)) or encode_partitions(context, request, topic, range(start, end))
+        if is_whole:
+            kept[name] = partitions
+        answer.topics.append(describe(topic, partitions))
         if end < len(topic.partitions):
             answer.next_cursor = cursor_at(name, end)
             break
@@ -101,26 +123,19 @@ def problem(name: str, error_code: int) -> DescribeTopicPartitionsResponse.Descr
     )
 
 
-def describe(
-    context: Context, topic: TopicImage, indexes: range
-) -> DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic:
-    partitions = []
+def encode_partitions(context: Context, request: Request, topic: TopicImage, indexes: range) -> list[Partition]:
+    rows = []
     for index in indexes:
-        partition = topic.partitions[index]
-        # Set no error code for a partition without a leader. As in Kafka, only the leader id shows it.
-        state = partition_state(context, topic.name, index, partition)
-        partitions.append(
-            DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponsePartition(
-                partition_index=index,
-                leader_id=state.leader,
-                leader_epoch=partition.leader_epoch,
-                replica_nodes=list(partition.replicas),
-                isr_nodes=list(partition.isr),
-                eligible_leader_replicas=list(partition.eligible_leader_replicas),
-                last_known_elr=list(partition.last_known_elr),
-                offline_replicas=state.offline_replicas,
-            )
-        )
+        each = topic.partitions[index]
+        _, leader, offline = partition_state(context, topic.name, index, each)
+        eligible = each.eligible_leader_replicas, each.last_known_elr
+        rows.append(PartitionRow(index, leader, each.leader_epoch, each.replicas, each.isr, *eligible, offline))
+    return DescribeTopicPartitionsResponse.encoded(Partition, as_structs(Partition, rows), request.api_version)
+
+
+def describe(
+    topic: TopicImage, partitions: list[Partition]
+) -> DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic:
     return DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic(
         error_code=NONE,
         name=topic.name,

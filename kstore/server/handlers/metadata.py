@@ -6,13 +6,16 @@ Kafka: KafkaApis.handleTopicMetadataRequest, AutoTopicCreationManager.scala, Met
 
 A topic that a client asks for is created after the response, which says LEADER_NOT_AVAILABLE, as Kafka with ZooKeeper
 does. A single broker says that too, because kafkajs does not ask again after KRaft's UNKNOWN_TOPIC_OR_PARTITION.
+
+The descriptions of topics are kept (`metadata/kept_descriptions.py`). Missing ones are made in slices, but a response
+is put together in one turn, so it shows one moment.
 """
 
 import contextlib
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from kstore._native.network.connection import Connection, Request
-from kstore.cluster.image import TopicImage
 from kstore.cluster.topic_names import (
     GROUPS_TOPIC,
     INTERNAL_TOPICS,
@@ -33,26 +36,71 @@ from kstore.errors import (
 )
 from kstore.model import ZERO_UUID
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_TOPIC, TOPIC_ACTIONS
+from kstore.server.access.authorizer import OPERATIONS_NOT_ASKED
 from kstore.server.context import Context
-from kstore.server.responses.live_brokers import (
-    brokers,
-    partition_state,
-)
-from kstore.server.responses.respond import respond
+from kstore.server.responses.live_brokers import brokers, kept_descriptions, partition_state
+from kstore.server.responses.respond import respond, respond_in_slices
+from kstore.steps import Steps
 
 IDS_FROM = 12
+# One step describes topics with about so many partitions.
+PARTITIONS_PER_STEP = 300
+
+
+class PartitionRow(NamedTuple):
+    error_code: int
+    leader_id: int
+    offline_replicas: list[int]
+    partition_index: int
+    leader_epoch: int
+    replica_nodes: tuple[int, ...]
+    isr_nodes: tuple[int, ...]
+
+
+class TopicRow(NamedTuple):
+    error_code: int
+    name: str | None
+    topic_id: bytes
+    is_internal: bool = False
+    partitions: Sequence[MetadataResponse.MetadataResponsePartition] = ()
+    topic_authorized_operations: int = OPERATIONS_NOT_ASKED
 
 
 def handle(context: Context, request: Request) -> object:
     asked = MetadataRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if request.api_version < IDS_FROM and names_ids(asked):
         return respond(request, refuse_ids(asked))
+    return respond_in_slices(context, request, answer_in_steps(context, request, asked))
+
+
+def answer_in_steps(context: Context, request: Request, asked: MetadataRequest) -> Steps[MetadataResponse]:
+    if is_for_all(request, asked) or len(asked.topics or ()) > 1:
+        yield from describe_missing(context, request, asked)
     missing = missing_topics(context, asked)
     # The topics are created after the response is built, because a new task starts in a later turn.
     allowed = [name for name in missing if not denial_of(context, request, name, is_new=True)]
     begin_creation(context, allowed, request.connection)
-    return respond(request, answer(context, request, asked, creation_codes(context, missing) if missing else {}))
+    return answer(context, request, asked, creation_codes(context, missing) if missing else {})
+
+
+def is_for_all(request: Request, asked: MetadataRequest) -> bool:
+    return asked.topics is None or (request.api_version == 0 and not asked.topics)
+
+
+def describe_missing(context: Context, request: Request, asked: MetadataRequest) -> Steps[None]:
+    """Adds the topics of the request to the kept descriptions."""
+    kept, image, count = kept_descriptions(context, request), context.topics.image, 0
+    if len(kept) == len(image.topics):
+        return
+    for name in [image.topic_names.get(each.topic_id, each.name) for each in asked.topics or ()] or list(image.topics):
+        if name is not None and name not in kept and name in image.topics:
+            count += len(image.topics[name].partitions)
+            description(context, request, kept, name)
+        if count >= PARTITIONS_PER_STEP:
+            yield
+            kept, image, count = kept_descriptions(context, request), context.topics.image, 0
 
 
 def denial_of(context: Context, request: Request, name: str, *, is_new: bool) -> KafkaError | None:
@@ -141,22 +189,16 @@ def creation_codes(context: Context, names: Sequence[str]) -> dict[str, int]:
 
 def answer(context: Context, request: Request, asked: MetadataRequest, missing: Mapping[str, int]) -> MetadataResponse:
     """Builds the response. `missing` has the error codes of the topics that the request wants to be created."""
-    everything = asked.topics is None or (request.api_version == 0 and not asked.topics)
-    image = context.topics.image
-    if everything:
-        topics = [
-            describe(context, topic)
-            for topic in image.topics.values()
-            if context.authorizer.allows(request, DESCRIBE_TOPIC, topic.name)
-        ]
+    kept, authorizer = kept_descriptions(context, request), context.authorizer
+    if is_for_all(request, asked):
+        names = authorizer.allowed(request, DESCRIBE_TOPIC, context.topics.image.topics)
+        topics = [kept.get(name) or description(context, request, kept, name) for name in names]
     else:
         # A topic is described once, however often a small request asks for it.
         mentions = {(wanted.name, wanted.topic_id): wanted for wanted in wanted_topics(asked)}
-        topics = [find(context, request, wanted, missing) for wanted in mentions.values()]
+        topics = [find(context, request, wanted, missing, kept) for wanted in mentions.values()]
     if asked.include_topic_authorized_operations:
-        for topic in topics:
-            if topic.name is not None and topic.error_code != TopicAuthorizationError.code:
-                topic.topic_authorized_operations = context.authorizer.operations(request, TOPIC_ACTIONS, topic.name)
+        topics = [with_operations(context, request, topic) for topic in topics]
     return MetadataResponse(
         brokers=[
             MetadataResponse.MetadataResponseBroker(node_id=id, host=host, port=port, rack=rack)
@@ -164,16 +206,26 @@ def answer(context: Context, request: Request, asked: MetadataRequest, missing: 
         ],
         cluster_id=context.cluster_id,
         controller_id=context.backend.controller_id,
-        topics=topics,
-        cluster_authorized_operations=context.authorizer.cluster_operations(
+        topics=as_structs(MetadataResponse.MetadataResponseTopic, topics),
+        cluster_authorized_operations=authorizer.cluster_operations(
             request, is_asked=asked.include_cluster_authorized_operations
         ),
     )
 
 
+def with_operations(context: Context, request: Request, topic: TopicRow) -> TopicRow:
+    if topic.name is None or topic.error_code == TopicAuthorizationError.code:
+        return topic
+    return topic._replace(topic_authorized_operations=context.authorizer.operations(request, TOPIC_ACTIONS, topic.name))
+
+
 def find(
-    context: Context, request: Request, wanted: MetadataRequest.MetadataRequestTopic, missing: Mapping[str, int]
-) -> MetadataResponse.MetadataResponseTopic:
+    context: Context,
+    request: Request,
+    wanted: MetadataRequest.MetadataRequestTopic,
+    missing: Mapping[str, int],
+    kept: dict[str, TopicRow],
+) -> TopicRow:
     """Describes one topic that is requested by id or by name, or returns an entry with its error."""
     image = context.topics.image
     by_id = wanted.name is None or wanted.topic_id != ZERO_UUID
@@ -182,16 +234,15 @@ def find(
         error_code = UnknownTopicIdError.code
     elif denial := denial_of(context, request, name, is_new=name in missing):
         error_code = denial.code
-    elif name in image.topics:
-        return describe(context, image.topics[name])
+    elif name in kept or name in image.topics:
+        return description(context, request, kept, name)
     else:
         error_code = why_unknown(name, missing)
-    return MetadataResponse.MetadataResponseTopic(
+    return TopicRow(
         error_code=error_code,
         name=None if by_id else wanted.name,
         topic_id=wanted.topic_id if by_id else ZERO_UUID,
         is_internal=wanted.name in INTERNAL_TOPICS,
-        partitions=[],
     )
 
 
@@ -204,25 +255,16 @@ def why_unknown(name: str, missing: Mapping[str, int]) -> int:
     return missing.get(name, UnknownTopicOrPartitionError.code)
 
 
-def describe(context: Context, topic: TopicImage) -> MetadataResponse.MetadataResponseTopic:
-    partitions = []
-    for index, partition in topic.partitions.items():
-        state = partition_state(context, topic.name, index, partition)
-        partitions.append(
-            MetadataResponse.MetadataResponsePartition(
-                error_code=state.error_code,
-                partition_index=index,
-                leader_id=state.leader,
-                leader_epoch=partition.leader_epoch,
-                replica_nodes=list(partition.replicas),
-                isr_nodes=list(partition.isr),
-                offline_replicas=state.offline_replicas,
+def description(context: Context, request: Request, kept: dict[str, TopicRow], name: str) -> TopicRow:
+    """The description of an existing topic. A new one is added to `kept`."""
+    if name not in kept:
+        topic, kind = context.topics.image.topics[name], MetadataResponse.MetadataResponsePartition
+        rows = [
+            PartitionRow(
+                *partition_state(context, name, index, each), index, each.leader_epoch, each.replicas, each.isr
             )
-        )
-    return MetadataResponse.MetadataResponseTopic(
-        error_code=NONE,
-        name=topic.name,
-        topic_id=topic.id,
-        is_internal=topic.name in INTERNAL_TOPICS,
-        partitions=partitions,
-    )
+            for index, each in topic.partitions.items()
+        ]
+        partitions = MetadataResponse.encoded(kind, as_structs(kind, rows), request.api_version)
+        kept[name] = TopicRow(NONE, name, topic.id, name in INTERNAL_TOPICS, partitions)
+    return kept[name]

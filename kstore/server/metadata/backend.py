@@ -9,7 +9,7 @@ raise NotControllerError there: `elect_leaders`, `reassign` and `reassignments`,
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack
 from typing import NamedTuple, Protocol
 
@@ -78,7 +78,7 @@ class Status(NamedTuple):
     """The figures of a back end for the metrics."""
 
     reassigning: Collection[TopicPartition] = ()
-    lags: Sequence[FollowerLag] = ()
+    lags: Iterable[FollowerLag] = ()  # can be iterated once, with pauses
     max_lag: int = 0
     failed_partitions: int = 0
     held_partitions: Mapping[int, int] = {}  # by the id of the broker that they wait for (rule all-have-it)
@@ -190,6 +190,11 @@ class MetadataBackend(ABC):
     def fenced_brokers(self) -> Collection[BrokerImage]:
         """The brokers that are registered and not alive."""
         return ()
+
+    @property
+    def liveness(self) -> object:
+        """A value that stays equal while `offline_replicas` and `leader_of` give the same results for a partition."""
+        return frozenset(self.live_brokers)
 
     def offline_replicas(self, partition: PartitionImage) -> list[int]:
         return list(partition.offline_replicas)

@@ -26,6 +26,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered
+from kstore.server.metadata.kept_descriptions import KeptDescriptions
 from kstore.server.requests.effects import Effects
 
 log = logging.getLogger(__name__)
@@ -167,6 +168,10 @@ class Catalog(ABC):
     def being_created(self) -> set[str]:
         """Topics that are being created automatically, because a client asked for them by name."""
         return set()
+
+    @cached_property
+    def descriptions(self) -> KeptDescriptions:
+        return KeptDescriptions()
 
     def name_of(self, topic_id: bytes | None) -> str | None:
         return self.image.topic_names.get(topic_id) if topic_id else None

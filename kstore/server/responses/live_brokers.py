@@ -1,6 +1,6 @@
 """Brokers and partitions in responses to clients."""
 
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import java_address
@@ -42,6 +42,12 @@ def partition_state(context: Context, topic: str, index: int, partition: Partiti
     leader = backend.leader_of(partition)
     error_code = LeaderNotAvailableError.code if leader == NO_LEADER else NONE
     return PartitionState(error_code, leader, backend.offline_replicas(partition))
+
+
+def kept_descriptions(context: Context, request: Request) -> dict[str, Any]:
+    """The descriptions of topics for this API and version. They are valid in this turn."""
+    form, topics = (request.api_key, request.api_version), context.topics
+    return topics.descriptions.current(form, topics.image.topics, context.backend.liveness, context.replicas.offline)
 
 
 def client_host(request: Request) -> str:

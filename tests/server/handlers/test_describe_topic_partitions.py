@@ -1,11 +1,17 @@
 """DescribeTopicPartitions against a live broker."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from kstore.cluster.image import PartitionImage, TopicImage
 from kstore.model import ZERO_UUID
-from kstore.protocol.messages.describe_topic_partitions import DescribeTopicPartitionsRequest
+from kstore.protocol.messages.describe_topic_partitions import (
+    DescribeTopicPartitionsRequest,
+    DescribeTopicPartitionsResponse,
+)
 from kstore.server.handlers.describe_topic_partitions import describe as describe_topic
+from kstore.server.handlers.describe_topic_partitions import encode_partitions
 
 NONE, UNKNOWN_TOPIC, INVALID_TOPIC, INVALID_REQUEST = 0, 3, 17, 42
 Topic = DescribeTopicPartitionsRequest.TopicRequest
@@ -115,5 +121,7 @@ def test_a_cursor_that_points_nowhere_is_refused(client, ids, cursor):
 def test_eligible_leaders_of_the_metadata_are_shown(broker):
     partition = PartitionImage((1, 2, 3), (1,), 1, 0, 0, eligible_leader_replicas=(2,), last_known_elr=(3,))
     topic = TopicImage("eligible", ZERO_UUID, {0: partition})
-    (part,) = broker.call(lambda app: describe_topic(app.context, topic, range(1))).partitions
+    partitions = broker.call(lambda app: encode_partitions(app.context, Mock(api_version=0), topic, range(1)))
+    data = DescribeTopicPartitionsResponse(topics=[describe_topic(topic, partitions)]).encode(0)
+    (part,) = DescribeTopicPartitionsResponse.decode(data, 0, len(data), 0).topics[0].partitions
     assert (part.eligible_leader_replicas, part.last_known_elr) == ([2], [3])

@@ -283,6 +283,10 @@ class KraftBackend(ClusterBackend):
     def fenced_brokers(self) -> Collection[BrokerImage]:
         return [each.broker for each in self.member.registrations.values() if each.is_fenced]
 
+    @property
+    def liveness(self) -> object:
+        return super().liveness, dict(self.member.registrations)
+
     def offline_replicas(self, partition: PartitionImage) -> list[int]:
         known = self.member.registrations
         return [
