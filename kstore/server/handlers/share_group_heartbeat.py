@@ -5,8 +5,11 @@ KIP-932
 Kafka: KafkaApis.handleShareGroupHeartbeat, ShareGroupHeartbeatRequest.json
 """
 
+from collections.abc import Awaitable
+
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.requests import HeartbeatRequest, check_counts
+from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.group.topics import by_topic
 from kstore.errors import (
     KafkaError,
@@ -19,7 +22,8 @@ from kstore.server.access.actions import (
 )
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import client_host
-from kstore.server.responses.respond import error_fields, respond, respond_later
+from kstore.server.responses.pending_response import PendingResponse
+from kstore.server.responses.respond import error_fields, respond, run_for
 
 
 def handle(context: Context, request: Request) -> object:
@@ -31,7 +35,7 @@ def handle(context: Context, request: Request) -> object:
         for topic in asked.subscribed_topic_names or ():
             context.authorizer.require(request, DESCRIBE_TOPIC, topic)
     except KafkaError as error:
-        return respond(request, Response(**error_fields(error)))
+        return respond(request, answer(error))
     heartbeat = HeartbeatRequest(
         group_id=asked.group_id,
         member_id=asked.member_id,
@@ -41,17 +45,27 @@ def handle(context: Context, request: Request) -> object:
         rack_id=asked.rack_id,
         topics=asked.subscribed_topic_names,
     )
-    request.connection.mute()  # A member that leaves must not overtake its own join.
-    return respond_later(context, request, answer(context, request, heartbeat))
-
-
-async def answer(context: Context, request: Request, heartbeat: HeartbeatRequest) -> Response:
+    pending = PendingResponse(request, answer)
     try:
-        result = await context.shares.group_states.heartbeat(heartbeat)
+        later = context.shares.group_states.heartbeat(heartbeat, pending)
     except KafkaError as error:
-        return Response(**error_fields(error))
+        return respond(request, answer(error))
+    if later is not None:
+        request.connection.mute()  # A member that leaves must not overtake its own join.
+        run_for(context, request, unmute_after(later, request))
+    return pending.response_or_pending()
+
+
+async def unmute_after(work: Awaitable[None], request: Request) -> None:
+    try:
+        await work
     finally:
         request.connection.unmute()
+
+
+def answer(result: HeartbeatResult | KafkaError) -> Response:
+    if isinstance(result, KafkaError):
+        return Response(**error_fields(result))
     response = Response(
         member_id=result.member_id, member_epoch=result.member_epoch, heartbeat_interval_ms=result.heartbeat_interval_ms
     )

@@ -9,7 +9,7 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING
@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import DEAD_LETTERS_LEVEL, GROUP_RESOURCE, SHARE_VERSION
 from kstore.coordinator.group.decision_context import DecisionContext
 from kstore.coordinator.group.requests import LEAVE_EPOCH, HeartbeatRequest
-from kstore.coordinator.group.results import HeartbeatResult
 from kstore.coordinator.group.shard import GroupShard
 from kstore.coordinator.group.share import heartbeat
 from kstore.coordinator.group.share.group import ShareGroup, put_states
@@ -27,7 +26,7 @@ from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareKey, Shar
 from kstore.coordinator.writes import Ticket, coordinator_error
 from kstore.errors import CoordinatorLoadInProgressError, KafkaError, NonEmptyGroupError
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.server.coordinators.coordinator import Reply
+from kstore.server.coordinators.coordinator import Completable, Reply
 from kstore.server.groups.group_configs import DEAD_LETTER_TOPIC
 from kstore.server.groups.group_coordinator import GroupCoordinator
 from kstore.server.shares.state_client import DELETE, INITIALIZE, SUMMARIZE, StateApi, StateClient
@@ -63,14 +62,13 @@ class GroupAccess:
         topics = self.shard.state.metadata.topics().existing(names)
         return frozenset((topic.id, index) for topic in topics for index in range(topic.partition_count))
 
-    def change(self, change: Callable[[DecisionContext, Ticket], None]) -> Reply:
-        reply = Reply()
-        self._runner.decide(lambda shard, now_ms: shard.change_share_group(reply, change, now_ms))
-        return reply
+    def decide(self, pending: Completable, change: Callable[[DecisionContext, Ticket], None]) -> None:
+        self._runner.decide(lambda shard, now_ms: shard.change_share_group(pending, change, now_ms))
 
     async def put(self, states: States) -> None:
-        group = self.group
-        await self.change(lambda context, ticket: put_states(group, states, context, ticket))
+        group, reply = self.group, Reply()
+        self.decide(reply, lambda context, ticket: put_states(group, states, context, ticket))
+        await reply
 
     async def ask(self, api: StateApi, given: Mapping[PartitionId, ShareState]) -> dict[PartitionId, ShareState]:
         coordinator = self._client.coordinator
@@ -111,32 +109,48 @@ class GroupStates:
 
     # --- members ---
 
-    async def heartbeat(self, request: HeartbeatRequest) -> HeartbeatResult:
-        """Raises KafkaError."""
+    def heartbeat(self, request: HeartbeatRequest, pending: Completable) -> Coroutine[object, None, None] | None:
+        """Lets the group decide, or returns a coroutine that does so when the group is ready. Raises KafkaError."""
         heartbeat.check_request(request)
         access = self.access(request.group_id)
         if request.member_epoch != LEAVE_EPOCH:
-            await self._set_feature(request.group_id, lambda: self._group_to_join(access, request))
-            self._check_if_due(access, self._group_to_join(access, request), request.topics or ())
-            if request.topics and (check := self._checks.get(request.group_id)):
-                await asyncio.wait([check], timeout=JOIN_WAIT_S)
+            preparation = self._prepare_feature(request.group_id, lambda: self._group_to_join(access, request))
+            if preparation is not None or self._must_wait(access, request):
+                return self._heartbeat_later(preparation, access, request, pending)
+        access.decide(pending, partial(heartbeat.heartbeat, request))
+        return None
+
+    async def _heartbeat_later(
+        self,
+        preparation: Awaitable[object] | None,
+        access: GroupAccess,
+        request: HeartbeatRequest,
+        pending: Completable,
+    ) -> None:
+        try:
+            await _prepared(preparation)
+            if self._must_wait(access, request):
+                await asyncio.wait([self._checks[request.group_id]], timeout=JOIN_WAIT_S)
                 self._group_to_join(access, request)
-        result: HeartbeatResult = await access.change(partial(heartbeat.heartbeat, request))
-        return result
+        except KafkaError as error:
+            pending.complete(error)
+        else:
+            access.decide(pending, partial(heartbeat.heartbeat, request))
+
+    def _must_wait(self, access: GroupAccess, request: HeartbeatRequest) -> bool:
+        """Begins a check of the states if one is due. A member with new topics waits for it. Raises KafkaError."""
+        self._check_if_due(access, self._group_to_join(access, request), request.topics or ())
+        return bool(request.topics) and request.group_id in self._checks
 
     def _group_to_join(self, access: GroupAccess, request: HeartbeatRequest) -> ShareGroup:
         if access.group.group_id in self._changes:
             raise CoordinatorLoadInProgressError(f"the offsets of {request.group_id!r} are being changed")
         return heartbeat.find_group(request, access.shard.state)
 
-    async def _set_feature(self, group_id: str, check: Callable[[], object]) -> None:
+    def _prepare_feature(self, group_id: str, check: Callable[[], object]) -> Awaitable[object] | None:
         configs = self._context.topics.image.configs.get((GROUP_RESOURCE, group_id), {})
         level = DEAD_LETTERS_LEVEL if configs.get(DEAD_LETTER_TOPIC) else 1
-        if (preparation := self._context.backend.prepare_feature(SHARE_VERSION, level, check)) is not None:
-            try:
-                await preparation
-            except KafkaError as error:
-                raise coordinator_error(error) from None
+        return self._context.backend.prepare_feature(SHARE_VERSION, level, check)
 
     def _check_if_due(self, access: GroupAccess, group: ShareGroup, more_topics: Iterable[str]) -> None:
         names = group.subscribed_topics.union(more_topics)
@@ -181,7 +195,7 @@ class GroupStates:
         async with self._while_empty(group_id, may_be_new=True) as access:
             if not start_offsets:
                 return
-            await self._set_feature(group_id, lambda: access.group)
+            await _prepared(self._prepare_feature(group_id, lambda: access.group))
             await access.finish_deletions()
             new = {
                 key: ShareState(max(access.group.epoch, old.state_epoch), start_offset=start_offsets[key])
@@ -198,6 +212,14 @@ class GroupStates:
             await access.put(states.without(deleting)._replace(deleting=deleting))
             await access.finish_deletions()
             return ids
+
+
+async def _prepared(preparation: Awaitable[object] | None) -> None:
+    if preparation is not None:
+        try:
+            await preparation
+        except KafkaError as error:
+            raise coordinator_error(error) from None
 
 
 async def _create_missing_states(access: GroupAccess, wanted: frozenset[PartitionId]) -> None:
