@@ -1,7 +1,7 @@
 """Batches that the broker itself appends: records of its coordinators, and markers of transactions."""
 
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from kstore._native.batches.builder import control_batch
@@ -23,6 +23,12 @@ TIMEOUT_MS = 30_000
 
 
 def marker_batch(marker: Marker, now_ms: int) -> bytearray:
+    return bytearray(_marker_batch(marker, now_ms))  # An append changes its batch.
+
+
+@lru_cache(maxsize=4)
+def _marker_batch(marker: Marker, now_ms: int) -> bytearray:
+    """All partitions of a transaction get the same one."""
     return control_batch(
         COMMIT_MARKER if marker.is_commit else ABORT_MARKER,
         timestamp=now_ms,

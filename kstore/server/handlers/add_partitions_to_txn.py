@@ -122,7 +122,8 @@ class Additions:
             if denial := self._context.authorizer.denial(self.request, WRITE_TRANSACTIONAL_ID, asked.transactional_id):
                 part.complete(denial)
                 return
-            codes |= {key: TopicAuthorizationError.code for key in asked.partitions if self._is_denied(key.topic)}
+            denied = set(filter(self._is_denied, dict.fromkeys(topic for topic, _ in asked.partitions)))
+            codes |= {key: TopicAuthorizationError.code for key in asked.partitions if key.topic in denied}
         if codes:
             part.finish(dict.fromkeys(asked.partitions, OperationNotAttemptedError.code) | codes)
         elif asked.verify_only:
@@ -184,12 +185,9 @@ def topic_results(
     codes: Mapping[TopicPartition, int],
 ) -> list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult]:
     topics: dict[str, list[AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult]] = {}
+    result = AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult
     for (topic, index), code in codes.items():
-        topics.setdefault(topic, []).append(
-            AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult(
-                partition_index=index, partition_error_code=code
-            )
-        )
+        topics.setdefault(topic, []).append(result(partition_index=index, partition_error_code=code))
     return [
         AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult(name=name, results_by_partition=partitions)
         for name, partitions in topics.items()
