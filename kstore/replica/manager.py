@@ -61,6 +61,11 @@ class ReplicaManager:
         """The offline partitions whose log could not be created, for example on a full disk."""
         return [key for key in self.offline if key not in self.logs.offline]
 
+    def visit(self) -> Iterator[Partition]:
+        """The partitions, for a caller that pauses between them. One that has left meanwhile is skipped."""
+        partitions = self.partitions
+        return (each for each in list(partitions.values()) if partitions.get(each.topic_partition) is each)
+
     def get(self, topic: str, partition: int) -> Partition:
         found = self.partitions.get((topic, partition))
         if found is None:

@@ -1,5 +1,7 @@
 """Bytes and records written to and read from each topic since the start (BrokerTopicStats.java)."""
 
+from operator import attrgetter
+
 from kstore._native.requests.traffic import TopicTraffic as TopicTraffic
 
 COUNTERS = ("messages_in", "bytes_in", "bytes_out", "produces", "failed_produces", "fetches", "failed_fetches")
@@ -23,9 +25,9 @@ class Traffic(dict[str, TopicTraffic]):
 
     def all_topics(self) -> TopicTraffic:
         """The sum over all topics since the start, including deleted ones."""
-        total = TopicTraffic()
-        for counted in (self._deleted, *self.values()):
-            add_counters(total, counted)
+        total, topics = TopicTraffic(), (self._deleted, *self.values())
+        for name in COUNTERS:
+            setattr(total, name, sum(map(attrgetter(name), topics)))
         return total
 
     def __missing__(self, topic: str) -> TopicTraffic:

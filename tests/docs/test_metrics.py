@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore.server.metrics.broker_metrics import collect
 from kstore.server.metrics.metrics_server import readiness
+from tests.fix_metrics import collect
 from tests.fix_tls import StartSecured
 
 TEXT = (Path(__file__).parents[2] / "docs" / "metrics.md").read_text()

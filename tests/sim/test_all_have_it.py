@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from kstore.server.metrics.replication_metrics import replication_metrics
+from tests.fix_metrics import families
 from tests.sim.broker import SimBroker
 from tests.sim.plan import Event
 from tests.sim.year.cluster import TABLE, AgingCluster
@@ -15,7 +16,8 @@ def run(story: Callable[[AgingCluster], None]) -> None:
 
 def held_for(broker: SimBroker) -> set[str]:
     assert broker.app is not None
-    (family,) = (each for each in replication_metrics(broker.app.context) if each.name.endswith("held_partitions"))
+    metrics = families(replication_metrics(broker.app.context))
+    (family,) = (each for each in metrics if each.name.endswith("held_partitions"))
     return {sample.labels["broker"] for sample in family.samples if sample.value}
 
 

@@ -129,7 +129,7 @@ class ClusterBackend(MetadataBackend, ABC):
 
     def status(self) -> Status:
         fetchers = self._fetchers
-        lags = [FollowerLag(partition, key.leader_id, key.number, lag) for partition, key, lag in fetchers.lags()]
+        lags = (FollowerLag(partition, key.leader_id, key.number, lag) for partition, key, lag in fetchers.lags())
         return Status(
             lags=lags,
             max_lag=fetchers.max_lag,

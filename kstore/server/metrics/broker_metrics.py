@@ -5,12 +5,11 @@ kafka_server_brokertopicmetrics_bytesin_total{topic="t"}. The sample without a t
 histogram in seconds in place of Kafka's quantiles of the last minutes, because rates and quantiles over any time and
 several brokers can be computed from it.
 
-To be called on the event loop, which owns the counters. Long lists are only copied there, and formatted while the
-result is iterated.
+To be iterated on the event loop, which owns the counters. Other requests are handled between the items, so a walk
+over many things uses a copy of their list.
 """
 
-from collections.abc import Callable, Iterable, Iterator
-from itertools import chain
+from collections.abc import Callable, Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
@@ -19,12 +18,13 @@ from kstore._native.durations import Durations
 from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
 from kstore.server.metrics.damage_metrics import damage_metrics
-from kstore.server.metrics.group_metrics import count_groups, describe_groups
-from kstore.server.metrics.quota_metrics import copy_usage, describe_usage
+from kstore.server.metrics.group_metrics import group_metrics
+from kstore.server.metrics.page import Metrics, Series, labels_of, partition_labels
+from kstore.server.metrics.quota_metrics import quota_metrics
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
 from kstore.server.metrics.share_metrics import share_metrics
 from kstore.server.metrics.stall_metrics import stall_metrics
-from kstore.server.metrics.transaction_metrics import copy_transactions, describe_transactions, partition_transactions
+from kstore.server.metrics.transaction_metrics import partition_transactions, transaction_metrics
 from kstore.server.network.listener import Listeners
 from kstore.server.topic_stats import TopicTraffic
 
@@ -43,49 +43,44 @@ TRAFFIC: tuple[tuple[str, str, Callable[[TopicTraffic], int]], ...] = (
 )
 
 
-def collect(context: Context, listeners: Listeners) -> Iterable[Metric]:
-    told = [
-        *traffic(context),
-        *requests(listeners),
-        *connections(listeners),
-        *replication_metrics(context),
-        *logs(context),
-        *partition_transactions(context),
-        *cleaner(context),
-        *late_logs(context),
-        *purgatories(context),
-        *flushes(context),
-        *writeback(context),
-        *loop_delays(context),
-        *stall_metrics(context.hung_disks),
-        *damage_metrics(context),
-        *info(context),
-    ]
+def collect(context: Context, listeners: Listeners) -> Metrics:
+    yield from traffic(context)
+    yield from requests(listeners)
+    yield from connections(listeners)
+    yield from replication_metrics(context)
+    yield from logs(context)
+    yield from partition_transactions(context)
+    yield from cleaner(context)
+    yield from late_logs(context)
+    yield from purgatories(context)
+    yield from flushes(context)
+    yield from writeback(context)
+    yield from loop_delays(context)
+    yield from stall_metrics(context.hung_disks)
+    yield from damage_metrics(context)
+    yield from info(context)
     if listeners.authenticator is not None:
         from kstore.server.metrics.authentication_metrics import authentication_metrics
 
-        told += authentication_metrics(listeners.authenticator, context.clock.now_ms())
-    return chain(
-        told,
-        describe_groups(count_groups(context)),
-        list(share_metrics(context)),
-        describe_transactions(copy_transactions(context)),
-        describe_usage(copy_usage(context)),
-    )
+        yield from list(authentication_metrics(listeners.authenticator, context.clock.now_ms()))
+    yield from group_metrics(context)
+    yield from share_metrics(context)
+    yield from transaction_metrics(context)
+    yield from quota_metrics(context)
 
 
-def traffic(context: Context) -> Iterator[Metric]:
+def traffic(context: Context) -> Metrics:
     topics = context.topics.image.topics
     for deleted in context.traffic.keys() - topics.keys():
         context.traffic.forget(deleted)
-    all_topics = context.traffic.all_topics()
-    for name, text, value in TRAFFIC:
-        family = CounterMetricFamily(f"kafka_server_brokertopicmetrics_{name}", text, labels=["topic"])
-        # As in Kafka, the sample of all topics has no label.
-        family.add_metric([], value(all_topics))
-        for topic, counted in context.traffic.items():
-            family.add_metric([topic], value(counted))
-        yield family
+    families = [Series(f"kafka_server_brokertopicmetrics_{name}", text, "counter") for name, text, _ in TRAFFIC]
+    # As in Kafka, the sample of all topics has no label.
+    for topic, counted in [("", context.traffic.all_topics()), *context.traffic.items()]:
+        labels = topic and labels_of(topic=topic)
+        for family, (_, _, value) in zip(families, TRAFFIC, strict=True):
+            family.add(labels, value(counted))
+        yield None
+    yield from families
 
 
 def requests(listeners: Listeners) -> Iterator[Metric]:
@@ -130,19 +125,18 @@ def connections(listeners: Listeners) -> Iterator[Metric]:
     )
 
 
-def logs(context: Context) -> Iterator[Metric]:
-    labels = ["topic", "partition"]
-    sizes = GaugeMetricFamily("kafka_log_log_size", "Bytes of a partition's segments", labels=labels)
-    segments = GaugeMetricFamily("kafka_log_log_numlogsegments", "Segments of a partition", labels=labels)
-    starts = GaugeMetricFamily("kafka_log_log_logstartoffset", "First offset of a partition", labels=labels)
-    ends = GaugeMetricFamily("kafka_log_log_logendoffset", "Offset of a partition's next record", labels=labels)
-    for partition in context.replicas:
-        log = partition.log
-        where = [log.topic_partition.topic, str(log.topic_partition.partition)]
-        sizes.add_metric(where, log.size_in_bytes)
-        segments.add_metric(where, len(log.segments))
-        starts.add_metric(where, log.log_start_offset)
-        ends.add_metric(where, log.log_end_offset)
+def logs(context: Context) -> Metrics:
+    sizes = Series("kafka_log_log_size", "Bytes of a partition's segments")
+    segments = Series("kafka_log_log_numlogsegments", "Segments of a partition")
+    starts = Series("kafka_log_log_logstartoffset", "First offset of a partition")
+    ends = Series("kafka_log_log_logendoffset", "Offset of a partition's next record")
+    for partition in context.replicas.visit():
+        log, labels = partition.log, partition_labels(*partition.topic_partition)
+        sizes.add(labels, log.size_in_bytes)
+        segments.add(labels, len(log.segments))
+        starts.add(labels, log.log_start_offset)
+        ends.add(labels, log.log_end_offset)
+        yield None
     yield from (sizes, segments, starts, ends)
     manager = context.replicas.logs
     failed = len(context.config.log_dirs) - len(manager.live_dirs)
@@ -199,18 +193,18 @@ def cleaner(context: Context) -> Iterator[Metric]:
     )
 
 
-def late_logs(context: Context) -> Iterator[Metric]:
+def late_logs(context: Context) -> Metrics:
     """The logs that still have data after its deadline, and the intervals of the checks (guarantees, section 7)."""
     manager, config = context.replicas.logs, context.config
     now_ms = context.clock.now_ms()
     grace_ms = config.log_retention_check_interval_ms + config.log_cleaner_backoff_ms
-    delays = GaugeMetricFamily(
-        "kstore_deletion_delay_seconds",
-        "Time since a partition should have removed data; only for late partitions",
-        labels=["topic", "partition", "kind"],
-    )
+    text = "Time since a partition should have removed data; only for late partitions"
+    delays = Series("kstore_deletion_delay_seconds", text)
     late, compaction_ms = 0, now_ms
-    for (topic, partition), log in manager.logs.items():
+    for key in list(manager.logs):
+        yield None
+        if (log := manager.logs.get(key)) is None:
+            continue
         deadlines = manager.cleaner.deadlines(log)
         compaction_ms = min(compaction_ms, deadlines.compaction)
         if min(deadlines) + grace_ms >= now_ms:
@@ -218,7 +212,8 @@ def late_logs(context: Context) -> Iterator[Metric]:
         late += 1
         for kind, deadline_ms in deadlines._asdict().items():
             if deadline_ms + grace_ms < now_ms:
-                delays.add_metric([topic, str(partition), kind], (now_ms - deadline_ms - grace_ms) / 1000)
+                labels = labels_of(topic=key.topic, partition=key.partition, kind=kind)
+                delays.add(labels, (now_ms - deadline_ms - grace_ms) / 1000)
     yield gauge("kstore_late_deletion_partitions", "Partitions with data that should be removed by now", late)
     yield delays
     yield gauge(

@@ -6,12 +6,13 @@ no metric for the lag of a group, so those names come from kafka_exporter, which
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from kstore.coordinator.group.results import CLASSIC, CONSUMER, SHARE
 from kstore.server.context import Context
+from kstore.server.metrics.page import Metrics, Series, escaped, labels_of
 
 if TYPE_CHECKING:
     from kstore.coordinator.group.group import GroupSummary
@@ -38,52 +39,41 @@ COUNTERS = (
 )
 
 
-class Counted(NamedTuple):
-    """A copy of the group state for metrics.
-
-    The event loop only copies it, because there may be hundreds of thousands of offsets.
-    """
-
-    counters: list[int]
-    groups: "list[GroupSummary]"
-    high_watermarks: dict[tuple[str, int], int]
-
-
-def count_groups(context: Context) -> Counted:
-    counted = Counted([0] * len(COUNTERS), [], {})
-    for runner in context.groups.loaded_runners():
-        shard = runner.shard
-        for index, (_, attribute, _) in enumerate(COUNTERS):
-            counted.counters[index] += getattr(shard.state, attribute)
-        counted.groups.extend(shard.summaries())
-    if counted.groups:
-        for key, partition in context.replicas.partitions.items():
-            counted.high_watermarks[key] = partition.log.high_watermark
-    return counted
+def group_metrics(context: Context) -> Metrics:
+    shards = [runner.shard for runner in context.groups.loaded_runners()]
+    for name, attribute, text in COUNTERS:
+        yield CounterMetricFamily(name, text, value=sum(getattr(shard.state, attribute) for shard in shards))
+    states = Counter[tuple[str, str]]()
+    members = Series("kafka_consumergroup_members", "Members of a group")
+    offsets = Series("kafka_consumergroup_current_offset", "Committed offset of a group")
+    lags = Series("kafka_consumergroup_lag", "Records that a group has still to consume")
+    for shard in shards:
+        for group in shard.summaries():
+            states[group.type, group.state] += 1
+            members.add(labels_of(consumergroup=group.group_id), group.member_count)
+            yield from _add_offsets(context, group, offsets, lags)
+            yield None
+    yield from _counts(states, offsets.lines.count)
+    yield from (members, offsets, lags)
 
 
-def describe_groups(counted: Counted) -> Iterator[Metric]:
-    for (name, _, text), value in zip(COUNTERS, counted.counters, strict=True):
-        yield CounterMetricFamily(name, text, value=value)
-    states = Counter((group.type, group.state) for group in counted.groups)
-    members = GaugeMetricFamily("kafka_consumergroup_members", "Members of a group", labels=["consumergroup"])
-    labels = ["consumergroup", "topic", "partition"]
-    offsets = GaugeMetricFamily("kafka_consumergroup_current_offset", "Committed offset of a group", labels=labels)
-    lags = GaugeMetricFamily("kafka_consumergroup_lag", "Records that a group has still to consume", labels=labels)
-    for group in counted.groups:
-        members.add_metric([group.group_id], group.member_count)
-        for topic, partitions in group.committed:
-            for partition, committed in partitions:
-                where = [group.group_id, topic, str(partition)]
-                offsets.add_metric(where, committed.offset)
-                end = counted.high_watermarks.get((topic, partition))
-                if end is not None:  # the partition is here
-                    lags.add_metric(where, max(0, end - committed.offset))
+def _add_offsets(context: Context, group: "GroupSummary", offsets: Series, lags: Series) -> Iterator[None]:
+    head = f'{{consumergroup="{escaped(group.group_id)}",partition="'
+    for topic, partitions in group.committed.items():
+        tail, here = f'",topic="{escaped(topic)}"}}', context.replicas.topics.get(topic, {})
+        for index, committed in partitions.items():
+            labels = f"{head}{index}{tail}"
+            offsets.add(labels, committed.offset)
+            if (partition := here.get(index)) is not None:
+                lags.add(labels, max(0, partition.log.high_watermark - committed.offset))
+        yield
+
+
+def _counts(states: Counter[tuple[str, str]], offset_count: int) -> Iterator[Metric]:
+    """`states` counts the groups by type and state."""
     manager = "kafka_coordinator_group_groupmetadatamanager"
-    yield GaugeMetricFamily(f"{manager}_numgroups", "Groups that this broker coordinates", value=len(counted.groups))
-    yield GaugeMetricFamily(
-        f"{manager}_numoffsets", "Committed offsets that this broker keeps", value=len(offsets.samples)
-    )
+    yield GaugeMetricFamily(f"{manager}_numgroups", "Groups that this broker coordinates", value=states.total())
+    yield GaugeMetricFamily(f"{manager}_numoffsets", "Committed offsets that this broker keeps", value=offset_count)
     for state in STATES:
         text = f"Classic groups in the state {state}"
         yield GaugeMetricFamily(f"{manager}_numgroups{state.lower()}", text, value=states[CLASSIC, state])
@@ -97,4 +87,4 @@ def describe_groups(counted: Counted) -> Iterator[Metric]:
     share_groups = GaugeMetricFamily(f"{PREFIX}_share_group_count", "Share groups by their state", labels=["state"])
     for state in SHARE_STATES:
         share_groups.add_metric([state.lower()], states[SHARE, state])
-    yield from (consumer_groups, share_groups, members, offsets, lags)
+    yield from (consumer_groups, share_groups)

@@ -1,13 +1,14 @@
 """`--metrics-port`: an HTTP server in its own thread for /metrics, /healthz and /readyz.
 
 It starts before the first log is loaded, so that monitoring can tell a recovering broker from a dead one: /healthz is
-200 while the process works, /readyz once it accepts requests. The event loop owns the counters and collects the values.
-This thread formats them.
+200 while the process works, /readyz once it accepts requests. The event loop owns the counters, and writes the page in
+slices. This thread only compresses and sends it, because Python in a thread would slow each system call of the loop.
 """
 
 import asyncio
 import concurrent.futures
 import contextlib
+import gzip
 import logging
 import socket
 import socketserver
@@ -16,15 +17,18 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from typing import TypeVar
+from urllib.parse import parse_qs
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
-from prometheus_client.exposition import make_wsgi_app
-from prometheus_client.registry import Collector
+from prometheus_client.exposition import choose_encoder, gzip_accepted, make_wsgi_app
 
+from kstore.server.metrics.page import Encoder, write_page
 from kstore.server.network.binding import listening_sockets
+from kstore.server.time_slices import in_slices
+from kstore.steps import Steps, finish
 
 log = logging.getLogger(__name__)
 
@@ -36,8 +40,10 @@ CLIENT_TIMEOUT_S = 30
 MAX_CLIENTS = 16
 # Metrics are cached for this long, because gathering them takes time on the event loop.
 FRESH_S = 1.0
+# The higher levels take longer than gathering the page.
+GZIP_LEVEL = 1
 
-Gather = Callable[[], Iterable[Metric]]
+Gather = Callable[[], Iterable[Metric | None]]
 Value = TypeVar("Value")
 # As socketserver declares it. A TCP server always has a socket.
 ServerRequest = socket.socket | tuple[bytes, socket.socket]
@@ -100,10 +106,19 @@ def readiness(*, is_ready: bool) -> Metric:
     return GaugeMetricFamily("kstore_ready", "1 while the broker accepts requests", value=is_ready)
 
 
-class MetricsServer(Collector):
+def _gather_in_steps(gather: Gather) -> Steps[list[Metric]]:
+    metrics = []
+    for metric in gather():
+        if metric is not None:
+            metrics.append(metric)
+        yield
+    return metrics
+
+
+class MetricsServer:
     """The HTTP server for metrics and health checks.
 
-    `gather` gives the metrics once the broker is ready; it is called on `loop`.
+    `gather` gives the metrics once the broker is ready; it runs on `loop`, which may pause after each item.
     """
 
     def __init__(self, host: str, port: int) -> None:
@@ -117,10 +132,8 @@ class MetricsServer(Collector):
         self._gathering = threading.Lock()
         self._gathered: list[Metric] = []
         self._gathered_at = float("-inf")
-        registry = CollectorRegistry()
-        registry.register(self)
-        ProcessCollector(registry=registry)
-        self._metrics = make_wsgi_app(registry)
+        self._process = ProcessCollector(registry=CollectorRegistry())
+        self._other_methods: WSGIApplication = make_wsgi_app(CollectorRegistry())
         free = threading.BoundedSemaphore(MAX_CLIENTS)
         try:
             self._servers = [_Server(each, free, self._answer) for each in listening_sockets(host, port)]
@@ -152,29 +165,33 @@ class MetricsServer(Collector):
         for server in self._servers:
             server.server_close()
 
-    def describe(self) -> Iterable[Metric]:
-        return []
+    def _metrics(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
+        if environ["REQUEST_METHOD"] != "GET":
+            return self._other_methods(environ, start_response)
+        encode, content_type = choose_encoder(environ.get("HTTP_ACCEPT", ""))
+        page = b"".join(self._page(encode, parse_qs(environ.get("QUERY_STRING", "")).get("name[]")))
+        headers = [("Content-Type", content_type)]
+        if gzip_accepted(environ.get("HTTP_ACCEPT_ENCODING", "")):
+            page = gzip.compress(page, GZIP_LEVEL)
+            headers.append(("Content-Encoding", "gzip"))
+        start_response("200 OK", headers)
+        return [page]
 
-    def collect(self) -> Iterable[Metric]:
-        gather = self._gather
-        if gather is None:
-            return [readiness(is_ready=False)]
-        if few := self.without_loop():
-            return [readiness(is_ready=False), *few]
+    def _page(self, encode: Encoder, names: list[str] | None) -> list[bytes]:
+        gather, process = self._gather, list(self._process.collect())
+        few = [] if gather is None else self.without_loop()
+        if gather is None or few:
+            return finish(write_page([readiness(is_ready=False), *few, *process], encode, names))
         with self._gathering:
             if time.monotonic() - self._gathered_at > FRESH_S:
-                self._gathered = [readiness(is_ready=not self.is_out()), *self._on_loop(gather)]
+                self._gathered = [readiness(is_ready=not self.is_out()), *self._on_loop(_gather_in_steps(gather))]
                 self._gathered_at = time.monotonic()
-            return self._gathered
+            return self._on_loop(write_page([*self._gathered, *process], encode, names))
 
-    def _on_loop(self, work: Callable[[], Value]) -> Value:
-        """Runs `work` on the event loop and returns its result. Raises TimeoutError if the loop is too busy."""
+    def _on_loop(self, steps: Steps[Value]) -> Value:
+        """Runs the steps on the event loop and returns their result. Raises TimeoutError if the loop is too busy."""
         assert self._loop is not None
-
-        async def run() -> Value:
-            return work()
-
-        future = asyncio.run_coroutine_threadsafe(run(), self._loop)
+        future = asyncio.run_coroutine_threadsafe(in_slices(steps), self._loop)
         try:
             return future.result(PATIENCE_S)
         except TimeoutError:
@@ -185,7 +202,7 @@ class MetricsServer(Collector):
         path = environ.get("PATH_INFO", "/")
         try:
             if path == "/metrics":
-                return self._metrics(environ, start_response)  # type: ignore[no-any-return]
+                return self._metrics(environ, start_response)
             status, text = self._state(path)
         except (TimeoutError, concurrent.futures.CancelledError):
             status, text = "503 Service Unavailable", f"the broker's loop was busy for {PATIENCE_S} s"
@@ -196,7 +213,7 @@ class MetricsServer(Collector):
         is_ready = self._gather is not None
         if path == "/healthz":
             if is_ready:
-                self._on_loop(lambda: None)
+                self._on_loop(_gather_in_steps(list))
             return "200 OK", "alive"
         if path == "/readyz" and self.is_out():
             return "503 Service Unavailable", "not ready: hung disk"

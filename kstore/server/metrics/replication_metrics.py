@@ -12,12 +12,13 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from kstore.cluster.image import ClusterImage
 from kstore.server.context import Context
 from kstore.server.metadata.backend import Status
+from kstore.server.metrics.page import Metrics, Series
 
 # The client id of Kafka's fetcher manager, and the form of its fetchers'.
 MANAGER = "Replica"
 
 
-def replication_metrics(context: Context) -> Iterator[Metric]:
+def replication_metrics(context: Context) -> Metrics:
     status = context.backend.status()
     yield from _partitions(context, status)
     yield from _in_sync_replicas(context)
@@ -32,32 +33,40 @@ def replication_metrics(context: Context) -> Iterator[Metric]:
     )
 
 
-def _partitions(context: Context, status: Status) -> Iterator[Metric]:
+def _partitions(context: Context, status: Status) -> Metrics:
     replicas = context.replicas
-    led = [partition.leader for partition in replicas if partition.leader is not None]
+    led = under_replicated = under_min_isr = at_min_isr = reassigning = 0
+    for partition in replicas.visit():
+        if (leader := partition.leader) is not None:
+            led += 1
+            under_replicated += leader.is_under_replicated
+            under_min_isr += leader.is_under_min_isr
+            at_min_isr += leader.is_at_min_isr
+            reassigning += partition.topic_partition in status.reassigning
+            yield None
     type_name = "kafka_server_replicamanager"
     yield gauge(f"{type_name}_partitioncount", "Partitions that this broker holds", len(replicas.partitions))
-    yield gauge(f"{type_name}_leadercount", "Partitions that this broker leads", len(led))
+    yield gauge(f"{type_name}_leadercount", "Partitions that this broker leads", led)
     yield gauge(f"{type_name}_offlinereplicacount", "Partitions whose log directory has failed", len(replicas.offline))
     yield gauge(
         f"{type_name}_underreplicatedpartitions",
         "Led partitions with fewer in-sync replicas than replicas",
-        sum(leader.is_under_replicated for leader in led),
+        under_replicated,
     )
     yield gauge(
         f"{type_name}_underminisrpartitioncount",
         "Led partitions with fewer in-sync replicas than min.insync.replicas",
-        sum(leader.is_under_min_isr for leader in led),
+        under_min_isr,
     )
     yield gauge(
         f"{type_name}_atminisrpartitioncount",
         "Led partitions with exactly min.insync.replicas in-sync replicas",
-        sum(leader.is_at_min_isr for leader in led),
+        at_min_isr,
     )
     yield gauge(
         f"{type_name}_reassigningpartitions",
         "Led partitions whose replicas are being changed",
-        sum(leader.log.topic_partition in status.reassigning for leader in led),
+        reassigning,
     )
 
 
@@ -71,17 +80,13 @@ def _in_sync_replicas(context: Context) -> Iterator[Metric]:
         yield CounterMetricFamily(f"kafka_server_replicamanager_{name}", text, value=count)
 
 
-def _lags(status: Status) -> Iterator[Metric]:
-    family = GaugeMetricFamily(
-        "kafka_server_fetcherlagmetrics_consumerlag",
-        "Records that a followed partition is behind its leader's high watermark",
-        labels=["clientid", "topic", "partition"],
-    )
-    for lag in status.lags:
-        topic, index = lag.topic_partition
-        family.add_metric(
-            [f"ReplicaFetcherThread-{lag.fetcher_number}-{lag.leader_id}", topic, str(index)], lag.records
-        )
+def _lags(status: Status) -> Metrics:
+    text = "Records that a followed partition is behind its leader's high watermark"
+    family = Series("kafka_server_fetcherlagmetrics_consumerlag", text)
+    for (topic, index), leader_id, number, records in status.lags:
+        client_id = f"ReplicaFetcherThread-{number}-{leader_id}"
+        family.add(f'{{clientid="{client_id}",partition="{index}",topic="{topic}"}}', records)
+        yield None
     yield family
     for name, text, value in (
         ("maxlag", "Largest lag of a followed partition behind its leader, in records", status.max_lag),
@@ -103,13 +108,17 @@ def _held_partitions(status: Status) -> Metric:
     return family
 
 
-def _controller(context: Context, status: Status) -> Iterator[Metric]:
+def _controller(context: Context, status: Status) -> Metrics:
     controls = context.backend.is_controller or status.reports_for_controller
     image: ClusterImage = context.topics.image if controls else ClusterImage()
     brokers = len(context.backend.live_brokers)
-    partitions = [partition for topic in image.topics.values() for partition in topic.partitions.values()]
-    offline = sum(partition.leader < 0 for partition in partitions)
-    imbalanced = sum(partition.leader != partition.replicas[0] for partition in partitions if partition.replicas)
+    count = offline = imbalanced = 0
+    for topic in image.topics.values():
+        for partition in topic.partitions.values():
+            offline += partition.leader < 0
+            imbalanced += bool(partition.replicas) and partition.leader != partition.replicas[0]
+        count += len(topic.partitions)
+        yield None
     for name, text, value in (
         ("activecontrollercount", "1 on the broker that reports for the controller, 0 on the others", int(controls)),
         ("activebrokercount", "Live brokers of the cluster", brokers if controls else 0),
@@ -120,7 +129,7 @@ def _controller(context: Context, status: Status) -> Iterator[Metric]:
             imbalanced,
         ),
         ("globaltopiccount", "Topics of the cluster", len(image.topics)),
-        ("globalpartitioncount", "Partitions of all topics", len(partitions)),
+        ("globalpartitioncount", "Partitions of all topics", count),
     ):
         yield gauge(f"kafka_controller_kafkacontroller_{name}", text, value)
 

@@ -1,11 +1,11 @@
 """Metrics of share groups in the partitions that this broker leads."""
 
 from collections import Counter
-from collections.abc import Iterator
 
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from kstore.server.context import Context
+from kstore.server.metrics.page import Metrics, Series, labels_of
 from kstore.server.shares.counters import ShareCounters
 
 COUNTERS = (
@@ -19,7 +19,7 @@ COUNTERS = (
 )
 
 
-def share_metrics(context: Context) -> Iterator[Metric]:
+def share_metrics(context: Context) -> Metrics:
     sessions = context.shares.started_sessions
     counters = ShareCounters() if sessions is None else sessions.counters
     for name, attribute, text in COUNTERS:
@@ -30,13 +30,15 @@ def share_metrics(context: Context) -> Iterator[Metric]:
         value=0 if sessions is None else sessions.count,
     )
     lags = Counter[tuple[str, str]]()
-    for group in () if sessions is None else sessions.groups.values():
+    for group in () if sessions is None else list(sessions.groups.values()):
         for share in group.partitions.values():
             if share.is_loaded and share.is_current:
                 unread = max(0, share.partition.log.high_watermark - share.window.end_offset)
                 lags[group.group_id, share.partition.topic_partition.topic] += unread + share.window.unfinished_count
+        yield None
     text = "Unfinished records of a share group with members, in the partitions that this broker leads"
-    lag = GaugeMetricFamily("kstore_share_lag", text, labels=["group", "topic"])
-    for labels, records in lags.items():
-        lag.add_metric(labels, records)
+    lag = Series("kstore_share_lag", text)
+    for (group_id, topic), records in lags.items():
+        lag.add(labels_of(group=group_id, topic=topic), records)
+        yield None
     yield lag

@@ -3,15 +3,10 @@
 Kafka has no metric for their states, so those names are kstore's own.
 """
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, NamedTuple
-
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from kstore.server.context import Context
-
-if TYPE_CHECKING:
-    from kstore.coordinator.transaction.metadata import TransactionMetadata
+from kstore.server.metrics.page import Metrics, Series, partition_labels
 
 # Listed here, because a broker without transactions does not import their modules.
 OPEN_STATES = ("Ongoing", "PrepareCommit", "PrepareAbort")
@@ -20,29 +15,16 @@ STATES = ("Empty", *OPEN_STATES, "CompleteCommit", "CompleteAbort")
 LATE_AFTER_MS = 5 * 60 * 1000
 
 
-class Copied(NamedTuple):
-    """A copy of the transaction state for metrics.
-
-    The event loop only copies it, because there may be hundreds of thousands of transactional ids.
-    """
-
-    transactions: "list[TransactionMetadata]"
-    completion_retries: int
-    now_ms: int
-
-
-def partition_transactions(context: Context) -> Iterator[Metric]:
-    lags = GaugeMetricFamily(
-        "kafka_cluster_partition_laststableoffsetlag",
-        "Offsets that open transactions hold back",
-        labels=["topic", "partition"],
-    )
+def partition_transactions(context: Context) -> Metrics:
+    lags = Series("kafka_cluster_partition_laststableoffsetlag", "Offsets that open transactions hold back")
     late, latest_ms = 0, context.clock.now_ms() - context.config.transaction_max_timeout_ms - LATE_AFTER_MS
-    for partition in context.replicas:
-        (topic, index), log = partition.topic_partition, partition.log
-        lags.add_metric([topic, str(index)], log.high_watermark - log.last_stable_offset)
-        state = log.producer_state
-        late += any(0 < state.producers[txn.producer_id].last_timestamp < latest_ms for txn in state.ongoing.values())
+    for partition in context.replicas.visit():
+        log, state = partition.log, partition.log.producer_state
+        lags.add(partition_labels(*partition.topic_partition), log.high_watermark - log.last_stable_offset)
+        if state.ongoing:
+            producers = (state.producers[txn.producer_id] for txn in state.ongoing.values())
+            late += any(0 < producer.last_timestamp < latest_ms for producer in producers)
+        yield None
     yield lags
     yield GaugeMetricFamily(
         "kafka_server_replicamanager_partitionswithlatetransactionscount",
@@ -61,27 +43,21 @@ def partition_transactions(context: Context) -> Iterator[Metric]:
     )
 
 
-def copy_transactions(context: Context) -> Copied:
-    transactions: list[TransactionMetadata] = []
-    completion_retries = 0
-    for runner in context.transactions.loaded_runners():
-        transactions.extend(metadata for _, metadata in runner.shard.listed())
+def transaction_metrics(context: Context) -> Metrics:
+    counts, completion_retries = dict.fromkeys(STATES, 0), 0
+    oldest_start_ms = now_ms = context.clock.now_ms()
+    for runner in list(context.transactions.loaded_runners()):
         completion_retries += runner.shard.completion_retries
-    return Copied(transactions, completion_retries, context.clock.now_ms())
-
-
-def describe_transactions(copied: Copied) -> Iterator[Metric]:
-    counts = dict.fromkeys(STATES, 0)
-    oldest_start_ms = copied.now_ms
-    for transaction in copied.transactions:
-        state = transaction.state.value
-        counts[state] += 1
-        if state in OPEN_STATES:
-            oldest_start_ms = min(oldest_start_ms, transaction.start_ms)
+        for transaction in [each for _, each in runner.shard.listed()] if runner.shard.is_loaded else ():
+            state = transaction.state.value
+            counts[state] += 1
+            if state in OPEN_STATES:
+                oldest_start_ms = min(oldest_start_ms, transaction.start_ms)
+            yield None
     yield GaugeMetricFamily(
         "kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize",
         "Ended transactions whose last record could not be written and is tried again",
-        value=copied.completion_retries,
+        value=completion_retries,
     )
     ids = GaugeMetricFamily("kstore_transactional_ids", "Transactional ids by state", labels=["state"])
     for state, count in counts.items():
@@ -90,5 +66,5 @@ def describe_transactions(copied: Copied) -> Iterator[Metric]:
     yield GaugeMetricFamily(
         "kstore_oldest_open_transaction_age_seconds",
         "Age of the oldest transaction without all its markers, 0 if there is none",
-        value=(copied.now_ms - oldest_start_ms) / 1000,
+        value=(now_ms - oldest_start_ms) / 1000,
     )

@@ -17,8 +17,8 @@ from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from kstore.security.jaas import Login
 from kstore.security.sasl import SaslClient
 from kstore.server.apis import APIS, CLUSTER_APIS
-from kstore.server.metrics.broker_metrics import collect
 from tests.fix_broker import batch, frame
+from tests.fix_metrics import collect
 from tests.fix_tls import StartSecured, connect, is_served, log_in, principal
 from tests.judge.secured_listeners import MECHANISMS, PASSWORD, USER, Pki, add_scram_user, jaas
 

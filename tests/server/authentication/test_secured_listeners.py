@@ -16,8 +16,8 @@ from kstore.server.authentication.secured_listeners import SecuredListeners
 from kstore.server.config.dynamic_config import effective_config
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.config.stored_passwords import to_stored
-from kstore.server.metrics.broker_metrics import collect
 from tests.fix_broker import Broker
+from tests.fix_metrics import collect
 from tests.fix_tls import StartSecured, connect, is_served, log_in
 from tests.judge.secured_listeners import PASSWORD, PROTOCOLS, Pki, alter_broker, jaas, secured_config
 

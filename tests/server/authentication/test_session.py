@@ -22,8 +22,8 @@ from kstore.security.client_security import ClientSecurity
 from kstore.security.jaas import PLAIN_MODULE, Login
 from kstore.server.apis import APIS
 from kstore.server.authentication.login_gate import TIMEOUT_MS
-from kstore.server.metrics.broker_metrics import collect
 from tests.fix_broker import Broker, Client, batch, fetch_request, frame, produce_request
+from tests.fix_metrics import collect
 from tests.fix_tls import StartSecured, connect, is_served, log_in
 from tests.judge.secured_listeners import MECHANISMS, PASSWORD, USER, Pki, add_scram_user, alter_broker, jaas
 

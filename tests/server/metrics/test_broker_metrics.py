@@ -9,9 +9,9 @@ from prometheus_client.core import Metric
 
 from kstore.clock import ManualClock
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
-from kstore.server.metrics.broker_metrics import collect
 from tests.embedded.programs import run_program
 from tests.fix_broker import batch, fetch_request, produce_request
+from tests.fix_metrics import collect
 from tests.judge.heartbeats import JOIN, GroupClient
 from tests.server.handlers.raw_member import Member
 from tests.server.transactions.test_transactions import TransactionalProducer

@@ -1,6 +1,7 @@
 """`--metrics-port`: the Prometheus page, and the pages for liveness and readiness checks."""
 
 import asyncio
+import gzip
 import logging
 import socket
 import struct
@@ -8,6 +9,8 @@ import threading
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -189,3 +192,24 @@ def test_a_real_broker_shows_its_metrics(start_kstore: StartKstore, tmp_path: Pa
         "process_resident_memory_bytes",
     } <= families
     assert get(metrics_port, "/readyz") == (200, "ready\n")
+
+
+def test_prometheus_gets_compressed_open_metrics_that_the_loop_has_written(server, loop) -> None:
+    threads = set()
+
+    def gather():
+        threads.add(threading.current_thread())
+        yield None
+        yield GaugeMetricFamily("answers", "Test", value=42)
+
+    server.ready(loop, gather)
+    with closing(HTTPConnection("127.0.0.1", server.port, timeout=30)) as connection:
+        accepted = {"Accept": "application/openmetrics-text;version=1.0.0", "Accept-Encoding": "gzip"}
+        connection.request("GET", "/metrics", headers=accepted)
+        response = connection.getresponse()
+        page = gzip.decompress(response.read()).decode()
+    assert response.headers["Content-Type"].startswith("application/openmetrics-text")
+    assert "\nanswers 42.0\n" in page
+    assert "\nprocess_open_fds " in page
+    assert page.index("# EOF\n") == len(page) - len("# EOF\n")
+    assert [thread.ident for thread in threads] == [loop._thread_id]

@@ -5,8 +5,8 @@ import time
 import pytest
 
 from kstore.clock import ManualClock
-from kstore.server.metrics.broker_metrics import collect
 from tests.fix_broker import Broker, Client, StartBroker, batch, fetch_request, frame, produce_request, records_in
+from tests.fix_metrics import collect
 from tests.judge.java import free_port
 from tests.server.access.scene import acl, create_acls, log_in, settings
 from tests.server.metrics.test_broker_metrics import by_name

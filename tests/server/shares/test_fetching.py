@@ -12,6 +12,7 @@ from kstore.error_names import error_name
 from kstore.server.metrics.share_metrics import share_metrics
 from kstore.server.shares.letter_batches import OMISSION, TOO_LARGE
 from tests.fix_broker import records_in
+from tests.fix_metrics import families
 from tests.judge.java import free_port
 from tests.server.access.requests import ask, error_codes
 from tests.server.access.scene import acl, create_acls, delete_acls, log_in, settings
@@ -21,8 +22,8 @@ LONG_MS = 60_000
 
 
 def metric(broker, name):
-    families = broker.call(lambda app: list(share_metrics(app.context)))
-    return sum(sample.value for each in families if each.name == f"kstore_share_{name}" for sample in each.samples)
+    found = broker.call(lambda app: families(share_metrics(app.context)))
+    return sum(sample.value for each in found if each.name == f"kstore_share_{name}" for sample in each.samples)
 
 
 def waiting(broker, queue, member_id="b", **fields):

@@ -36,6 +36,7 @@ from kstore.server.coordinators.marker_connections import client_id_of
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.metrics.transaction_metrics import partition_transactions
 from tests.fix_broker import batch, produce_request
+from tests.fix_metrics import families
 from tests.judge.java import wait_until
 from tests.server.handlers.raw_member import Member
 
@@ -445,7 +446,7 @@ def test_metrics_show_held_back_offsets_late_transactions_and_failed_verificatio
     assert [producer.produce(0), producer.produce(0)] == [NONE, NONE]
 
     def values(app):
-        return [sum(sample.value for sample in metric.samples) for metric in partition_transactions(app.context)]
+        return [sum(sample.value for sample in each.samples) for each in families(partition_transactions(app.context))]
 
     assert broker.call(values) == [2, 0, 1, 0]
     clock.step_wall(3_600_000)

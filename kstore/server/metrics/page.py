@@ -1,0 +1,70 @@
+"""The text of /metrics, made in steps on the event loop.
+
+prometheus_client writes the headers, and the families with few samples. It needs three objects and 10 us for a sample,
+so the samples of topics, partitions, groups and clients are lines of text from the start. Those lines are the same in
+Prometheus's format and in OpenMetrics.
+"""
+
+from collections.abc import Callable, Container, Iterable, Iterator
+from typing import Literal, NamedTuple
+
+from prometheus_client.core import Metric
+from prometheus_client.registry import Collector
+from prometheus_client.utils import floatToGoString
+
+from kstore._native.sample_lines import SampleLines
+from kstore.steps import Steps
+
+# Families as they become complete. A long walk yields None, so that the event loop can pause.
+Metrics = Iterator[Metric | None]
+Encoder = Callable[[Collector], bytes]
+
+END_OF_OPEN_METRICS = b"# EOF\n"
+
+
+class Series(Metric):
+    """A family with many samples."""
+
+    def __init__(self, name: str, text: str, kind: Literal["gauge", "counter"] = "gauge") -> None:
+        super().__init__(name, text, kind)
+        self.sample_name = f"{name}_total" if kind == "counter" else name
+        self.lines = SampleLines(self.sample_name, floatToGoString)
+        self.add = self.lines.add
+
+
+def escaped(value: str) -> str:
+    return value.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+
+
+def labels_of(**values: object) -> str:
+    return "{" + ",".join(f'{name}="{escaped(str(value))}"' for name, value in sorted(values.items())) + "}"
+
+
+def partition_labels(topic: str, partition: int) -> str:
+    """`labels_of` for a partition of this broker, whose topic has no character to escape."""
+    return f'{{partition="{partition}",topic="{topic}"}}'
+
+
+class _One(NamedTuple):
+    """A collector of one family."""
+
+    metric: Metric
+
+    def collect(self) -> Iterable[Metric]:
+        return [self.metric]
+
+
+def write_page(metrics: Iterable[Metric], encode: Encoder, names: Container[str] | None = None) -> Steps[list[bytes]]:
+    """The parts of the page. With `names` it has only the families that have a sample of such a name."""
+    parts, end = [], b""
+    for metric in metrics:
+        text = encode(_One(metric))
+        end = END_OF_OPEN_METRICS if text.endswith(END_OF_OPEN_METRICS) else b""
+        sample_names = [metric.sample_name] if isinstance(metric, Series) else (each.name for each in metric.samples)
+        if names is not None and not any(name in names for name in sample_names):
+            continue
+        parts.append(text.removesuffix(end))
+        if isinstance(metric, Series):
+            parts.append(metric.lines.to_bytes())
+        yield
+    return [*parts, end]
