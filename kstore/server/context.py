@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from kstore.server.access.authorizer import Authorizer
 from kstore.server.access.stores import UserStore
 from kstore.server.core_context import CoreContext
+from kstore.server.metadata.kept_arrays import KeptArrays
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.quotas.store import QuotaStore
 
@@ -16,10 +17,21 @@ if TYPE_CHECKING:
 
 
 class Context(CoreContext):
-    __slots__ = ("authorizer", "groups", "log_dir_moves", "quota_store", "quotas", "shares", "transactions", "users")
+    __slots__ = (
+        "authorizer",
+        "groups",
+        "kept_arrays",
+        "log_dir_moves",
+        "quota_store",
+        "quotas",
+        "shares",
+        "transactions",
+        "users",
+    )
 
     authorizer: Authorizer
     groups: "GroupCoordinator"
+    kept_arrays: KeptArrays
     log_dir_moves: "LogDirMoves"
     quota_store: QuotaStore
     quotas: ClientQuotas

@@ -127,7 +127,7 @@ def committed_offsets(nodes: Nodes, group: str) -> dict[tuple[str, int], int]:
     nodes.wait_for_markers()
     access = group_shard(nodes, group)
     topics = access.ask(lambda shard: shard.fetch_offsets(group, None)) if access.has_coordinator else []
-    return {(topic, each.partition): each.offset for topic, offsets in topics for each in offsets}
+    return {(topic, each.partition_index): each.committed_offset for topic, offsets in topics for each in offsets}
 
 
 def configure_group(nodes: Nodes, group: str, config: dict[str, str]) -> None:
@@ -146,7 +146,7 @@ def configure_group(nodes: Nodes, group: str, config: dict[str, str]) -> None:
 
 def group_ids(nodes: Nodes) -> list[str]:
     """The ids of all groups. Waits until their coordinators have loaded them."""
-    listed: list[ListedGroup | KafkaError] = []
+    listed: list[list[ListedGroup] | KafkaError] = []
 
     def list_on(node: Node) -> None:
         node.host.do(lambda: listed.extend(node.context.groups.listed((), ())))
@@ -158,4 +158,4 @@ def group_ids(nodes: Nodes) -> list[str]:
         return not any(isinstance(each, KafkaError) for each in listed)
 
     wait_for("the groups to load", is_loaded)
-    return [each.group_id for each in listed if not isinstance(each, KafkaError)]
+    return [each.group_id for groups in listed if not isinstance(groups, KafkaError) for each in groups]

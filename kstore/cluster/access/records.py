@@ -3,7 +3,7 @@
 The image keeps these records encoded (`ClusterImage.kept`), so a broker without security spends nothing on them.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS, CredentialChanges, Credentials, check_changes
@@ -58,11 +58,19 @@ def acl_record(record_id: bytes, acl: Acl) -> Message:
     return AccessControlEntryRecord(id=record_id, **acl_fields(acl))
 
 
-def stored_users(image: ClusterImage) -> dict[str, Credentials]:
-    return {
-        record.name: stored_credentials(image, record.name)
-        for record in kept_records(image, "scram", UserScramCredentialRecord)
-    }
+class StoredUsers:
+    """Decodes the users of an image, unless they are those of the last one."""
+
+    def __init__(self) -> None:
+        self._kept: object = None
+        self._users: dict[str, Credentials] = {}
+
+    def of(self, image: ClusterImage) -> Mapping[str, Credentials]:
+        if image.kept is not self._kept:
+            records = kept_records(image, "scram", UserScramCredentialRecord)
+            self._users = {record.name: stored_credentials(image, record.name) for record in records}
+            self._kept = image.kept
+        return self._users
 
 
 def stored_credentials(image: ClusterImage, user: str) -> Credentials:

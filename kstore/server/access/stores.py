@@ -3,7 +3,7 @@
 A change is durable, and in force on this broker, when its method returns. All coroutines raise KafkaError.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Collection, Mapping
 from typing import Protocol
 
 from kstore.cluster.access.acl import Acl, Pattern
@@ -31,6 +31,9 @@ class UserStore(Protocol):
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
         """The stored credential of a user for a login, or None. Never waits."""
 
-    async def read_all(self) -> Mapping[str, Credentials]: ...
+    def refresh(self) -> Awaitable[None] | None:
+        """Reads the changes of other brokers. None if there is nothing to wait for."""
+
+    def all(self) -> Mapping[str, Credentials]: ...
 
     async def change(self, user: str, changes: CredentialChanges) -> None: ...

@@ -70,11 +70,12 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
             return
         runner.decide(lambda shard, monotonic_ms: shard.end_transaction(pending, marker, monotonic_ms))
 
-    def listed(self, states: Collection[str], types: Collection[str]) -> "Iterator[ListedGroup | KafkaError]":
-        """All groups, and an error for each shard that is not loaded."""
+    def listed(self, states: Collection[str], types: Collection[str]) -> "Iterator[list[ListedGroup] | KafkaError]":
+        """The groups of each shard, or the error of one that is not loaded. The filters ignore case."""
+        states, types = set(map(str.lower, states)), set(map(str.lower, types))
         for runner in list(self._runners.values()):
             try:
-                yield from runner.ask(lambda shard, _: shard.list_groups(states, types))
+                yield runner.shard.list_groups(states, types)
             except KafkaError as error:
                 yield error
 

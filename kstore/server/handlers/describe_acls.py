@@ -20,11 +20,16 @@ def handle(context: Context, request: Request) -> object:
     asked = DescribeAclsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     try:
         context.authorizer.require(request, DESCRIBE_CLUSTER)
-        rules = context.authorizer.acl_store().rules
-        found = group_by_pattern(rules.matching(AclFilter.from_request(asked)))
+        rules, wanted = context.authorizer.acl_store().rules, AclFilter.from_request(asked)
     except KafkaError as error:
         return respond(request, DescribeAclsResponse(error_code=error.code, error_message=str(error)))
-    return respond(request, DescribeAclsResponse(resources=[describe(*each) for each in found.items()]))
+
+    def encode() -> list[DescribeAclsResponse.DescribeAclsResource]:
+        found = [describe(*each) for each in group_by_pattern(rules.matching(wanted)).items()]
+        return DescribeAclsResponse.encoded(DescribeAclsResponse.DescribeAclsResource, found, request.api_version)
+
+    resources = context.kept_arrays.get(request, wanted, rules.version, encode)
+    return respond(request, DescribeAclsResponse(resources=resources))
 
 
 def describe(pattern: Pattern, acls: set[Acl]) -> DescribeAclsResponse.DescribeAclsResource:

@@ -6,6 +6,7 @@ Kafka: ClientQuotasImage.describe, DescribeClientQuotasRequest.json
 """
 
 from collections import Counter
+from functools import partial
 
 from kstore._native.network.connection import Request
 from kstore.cluster.quotas.entity import (
@@ -23,25 +24,35 @@ from kstore.errors import InvalidRequestError, KafkaError, UnsupportedVersionErr
 from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest, DescribeClientQuotasResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond_later
+from kstore.server.responses.respond import respond, respond_after
 
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeClientQuotasRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    return respond_later(context, request, describe(context, request, asked))
-
-
-async def describe(
-    context: Context, request: Request, asked: DescribeClientQuotasRequest
-) -> DescribeClientQuotasResponse:
     try:
         context.authorizer.require(request, DESCRIBE_CLUSTER_CONFIGS)
         check(asked.components)
-        await context.quota_store.refresh()
     except KafkaError as error:
-        return DescribeClientQuotasResponse(error_code=error.code, error_message=str(error), entries=None)
-    entries = [entry(entity, values) for entity, values in context.quotas.values.items() if is_selected(entity, asked)]
-    return DescribeClientQuotasResponse(entries=entries)
+        return respond(request, refuse(error))
+    answer = partial(describe, context, request, asked)
+    return respond_after(context, request, context.quota_store.refresh(), answer, refuse)
+
+
+def refuse(error: KafkaError) -> DescribeClientQuotasResponse:
+    return DescribeClientQuotasResponse(error_code=error.code, error_message=str(error), entries=None)
+
+
+def describe(context: Context, request: Request, asked: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse:
+    quotas = context.quotas
+
+    def encode() -> list[DescribeClientQuotasResponse.EntryData]:
+        entries = [entry(entity, values) for entity, values in quotas.values.items() if is_selected(entity, asked)]
+        return DescribeClientQuotasResponse.encoded(
+            DescribeClientQuotasResponse.EntryData, entries, request.api_version
+        )
+
+    question = (asked.strict, *((each.entity_type, each.match_type, each.match) for each in asked.components))
+    return DescribeClientQuotasResponse(entries=context.kept_arrays.get(request, question, quotas.version, encode))
 
 
 def check(components: list[DescribeClientQuotasRequest.ComponentData]) -> None:

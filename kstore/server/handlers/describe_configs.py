@@ -23,18 +23,22 @@ from kstore.server.config.describe_config import (
 from kstore.server.config.dynamic_config import check_broker_name, find_topic_key
 from kstore.server.context import Context
 from kstore.server.groups.group_configs import describe_group
-from kstore.server.responses.respond import respond, respond_later
+from kstore.server.responses.respond import respond_in_slices, respond_later
+from kstore.server.time_slices import in_slices
+from kstore.steps import Steps
 
 # ConfigResource.java
 BROKER_LOGGER_RESOURCE = 8
 CLIENT_METRICS_RESOURCE = 16
+
+ConfigResult = DescribeConfigsResponse.DescribeConfigsResourceResult
 
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeConfigsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if context.topics.has_stale_configs:
         return respond_later(context, request, as_stored(context, request, asked))
-    return respond(request, answer(context, request, context.topics.image, asked))
+    return respond_in_slices(context, request, answer(context, request, context.topics.image, asked))
 
 
 async def as_stored(context: Context, request: Request, asked: DescribeConfigsRequest) -> DescribeConfigsResponse:
@@ -58,16 +62,15 @@ async def as_stored(context: Context, request: Request, asked: DescribeConfigsRe
                 for resource in asked.resources
             ]
         )
-    return answer(context, request, image, asked)
+    return await in_slices(answer(context, request, image, asked), is_question=True)
 
 
 def answer(
     context: Context, request: Request, image: ClusterImage, asked: DescribeConfigsRequest
-) -> DescribeConfigsResponse:
+) -> Steps[DescribeConfigsResponse]:
     results = []
     # A resource is described once, however often a small request asks for it.
     resources = {(resource.resource_type, resource.resource_name): resource for resource in asked.resources}
-    told: dict[object, list[DescribeConfigsResponse.DescribeConfigsResourceResult]] = {}
     for resource in resources.values():
         result = DescribeConfigsResponse.DescribeConfigsResult(
             error_message=None,
@@ -76,16 +79,11 @@ def answer(
         )
         try:
             context.authorizer.require(request, *action_for(resource))
-            key = what_is_described(image, resource)
-            if key not in told:
-                told[key] = [
-                    described(entry, resource.resource_type, asked, request.api_version)
-                    for entry in entries(context, image, resource)
-                ]
-            result.configs = told[key]
+            result.configs = configs_of(context, request, image, resource, asked)
         except KafkaError as error:
             result.error_code, result.error_message = error.code, str(error)
         results.append(result)
+        yield
     return DescribeConfigsResponse(results=results)
 
 
@@ -98,13 +96,26 @@ def action_for(resource: DescribeConfigsRequest.DescribeConfigsResource) -> tupl
     return DESCRIBE_CLUSTER_CONFIGS, CLUSTER_NAME
 
 
-def what_is_described(image: ClusterImage, resource: DescribeConfigsRequest.DescribeConfigsResource) -> object:
-    """A cache key that is equal for resources that have the same entries: most topics of a cluster have the brokers'
-    configuration."""
-    name, keys = resource.resource_name, resource.configuration_keys
-    if resource.resource_type == TOPIC_RESOURCE and name in image.topics:
-        return frozenset(image.topic_config(name).items()), tuple(keys or ())
-    return resource.resource_type, name
+def configs_of(
+    context: Context,
+    request: Request,
+    image: ClusterImage,
+    resource: DescribeConfigsRequest.DescribeConfigsResource,
+    asked: DescribeConfigsRequest,
+) -> list[ConfigResult]:
+    """The encoded entries. Raises the KafkaError that refuses the resource."""
+    kind, name, version = resource.resource_type, resource.resource_name, request.api_version
+
+    def encode() -> list[ConfigResult]:
+        configs = [described(entry, kind, asked, version) for entry in entries(context, image, resource)]
+        return DescribeConfigsResponse.encoded(ConfigResult, configs, version)
+
+    is_topic = kind == TOPIC_RESOURCE and name in image.topics
+    if not (is_topic or kind == BROKER_RESOURCE):
+        return encode()
+    subject = frozenset(image.topic_config(name).items()) if is_topic else name  # Most topics have the same settings.
+    question = (subject, tuple(resource.configuration_keys or ()), asked.include_synonyms, asked.include_documentation)
+    return context.kept_arrays.get(request, question, context.config, encode)
 
 
 def entries(
@@ -135,10 +146,8 @@ def entries(
     )
 
 
-def described(
-    entry: ConfigEntry, resource_type: int, asked: DescribeConfigsRequest, version: int
-) -> DescribeConfigsResponse.DescribeConfigsResourceResult:
-    return DescribeConfigsResponse.DescribeConfigsResourceResult(
+def described(entry: ConfigEntry, resource_type: int, asked: DescribeConfigsRequest, version: int) -> ConfigResult:
+    return ConfigResult(
         name=entry.name,
         value=entry.value,
         read_only=entry.read_only,

@@ -6,18 +6,41 @@ Kafka: KafkaApis.handleDescribeLogDirsRequest, ReplicaManager.describeLogDirs, D
 """
 
 import os
-from collections.abc import Collection
+from collections import defaultdict
+from collections.abc import Container, Mapping
+from itertools import starmap
+from typing import NamedTuple
 
 from kstore._native.network.connection import Request
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.log_dir import LogDir
-from kstore.model import LONG_MAX, TopicPartition
+from kstore.model import LONG_MAX
 from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, respond_later
+from kstore.server.time_slices import in_slices
+from kstore.steps import Steps
 
 VOLUME_FROM = 4
+
+
+class Replica(NamedTuple):
+    partition_index: int
+    partition_size: int
+    offset_lag: int
+    is_future_key: bool = False
+
+
+class TopicRow(NamedTuple):
+    name: str
+    partitions: list[Replica]
+
+
+# The replicas of one directory, by topic.
+Replicas = dict[str, list[Replica]]
+Wanted = Mapping[str, Container[int]]
 
 
 def handle(context: Context, request: Request) -> object:
@@ -27,28 +50,42 @@ def handle(context: Context, request: Request) -> object:
         return respond(request, DescribeLogDirsResponse(error_code=denial.code))
     wanted = None
     if asked.topics is not None:
-        wanted = {TopicPartition(topic.topic, index) for topic in asked.topics for index in topic.partitions}
+        wanted = {topic.topic: set[int]() for topic in asked.topics}
+        for topic in asked.topics:
+            wanted[topic.topic].update(topic.partitions)
     return respond_later(context, request, describe(context, wanted, with_volume=version >= VOLUME_FROM))
 
 
-async def describe(
-    context: Context, wanted: Collection[TopicPartition] | None, *, with_volume: bool
-) -> DescribeLogDirsResponse:
+async def describe(context: Context, wanted: Wanted | None, *, with_volume: bool) -> DescribeLogDirsResponse:
     log_dirs, volumes = context.replicas.logs.dirs, {}
     for log_dir in log_dirs:
         # A thread asks the volume, because a hanging one must not block others.
         if with_volume and log_dir.failure is None:
             volumes[log_dir.path] = await context.loop.run_in_executor(None, volume_of, log_dir.path)
-    # All in one turn, or a replica that moves meanwhile could be in no directory.
-    results = [describe_one(context, log_dir, wanted, volumes.get(log_dir.path)) for log_dir in log_dirs]
+    replicas = await in_slices(find_replicas(context, wanted), is_question=True)
+    results = [describe_one(log_dir, replicas.get(log_dir, {}), volumes.get(log_dir.path)) for log_dir in log_dirs]
     return DescribeLogDirsResponse(results=results)
 
 
+def find_replicas(context: Context, wanted: Wanted | None) -> Steps[dict[LogDir, Replicas]]:
+    """Visits each replica once, together with its future copy. So a replica that moves is in exactly one directory."""
+    found: defaultdict[LogDir, Replicas] = defaultdict(lambda: defaultdict(list))
+    topics, futures = context.replicas.topics, context.replicas.logs.moves.futures
+    for name in list(topics if wanted is None else wanted):
+        for index, partition in topics.get(name, {}).items():
+            if wanted is None or index in wanted[name]:
+                log = partition.log
+                lag = max(0, log.high_watermark - log.log_end_offset)
+                found[log.log_dir][name].append(Replica(index, log.size_in_bytes, lag))
+                if futures and (copy := futures.get(partition.topic_partition)) is not None:
+                    lag = max(0, log.log_end_offset - copy.log_end_offset)
+                    found[copy.log_dir][name].append(Replica(index, copy.size_in_bytes, lag, is_future_key=True))
+        yield
+    return found
+
+
 def describe_one(
-    context: Context,
-    log_dir: LogDir,
-    wanted: Collection[TopicPartition] | None,
-    volume: tuple[int, int] | None,
+    log_dir: LogDir, replicas: Replicas, volume: tuple[int, int] | None
 ) -> DescribeLogDirsResponse.DescribeLogDirsResult:
     result = DescribeLogDirsResponse.DescribeLogDirsResult(log_dir=log_dir.path)
     if log_dir.failure is not None:
@@ -56,32 +93,7 @@ def describe_one(
         return result
     if volume is not None:
         result.total_bytes, result.usable_bytes = volume
-    topics: dict[str, list[DescribeLogDirsResponse.DescribeLogDirsPartition]] = {}
-    for partition in context.replicas:
-        topic, index = partition.topic_partition
-        if partition.log.log_dir is log_dir and (wanted is None or partition.topic_partition in wanted):
-            topics.setdefault(topic, []).append(
-                DescribeLogDirsResponse.DescribeLogDirsPartition(
-                    partition_index=index,
-                    partition_size=partition.log.size_in_bytes,
-                    offset_lag=max(0, partition.log.high_watermark - partition.log.log_end_offset),
-                )
-            )
-    for topic_partition, copy in context.replicas.logs.moves.futures.items():
-        replica = context.replicas.partitions.get(topic_partition)
-        if copy.log_dir is log_dir and replica is not None and (wanted is None or topic_partition in wanted):
-            topics.setdefault(topic_partition.topic, []).append(
-                DescribeLogDirsResponse.DescribeLogDirsPartition(
-                    partition_index=topic_partition.partition,
-                    partition_size=copy.size_in_bytes,
-                    offset_lag=max(0, replica.log.log_end_offset - copy.log_end_offset),
-                    is_future_key=True,
-                )
-            )
-    result.topics = [
-        DescribeLogDirsResponse.DescribeLogDirsTopic(name=name, partitions=partitions)
-        for name, partitions in topics.items()
-    ]
+    result.topics = as_structs(DescribeLogDirsResponse.DescribeLogDirsTopic, list(starmap(TopicRow, replicas.items())))
     return result
 
 

@@ -6,6 +6,7 @@ Kafka: ScramImage.describe, DescribeUserScramCredentialsRequest.json
 """
 
 from collections import Counter
+from functools import partial
 
 from kstore._native.network.connection import Request
 from kstore.cluster.access.users import MECHANISM_IDS, Credentials
@@ -16,39 +17,47 @@ from kstore.protocol.messages.describe_user_scram_credentials import (
 )
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond_later
+from kstore.server.responses.respond import respond, respond_after
+
+UserResult = DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult
 
 
 def handle(context: Context, request: Request) -> object:
     asked = DescribeUserScramCredentialsRequest.decode(
         request.buffer, request.position, request.limit, request.api_version
     )
-    return respond_later(context, request, describe(context, request, [user.name for user in asked.users or ()]))
+    names = [user.name for user in asked.users or ()]
 
-
-async def describe(context: Context, request: Request, names: list[str]) -> DescribeUserScramCredentialsResponse:
-    """Describes the SCRAM credentials of the users in `names`, or of all users if it is empty."""
-    try:
-        context.authorizer.require(request, DESCRIBE_CLUSTER)
-        users = await context.users.read_all()
-    except KafkaError as error:
+    def refuse(error: KafkaError) -> DescribeUserScramCredentialsResponse:
         return DescribeUserScramCredentialsResponse(
             error_code=error.code, error_message=str(error), results=[refused("", error)] * len(names)
         )
-    mentions = Counter(names or sorted(users))
-    return DescribeUserScramCredentialsResponse(
-        results=[result(name, users.get(name), count) for name, count in mentions.items()]
-    )
+
+    if denial := context.authorizer.denial(request, DESCRIBE_CLUSTER):
+        return respond(request, refuse(denial))
+    return respond_after(context, request, context.users.refresh(), partial(describe, context, request, names), refuse)
 
 
-def result(
-    name: str, credentials: Credentials | None, mentions: int
-) -> DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult:
+def describe(context: Context, request: Request, names: list[str]) -> DescribeUserScramCredentialsResponse:
+    """Describes the SCRAM credentials of the users in `names`, or of all users if it is empty."""
+    users = context.users.all()
+    if names:
+        results = [result(name, users.get(name), count) for name, count in Counter(names).items()]
+        return DescribeUserScramCredentialsResponse(results=results)
+
+    def encode() -> list[UserResult]:
+        results = [result(name, users[name], 1) for name in sorted(users)]
+        return DescribeUserScramCredentialsResponse.encoded(UserResult, results, request.api_version)
+
+    return DescribeUserScramCredentialsResponse(results=context.kept_arrays.get(request, None, dict(users), encode))
+
+
+def result(name: str, credentials: Credentials | None, mentions: int) -> UserResult:
     if mentions > 1:
         return refused(name, DuplicateResourceError(f"user {name!r} is in the request {mentions} times"))
     if not credentials:
         return refused(name, ResourceNotFoundError(f"user {name!r} has no credential"))
-    return DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult(
+    return UserResult(
         user=name,
         credential_infos=[
             DescribeUserScramCredentialsResponse.CredentialInfo(
@@ -59,7 +68,5 @@ def result(
     )
 
 
-def refused(name: str, error: KafkaError) -> DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult:
-    return DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult(
-        user=name, error_code=error.code, error_message=str(error)
-    )
+def refused(name: str, error: KafkaError) -> UserResult:
+    return UserResult(user=name, error_code=error.code, error_message=str(error))

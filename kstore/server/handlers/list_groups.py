@@ -6,31 +6,32 @@ Kafka: KafkaApis.handleListGroupsRequest, GroupCoordinator.handleListGroups, Lis
 """
 
 from kstore._native.network.connection import Request
+from kstore.coordinator.group.results import ListedGroup
 from kstore.errors import NONE, KafkaError
 from kstore.protocol.messages.list_groups import ListGroupsRequest, ListGroupsResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_CLUSTER, DESCRIBE_GROUP
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond_in_slices
+from kstore.steps import Steps
 
 
 def handle(context: Context, request: Request) -> object:
     asked = ListGroupsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    groups: list[ListGroupsResponse.ListedGroup] = []
+    return respond_in_slices(context, request, answer(context, request, asked))
+
+
+def answer(context: Context, request: Request, asked: ListGroupsRequest) -> Steps[ListGroupsResponse]:
+    groups: list[ListedGroup] = []
     error_code = NONE
-    may_see_all = context.authorizer.allows(request, DESCRIBE_CLUSTER)
-    for group in context.groups.listed(asked.states_filter, asked.types_filter):
-        if isinstance(group, KafkaError):
-            # Report the shard's error, and still list the groups of the other shards.
-            error_code = group.code
-            continue
-        if not (may_see_all or context.authorizer.allows(request, DESCRIBE_GROUP, group.group_id)):
-            continue
-        groups.append(
-            ListGroupsResponse.ListedGroup(
-                group_id=group.group_id,
-                protocol_type=group.protocol_type,
-                group_state=group.state,
-                group_type=group.type,
-            )
-        )
-    return respond(request, ListGroupsResponse(error_code=error_code, groups=groups))
+    authorizer = context.authorizer
+    may_see_all = authorizer.allows(request, DESCRIBE_CLUSTER)
+    for found in context.groups.listed(asked.states_filter, asked.types_filter):
+        if isinstance(found, KafkaError):
+            error_code = found.code  # The groups of the other shards are still listed.
+        elif may_see_all:
+            groups += found
+        else:
+            groups += (each for each in found if authorizer.allows(request, DESCRIBE_GROUP, each.group_id))
+        yield
+    return ListGroupsResponse(error_code=error_code, groups=as_structs(ListGroupsResponse.ListedGroup, groups))

@@ -6,6 +6,7 @@ Kafka: TransactionStateManager.listTransactionStates, ListTransactionsRequest.js
 """
 
 from collections.abc import Callable
+from typing import NamedTuple
 
 from kstore._native.network.connection import Request
 from kstore.coordinator.transaction.metadata import TransactionMetadata
@@ -13,29 +14,38 @@ from kstore.errors import KafkaError
 from kstore.patterns import compile_pattern
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
 from kstore.protocol.messages.transaction_records import STATES
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_TRANSACTIONAL_ID
 from kstore.server.context import Context
-from kstore.server.responses.respond import respond
+from kstore.server.responses.respond import respond_in_slices
+from kstore.steps import Steps
+
+
+class TransactionRow(NamedTuple):
+    transactional_id: str
+    producer_id: int
+    transaction_state: str
 
 
 def handle(context: Context, request: Request) -> object:
     asked = ListTransactionsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    return respond_in_slices(context, request, answer(context, request, asked))
+
+
+def answer(context: Context, request: Request, asked: ListTransactionsRequest) -> Steps[ListTransactionsResponse]:
+    rows = []
     try:
         is_wanted = transaction_filter(asked, context.clock.now_ms())
-        states = [
-            ListTransactionsResponse.TransactionState(
-                transactional_id=transactional_id,
-                producer_id=metadata.producer_id,
-                transaction_state=metadata.state.value,
-            )
-            for transactional_id, metadata in context.transactions.listed()
-            if context.authorizer.allows(request, DESCRIBE_TRANSACTIONAL_ID, transactional_id)
-            and is_wanted(transactional_id, metadata)
-        ]
+        for name, metadata in context.transactions.listed():
+            if context.authorizer.allows(request, DESCRIBE_TRANSACTIONAL_ID, name) and is_wanted(name, metadata):
+                rows.append(TransactionRow(name, metadata.producer_id, metadata.state.value))
+            yield
     except KafkaError as error:
-        return respond(request, ListTransactionsResponse(error_code=error.code))
-    unknown = [state for state in dict.fromkeys(asked.state_filters) if state not in STATES]
-    return respond(request, ListTransactionsResponse(unknown_state_filters=unknown, transaction_states=states))
+        return ListTransactionsResponse(error_code=error.code)
+    return ListTransactionsResponse(
+        unknown_state_filters=[state for state in dict.fromkeys(asked.state_filters) if state not in STATES],
+        transaction_states=as_structs(ListTransactionsResponse.TransactionState, rows),
+    )
 
 
 def transaction_filter(asked: ListTransactionsRequest, now_ms: int) -> Callable[[str, TransactionMetadata], bool]:

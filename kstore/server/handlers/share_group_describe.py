@@ -5,6 +5,8 @@ KIP-932
 Kafka: KafkaApis.handleShareGroupDescribe, ShareGroupDescribeRequest.json
 """
 
+from collections.abc import Mapping
+
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.consumer import describing
 from kstore.coordinator.group.topics import by_topic
@@ -16,20 +18,27 @@ from kstore.protocol.messages.share_group_describe import ShareGroupDescribeRequ
 from kstore.protocol.messages.share_group_describe import ShareGroupDescribeResponse as Response
 from kstore.server.access.actions import (
     DESCRIBE_GROUP,
-    DESCRIBE_TOPIC,
     GROUP_ACTIONS,
 )
 from kstore.server.context import Context
-from kstore.server.responses.respond import error_fields, respond
+from kstore.server.responses.assigned_topics import visible_topics
+from kstore.server.responses.respond import error_fields, respond_in_slices
+from kstore.steps import Steps
 
 
 def handle(context: Context, request: Request) -> object:
     asked = ShareGroupDescribeRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    groups = [describe(context, request, group_id) for group_id in dict.fromkeys(asked.group_ids)]
-    for group in groups:
+    return respond_in_slices(context, request, answer(context, request, asked))
+
+
+def answer(context: Context, request: Request, asked: ShareGroupDescribeRequest) -> Steps[Response]:
+    groups = []
+    for group_id in dict.fromkeys(asked.group_ids):
+        groups.append(group := describe(context, request, group_id))
         if asked.include_authorized_operations and group.error_code == NONE:
-            group.authorized_operations = context.authorizer.operations(request, GROUP_ACTIONS, group.group_id)
-    return respond(request, Response(groups=groups))
+            group.authorized_operations = context.authorizer.operations(request, GROUP_ACTIONS, group_id)
+        yield
+    return Response(groups=groups)
 
 
 def describe(context: Context, request: Request, group_id: str) -> "Response.DescribedGroup":
@@ -38,11 +47,15 @@ def describe(context: Context, request: Request, group_id: str) -> "Response.Des
         context.authorizer.require(request, DESCRIBE_GROUP, group_id)
         shard = context.groups.runner_for(group_id).shard
         found = describing.describe(shard.share_group(group_id), shard.config)
-        members = [described_member(context, member) for member in found.members]
-        for name in {topic.topic_name for member in members for topic in member.assignment.topic_partitions}:
-            context.authorizer.require(request, DESCRIBE_TOPIC, name)
+        names = visible_topics(context, request, (member.assignment.assigned for member in found.members))
     except KafkaError as error:
         return Response.DescribedGroup(group_id=group_id, **error_fields(error))
+
+    def encode() -> list[Response.Member]:
+        members = [described_member(names, member) for member in found.members]
+        return Response.encoded(Response.Member, members, request.api_version)
+
+    members = context.kept_arrays.of_group(request, found.group, (found.members, names), encode)
     return Response.DescribedGroup(
         group_id=group_id,
         group_state=found.state,
@@ -53,11 +66,11 @@ def describe(context: Context, request: Request, group_id: str) -> "Response.Des
     )
 
 
-def described_member(context: Context, member: describing.MemberDescription) -> "Response.Member":
+def described_member(names: Mapping[bytes, str], member: describing.MemberDescription) -> "Response.Member":
     topics = [
         Response.TopicPartitions(topic_id=topic_id, topic_name=name, partitions=indexes)
         for topic_id, indexes in by_topic(member.assignment.assigned).items()
-        if (name := context.topics.name_of(topic_id)) is not None
+        if (name := names.get(topic_id)) is not None
     ]
     return Response.Member(
         member_id=member.member_id,

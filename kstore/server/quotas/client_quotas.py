@@ -17,6 +17,7 @@ class ClientQuotas:
     def __init__(self, clock: Clock, *, windows: int, window_ms: int) -> None:
         # All stored quotas, also the ones without effect. No entity has an empty mapping.
         self.values: dict[Entity, QuotaValues] = {}
+        self.version = 0  # rises with each change
         self.produce = ByteQuotas(clock, windows=windows, window_ms=window_ms)
         self.fetch = ByteQuotas(clock, windows=windows, window_ms=window_ms)
         self._warned_keys: set[str] = set()
@@ -25,6 +26,7 @@ class ClientQuotas:
         """Replaces all quotas of an entity. Its counters stay."""
         if values == self.values.get(entity, {}):
             return
+        self.version += 1
         if values:
             self.values[entity] = values
         else:

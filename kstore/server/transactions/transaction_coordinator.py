@@ -67,9 +67,9 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         )
 
     def listed(self) -> "Iterator[tuple[str, TransactionMetadata]]":
-        """All transactional ids. Raises KafkaError if a partition is being loaded."""
+        """All transactional ids, for a caller that may pause. Raises KafkaError if a partition is being loaded."""
         for runner in list(self._runners.values()):
-            yield from runner.ask(lambda shard, _: shard.listed())
+            yield from runner.ask(lambda shard, _: list(shard.listed()))
 
     def verify(
         self, partition: Partition, transactional_id: str, producer: "ProducerEpoch", *, knows_abortable: bool

@@ -315,6 +315,7 @@ def test_groups_are_listed_in_every_version(client, version):
     if version >= 4:
         assert (one.group_state, other.group_state) == ("Stable", "Empty")
         assert stable.group_id not in listed(client, version, states_filter=["Empty", "Dead"])
+        assert stable.group_id in listed(client, version, states_filter=["sTaBlE"])
     if version >= 5:
         assert one.group_type == other.group_type == "classic"
         assert listed(client, version, types_filter=["consumer"]) == {}

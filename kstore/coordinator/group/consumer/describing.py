@@ -20,6 +20,7 @@ class ConsumerGroupDescription(NamedTuple):
     target_epoch: int
     assignor: str
     members: list[MemberDescription]
+    group: ConsumerGroup
 
 
 def describe(group: ConsumerGroup, config: GroupConfig) -> ConsumerGroupDescription:
@@ -28,4 +29,4 @@ def describe(group: ConsumerGroup, config: GroupConfig) -> ConsumerGroupDescript
         for member_id, each in group.subscriptions.items()
     ]
     assignor = group.preferred_assignor(config.assignors)
-    return ConsumerGroupDescription(group.state.value, group.epoch, group.target_epoch.epoch, assignor, members)
+    return ConsumerGroupDescription(group.state.value, group.epoch, group.target_epoch.epoch, assignor, members, group)

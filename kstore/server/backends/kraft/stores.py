@@ -3,7 +3,7 @@
 from collections.abc import Callable, Collection, Mapping
 
 from kstore.cluster.access.acl import Acl, Pattern
-from kstore.cluster.access.records import stored_acls, stored_credentials, stored_users
+from kstore.cluster.access.records import StoredUsers, stored_acls, stored_credentials
 from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.image import ClusterImage
@@ -48,12 +48,16 @@ class FollowedAcls:
 class FollowedUsers:
     def __init__(self, image: Callable[[], ClusterImage]) -> None:
         self._image = image
+        self._users = StoredUsers()
 
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
         return stored_credentials(self._image(), user).get(mechanism)
 
-    async def read_all(self) -> Mapping[str, Credentials]:
-        return stored_users(self._image())
+    def refresh(self) -> None:
+        """Does nothing, because the metadata log brings every change."""
+
+    def all(self) -> Mapping[str, Credentials]:
+        return self._users.of(self._image())
 
     async def change(self, user: str, changes: CredentialChanges) -> None:
         raise NotControllerError(ONLY_CONTROLLERS)
@@ -72,7 +76,7 @@ class FollowedQuotas:
     def check(self, entity: Entity) -> None:
         """Does nothing, because the controller checks."""
 
-    async def refresh(self) -> None:
+    def refresh(self) -> None:
         """Does nothing, because the metadata log brings every change."""
 
     async def change(self, changes: Mapping[Entity, QuotaChanges]) -> Mapping[Entity, KafkaError]:

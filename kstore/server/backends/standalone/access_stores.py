@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Collection, Mapping
 
 from kstore.cluster.access.acl import Acl
-from kstore.cluster.access.records import acl_record, credential_records, stored_acls, stored_credentials, stored_users
+from kstore.cluster.access.records import StoredUsers, acl_record, credential_records, stored_acls, stored_credentials
 from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.model import random_uuid
@@ -58,12 +58,16 @@ class MetadataAcls:
 class MetadataUsers:
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
+        self._users = StoredUsers()
 
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
         return stored_credentials(self._catalog.image, user).get(mechanism)
 
-    async def read_all(self) -> Mapping[str, Credentials]:
-        return stored_users(self._catalog.image)
+    def refresh(self) -> None:
+        """Does nothing, because no other broker can make changes."""
+
+    def all(self) -> Mapping[str, Credentials]:
+        return self._users.of(self._catalog.image)
 
     async def change(self, user: str, changes: CredentialChanges) -> None:
         await self._catalog.change(lambda image: credential_records(image, user, changes))

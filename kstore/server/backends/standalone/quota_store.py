@@ -25,7 +25,7 @@ class MetadataQuotas:
     def check(self, entity: Entity) -> None:
         """Does nothing, because a record can have every entity."""
 
-    async def refresh(self) -> None:
+    def refresh(self) -> None:
         """Does nothing, because no other broker can make changes."""
 
     async def change(self, changes: Mapping[Entity, QuotaChanges]) -> Mapping[Entity, KafkaError]:

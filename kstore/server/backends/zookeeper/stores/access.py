@@ -99,9 +99,11 @@ class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
         return self._users.get(user, {}).get(mechanism)
 
-    async def read_all(self) -> Mapping[str, Credentials]:
+    async def refresh(self) -> None:
         async with zookeeper_call():
             await self.update()
+
+    def all(self) -> Mapping[str, Credentials]:
         return self._users
 
     async def change(self, user: str, changes: CredentialChanges) -> None:
