@@ -33,7 +33,7 @@ from kstore.cluster.metadata_log.quorum_state import read_quorum_state
 from kstore.cluster.records import ImageBuilder
 from kstore.coordinator.group.classic.records import group_record
 from kstore.coordinator.group.config import GroupConfig
-from kstore.coordinator.group.records import OffsetAndMetadata, offset_record
+from kstore.coordinator.group.records import OffsetAndMetadata
 from kstore.coordinator.group.shard import GroupShard
 from kstore.errors import (
     ConfigError,
@@ -61,6 +61,7 @@ from kstore.server.apis import APIS
 from kstore.server.config.properties_file import read_properties
 from tests.coordinator.group.consumer.shard_members import Member, classic_protocols, with_topics
 from tests.coordinator.group.test_records import GROUP
+from tests.fix_groups import offset_record
 from tests.fuzz.authentication_targets import TARGETS as AUTHENTICATION
 from tests.log.memory_directory import MemoryDirectory
 from tests.protocol.test_hostile import mutate
