@@ -1,7 +1,6 @@
 """Runs each operation at a usual size and at ten times that size. Fails if a cost grows faster than the work."""
 
 import argparse
-import resource
 import sys
 import tempfile
 from collections.abc import Callable
@@ -9,9 +8,8 @@ from functools import partial
 from pathlib import Path
 
 from benchmarks.growth import clients, library, logs, shares, topics
-from benchmarks.growth.site import BACK_ENDS, started
+from benchmarks.growth.site import BACK_ENDS, allow_all_open_files, kstore_version, settings_of, started
 from benchmarks.growth.verdict import FACTOR, Cost, Round, faults, means, medians, run_rounds
-from benchmarks.side_by_side.brokers import CHECKOUT
 
 SCENARIOS = topics.SCENARIOS | logs.SCENARIOS | clients.SCENARIOS | shares.SCENARIOS
 LIBRARY = "library"
@@ -22,7 +20,7 @@ Run = Callable[[Path, int], dict[str, Cost]]
 
 
 def run_brokers(back_end: str, version: str, name: str, directory: Path, size: int) -> dict[str, Cost]:
-    with started(back_end, version, SCENARIOS[name], directory) as site:
+    with started(back_end, version, settings_of(SCENARIOS[name], back_end), directory) as site:
         SCENARIOS[name].run(site, size)
         return site.costs
 
@@ -80,9 +78,8 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> int:
     options = parse_arguments()
     tempfile.tempdir = options.directory
-    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
-    version = CHECKOUT + str(Path(options.checkout).resolve()) if options.checkout else "kstore"
+    allow_all_open_files()
+    version = kstore_version(options.checkout)
     failed = []
     for place in options.on:
         scenarios = library.SCENARIOS if place == LIBRARY else SCENARIOS

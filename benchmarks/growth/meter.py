@@ -1,12 +1,14 @@
 """CPU time of processes, and the silence of a broker's event loop. Neither depends much on the machine's load."""
 
 import contextlib
+import functools
 import multiprocessing
 import os
 import resource
 import select
 import time
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.growth.verdict import silence_s
@@ -16,6 +18,8 @@ from tests.fix_broker import Client
 PING_INTERVAL_S = 0.02
 # After this time without a response, the threads of the broker are examined.
 LATE_S = 0.03
+# Without this flag the JVM ends idle compiler threads, and their CPU time can no longer be told from the rest.
+FIXED_COMPILER_THREADS = "-XX:-UseDynamicNumberOfCompilerThreads"
 
 
 def cpu_s(pid: int) -> float:
@@ -46,6 +50,17 @@ def schedules(pid: int) -> dict[int, Schedule]:
     """The schedule of each thread by its id. The main thread has the id of the process."""
     files = _thread_files(pid, "schedstat")
     return {thread: Schedule(*(int(ns) / 1e9 for ns in text.split()[:2])) for thread, text in files}
+
+
+@functools.cache
+def _compiler_threads(pid: int) -> list[int]:
+    return [thread for thread, name in _thread_files(pid, "comm") if "CompilerThre" in name]
+
+
+def compiler_cpu_s(pid: int) -> float:
+    """The part of `cpu_s` that the JIT compilers took; 0 for kstore. A JVM needs FIXED_COMPILER_THREADS for it."""
+    files = (Path(f"/proc/{pid}/task/{thread}/schedstat") for thread in _compiler_threads(pid))
+    return sum(int(file.read_text().split()[0]) for file in files) / 1e9
 
 
 def has_active_thread(pid: int) -> bool:

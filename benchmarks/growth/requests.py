@@ -30,16 +30,26 @@ def ask_all(client: Client, requests: Iterable[Any], version: int) -> Iterator[A
             yield client.receive()
 
 
-def create_topics(site: Site, names: Sequence[str], partitions: int, configs: Mapping[str, str] | None = None) -> None:
-    """Creates topics with a replica on each broker."""
+def create_topics(
+    site: Site,
+    names: Sequence[str],
+    partitions: int,
+    configs: Mapping[str, str] | None = None,
+    replicas: Sequence[int] = (),
+) -> dict[str, bytes]:
+    """Creates topics, and returns their ids. Without `replicas` each broker has a replica."""
     entries = [CreateTopicsRequest.CreatableTopicConfig(name=key, value=text) for key, text in (configs or {}).items()]
-    topics = [
-        CreateTopicsRequest.CreatableTopic(
-            name=name, num_partitions=partitions, replication_factor=len(site.brokers), configs=entries
-        )
-        for name in names
-    ]
-    check(site.ask_controller(CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS), 7).topics)
+    placement: dict[str, Any] = {"num_partitions": partitions, "replication_factor": len(site.brokers)}
+    if replicas:
+        assignments = [
+            CreateTopicsRequest.CreatableReplicaAssignment(partition_index=index, broker_ids=list(replicas))
+            for index in range(partitions)
+        ]
+        placement = {"num_partitions": -1, "replication_factor": -1, "assignments": assignments}
+    topics = [CreateTopicsRequest.CreatableTopic(name=name, configs=entries, **placement) for name in names]
+    created = site.ask_controller(CreateTopicsRequest(topics=topics, timeout_ms=TIMEOUT_MS), 7).topics
+    check(created)
+    return {topic.name: topic.topic_id for topic in created}
 
 
 def partitions_of(site: Site, broker_id: int = 1) -> dict[tuple[str, int], Any]:
@@ -70,12 +80,8 @@ def create_log(site: Site, name: str, configs: Mapping[str, str] | None = None) 
 def create_log_away_from(site: Site, name: str, broker_id: int) -> int:
     """Like `create_log`, but in a cluster another broker leads."""
     replicas = sorted(site.brokers, key=lambda each: each == broker_id)
-    assignment = CreateTopicsRequest.CreatableReplicaAssignment(partition_index=0, broker_ids=replicas)
-    topic = CreateTopicsRequest.CreatableTopic(
-        name=name, num_partitions=-1, replication_factor=-1, assignments=[assignment]
-    )
     count = len(partitions_of(site))
-    check(site.ask_controller(CreateTopicsRequest(topics=[topic], timeout_ms=TIMEOUT_MS), 7).topics)
+    create_topics(site, [name], 1, replicas=replicas)
     wait_in_sync(site, count + 1)
     return replicas[0]
 

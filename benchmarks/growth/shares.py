@@ -61,6 +61,16 @@ class Session:
         self.send(max_records)
         return self.receive()
 
+    def acknowledge(self) -> None:
+        """Accepts the records of the previous fetch in a request of its own."""
+        topics = [{"topic_id": self._topic_id, "partitions": self._parts}]
+        response = ask(
+            self._client, "ShareAcknowledge", 2, **self._member, share_session_epoch=self._epoch, topics=topics
+        )
+        check([response, *(part for topic in response.responses for part in topic.partitions)])
+        self._epoch += 1
+        self._parts = []
+
 
 def acceptance(part: Any) -> dict[str, Any]:
     [held] = part.acquired_records

@@ -1,5 +1,6 @@
 """The brokers of one run: one on its own, or three under ZooKeeper or a KRaft controller."""
 
+import resource
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -8,7 +9,7 @@ from typing import Any, NamedTuple
 
 from benchmarks.growth.meter import Pinger, cpu_of_ended_children_s, cpu_s, has_active_thread
 from benchmarks.growth.verdict import Cost
-from benchmarks.side_by_side.brokers import Broker, make_broker
+from benchmarks.side_by_side.brokers import CHECKOUT, Broker, make_broker
 from benchmarks.side_by_side.cluster import KRAFT, Cluster
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.server.config.authorizer_config import CLASS_KEY, STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZER
@@ -38,15 +39,15 @@ SETTINGS = {
 
 class Site:
     """`costs` has the operations that were measured. Their CPU time is that of all brokers, without ZooKeeper's or the
-    KRaft controller's."""
+    KRaft controller's. Only a site that `is_pinged` can measure."""
 
-    def __init__(self, brokers: Mapping[int, Broker], stack: ExitStack) -> None:
+    def __init__(self, brokers: Mapping[int, Broker], stack: ExitStack, *, is_pinged: bool = True) -> None:
         self.brokers = brokers
         self.costs: dict[str, Cost] = {}
         self._stack = stack
         self._idle_at = 0.0
         self._clients: dict[int, Client] = {}
-        self._pingers = {number: Pinger(broker.port) for number, broker in brokers.items()}
+        self._pingers = {number: Pinger(broker.port) for number, broker in brokers.items() if is_pinged}
         for number, pinger in self._pingers.items():
             stack.callback(pinger.end)
             pinger.watch(brokers[number].pid)
@@ -73,15 +74,24 @@ class Site:
         return self.client(self.controller_id()).ask(request, version)
 
     def restart(self, broker_id: int, *, is_clean: bool = True) -> None:
+        self.stop(broker_id, is_clean=is_clean)
+        self.start(broker_id)
+
+    def stop(self, broker_id: int, *, is_clean: bool = True) -> None:
         broker = self.brokers[broker_id]
         self._clients.pop(broker_id, None)
         if is_clean:
             broker.stop(PATIENCE_S)
         else:
             broker.kill()
-        self._pingers[broker_id].watch(0)
+        if self._pingers:
+            self._pingers[broker_id].watch(0)
+
+    def start(self, broker_id: int) -> None:
+        broker = self.brokers[broker_id]
         broker.start(PATIENCE_S)
-        self._pingers[broker_id].watch(broker.pid)
+        if self._pingers:
+            self._pingers[broker_id].watch(broker.pid)
 
     @contextmanager
     def measure(self, operation: str) -> Iterator[None]:
@@ -140,16 +150,41 @@ def wait_for(condition: Callable[[], bool], what: str) -> None:
         time.sleep(0.05 + waited_s / 10)
 
 
-@contextmanager
-def started(back_end: str, version: str, scenario: Scenario, directory: Path) -> Iterator[Site]:
-    """`version` is a name for `make_broker`."""
-    settings = SETTINGS | dict(scenario.settings)
+def settings_of(scenario: Scenario, back_end: str) -> dict[str, str]:
+    settings = dict(scenario.settings)
     if scenario.has_authorizer:
         authorizer = ZOOKEEPER_AUTHORIZER if back_end == "zookeeper" else STANDARD_AUTHORIZER
         settings |= {CLASS_KEY: authorizer, "allow.everyone.if.no.acl.found": "true"}
+    return settings
+
+
+def allow_all_open_files() -> None:
+    """Raises the limit of this process, and so of the brokers that it starts."""
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))
+
+
+def kstore_version(checkout: str | None) -> str:
+    """The name for `make_broker` of this kstore, or of the one in another clone."""
+    return CHECKOUT + str(Path(checkout).resolve()) if checkout else "kstore"
+
+
+@contextmanager
+def started(
+    back_end: str,
+    version: str,
+    overrides: Mapping[str, str],
+    directory: Path,
+    *,
+    configure: Callable[[Broker], None] = lambda broker: None,
+    is_pinged: bool = True,
+) -> Iterator[Site]:
+    """`version` is a name for `make_broker`. `configure` can change each broker before its start."""
+    settings = SETTINGS | dict(overrides)
     with ExitStack() as stack:
         if back_end == "standalone":
             brokers = {1: make_broker(version, directory / "data", settings | {"node.id": "1"})}
+            configure(brokers[1])
             stack.callback(brokers[1].kill)
             brokers[1].start()
         else:
@@ -157,11 +192,12 @@ def started(back_end: str, version: str, scenario: Scenario, directory: Path) ->
             brokers = cluster.brokers
             for broker in brokers.values():
                 broker.overrides |= settings
+                configure(broker)
             if cluster.quorum is not None:
                 cluster.quorum.controllers[0].overrides |= settings
             stack.callback(cluster.end)
             cluster.start()
-        site = Site(brokers, stack)
+        site = Site(brokers, stack, is_pinged=is_pinged)
         for number in brokers:
             wait_for(lambda number=number: knows_all_brokers(site, number), "all brokers")
         yield site
