@@ -35,6 +35,7 @@ cluster, which runs on ZooKeeper.
 - The cluster has three brokers, three replicas, acks=all, and Java clients with keyed records of 500 bytes in 120
   partitions. Memory is the resident memory of its largest broker. Kafka's heap is 512 MB there, and 1 GB for one
   broker.
+- In the monitored row each run of 6 s has a scrape of every broker, and the requests of kafka_exporter for 20 groups.
 - The p99 is that of the producer's acknowledgements. Without a rate limit it includes the wait in the producer's
   buffer.
 - The highest rate comes from runs of 3 s. Kafka's is low because three JVMs saturate two vCPUs, so that ratio does not
@@ -63,6 +64,7 @@ ROWS = (
     Row("busy-steady-memory", "cluster at 25,000 records/s: memory of a broker", "MB", is_in_readme=True),
     Row("busy-low", "cluster at 1,000 records/s: CPU per record", "us", is_in_readme=True),
     Row("busy-steady", "cluster at 25,000 records/s: CPU per record", "us", is_in_readme=True),
+    Row("busy-monitored", "the same with a scrape and a lag exporter: CPU per record", "us"),
     Row("busy-max", "cluster at full speed: CPU per record", "us"),
     Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
     Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", ""),

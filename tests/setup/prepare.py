@@ -5,7 +5,9 @@ by Maven where `mvn` is present. A missing compiler or Python.h is named with th
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
 
-    python3 tests/setup/prepare.py [compiler] [packages] [jars] [clang] [podman] [fuse]  (no argument: the first three)
+    python3 tests/setup/prepare.py [compiler] [packages] [jars] [clang] [podman] [fuse] [jmx-exporter]
+
+Without an argument it does the first three.
 """
 
 import os
@@ -45,6 +47,9 @@ PODMAN: dict[str, Callable[[], bool]] = {
     "iproute2": lambda: shutil.which("ip") is not None,
     "iptables": lambda: shutil.which("iptables") is not None,
 }
+JMX_VERSION = "0.20.0"
+JMX_ARTIFACT = f"io.prometheus.jmx:jmx_prometheus_javaagent:{JMX_VERSION}"
+JMX_EXPORTER = home.cache_directory() / f"jmx_prometheus_javaagent-{JMX_VERSION}.jar"
 
 
 def clang_runtime() -> dict[str, Callable[[], bool]]:
@@ -130,6 +135,24 @@ def copy_jars(version: str) -> None:
     shutil.rmtree(staging, ignore_errors=True)
 
 
+def fetch_jmx_exporter() -> None:
+    """Only the benchmarks need it, to scrape Kafka."""
+    if JMX_EXPORTER.exists():
+        return
+    if shutil.which("mvn") is None:
+        say("no mvn: the JMX exporter is not fetched (apt-get install maven)")
+        return
+    staging = JMX_EXPORTER.with_name(f"jmx-exporter.{os.getpid()}")
+    say(f"fetching {JMX_EXPORTER}")
+    command = ["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={JMX_ARTIFACT}", f"-DoutputDirectory={staging}"]
+    done = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    if done.returncode:
+        say(f"Maven could not fetch the JMX exporter\n{done.stdout[-2000:]}")
+    else:
+        (staging / JMX_EXPORTER.name).replace(JMX_EXPORTER)
+    shutil.rmtree(staging, ignore_errors=True)
+
+
 def main(wanted: list[str]) -> int:
     if (not wanted or "compiler" in wanted) and not check_compiler():
         return 1
@@ -144,6 +167,8 @@ def main(wanted: list[str]) -> int:
         install_packages(PODMAN)
     if not wanted or "jars" in wanted:
         fetch_jars()
+    if "jmx-exporter" in wanted:
+        fetch_jmx_exporter()
     return 0
 
 

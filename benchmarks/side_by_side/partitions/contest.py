@@ -63,7 +63,9 @@ class LoadContest:
             groups.setdefault(settings if load.name in BUSY_LOADS else load.name, []).append(load)
         found: dict[str, list[Figure]] = {}
         for group in groups.values():
-            with JavaClients(self.workplace / "clients.log") as clients, self._running(group[0], clients) as sides:
+            # Kafka can get its exporter only at the start.
+            first = group[0]._replace(is_monitored=any(load.is_monitored for load in group))
+            with JavaClients(self.workplace / "clients.log") as clients, self._running(first, clients) as sides:
                 for load in group:
                     warm_up_s = self.scale.warm_up_seconds / (1 if load is group[0] else 3)
                     found[load.name] = self._measure(load, sides, clients, warm_up_s)

@@ -25,16 +25,16 @@ class RequestCounter:
     """Makes a broker that has not started yet serve its metrics."""
 
     def __init__(self, broker: Broker) -> None:
-        self._port = free_port()
+        self.port = free_port()
         if isinstance(broker, KafkaBroker):
-            broker.jvm_flags = (*broker.jvm_flags, f"-javaagent:{JAR}={self._port}")
+            broker.jvm_flags = (*broker.jvm_flags, f"-javaagent:{JAR}={self.port}")
         else:
             command = broker.command()
-            broker.arguments = [*command[command.index("--data-dir") :], "--metrics-port", f"127.0.0.1:{self._port}"]
+            broker.arguments = [*command[command.index("--data-dir") :], "--metrics-port", f"127.0.0.1:{self.port}"]
 
     def read(self) -> Counter[str]:
         """The Produce and Fetch requests since the broker's start, those of followers included."""
-        with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=30)) as connection:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)) as connection:
             connection.request("GET", "/metrics")
             found = REQUESTS.findall(connection.getresponse().read().decode())
         return sum((Counter({api: int(float(count))}) for api, count in found), Counter())

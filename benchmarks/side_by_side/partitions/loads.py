@@ -3,7 +3,7 @@
 import itertools
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,7 +14,10 @@ from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import memory_mb
 from benchmarks.side_by_side.partitions.clients import JavaClients
 from benchmarks.side_by_side.partitions.counters import RequestCounter, compiler_seconds
+from benchmarks.side_by_side.partitions.monitors import commit_offsets, monitored
+from benchmarks.side_by_side.partitions.scrape import add_jmx_exporter
 from benchmarks.side_by_side.partitions.secured import AUTHORIZER, allow_clients, secure
+from tests.judge.kafka import KafkaBroker
 
 UNLIMITED = 0
 VALUE_BYTES = 500
@@ -46,6 +49,7 @@ class Load(NamedTuple):
     options: Mapping[str, object] = {}  # of Clients.java
     is_secured: bool = False
     has_acls: bool = False
+    is_monitored: bool = False
     maps_appends: bool = False  # only this kstore, because the other one may be older
     topics: int = 1
     groups: int = 0  # of one librdkafka consumer each
@@ -196,6 +200,16 @@ BUSY_LOADS = {
             )
             for suffix, how, reach in (("", "", 0.43), ("-tls", " with SASL_SSL", 0.31))
         ),
+        # It comes last, because its groups stay on the brokers.
+        Load(
+            "busy-monitored",
+            f"A scrape and a lag exporter. {REPLICATED}, 25,000 records/s",
+            3,
+            120,
+            25_000,
+            None,
+            is_monitored=True,
+        ),
     )
 }
 LOADS = EVERYDAY_LOADS | BUSY_LOADS
@@ -227,6 +241,11 @@ class Side:
                 broker.overrides |= INTERNAL_TOPICS | (AUTHORIZER if load.has_acls else {})
         self._access = secure(self.brokers, directory / "certificates") if load.is_secured else {}
         self._counters = [RequestCounter(broker) for broker in self.brokers]
+        self._scrape_ports = [
+            add_jmx_exporter(broker) if isinstance(broker, KafkaBroker) else counter.port
+            for broker, counter in zip(self.brokers, self._counters, strict=True)
+            if load.is_monitored
+        ]
         if load.maps_appends and version == "kstore":
             for broker in self.brokers:
                 broker.options = ["--mapped-appends"]
@@ -260,6 +279,8 @@ class Side:
         """A new topic with connected clients. Deleting it keeps its pages from being written in the other's run."""
         with ExitStack() as stack:
             names = [stack.enter_context(self._topic()) for _ in range(self.load.topics)]
+            if self.load.is_monitored:
+                commit_offsets(self.brokers[0], names[0], self.load.partitions)
             run = stack.enter_context(self._connected(",".join(names)))
             if "burst" in self.load.options:  # it begins on a quiet cluster
                 self._clients.run(self, LEAD_IN_S, QUIET_RATE, UNLIMITED)
@@ -270,7 +291,8 @@ class Side:
     def observe(self, run: RunOnce, seconds: float) -> Run:
         """Adds the requests, the compilers' CPU time and the memory to a run."""
         requests, compiler = self._requests(), compiler_seconds(self.pids)
-        found = run(seconds)
+        with monitored(self.brokers[0], self._scrape_ports) if self.load.is_monitored else nullcontext():
+            found = run(seconds)
         requests = self._requests() - requests
         return found._replace(
             compiler_cpu=compiler_seconds(self.pids) - compiler,
