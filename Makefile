@@ -211,7 +211,8 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
 	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/cli/test_log_verify.py tests/cli/test_log_repair.py \
 	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/server/network/test_event_loop.py \
-	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py
+	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py \
+	    tests/coordinator/group/test_*.py tests/server/handlers/test_list_offsets.py tests/fuzz/test_native_loops.py
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.
 fuzz: ## libFuzzer over the C code
@@ -220,7 +221,7 @@ fuzz: ## libFuzzer over the C code
 
 # All parsers above the C code. RUNS=n mutations for each version of each request, and each kind of file and record.
 fuzz-python: $(VENV)/.test ## mutated requests, files and records
-	KSTORE_FUZZ_RUNS=$(or $(RUNS),200000) $(BIN)/pytest -q -n 2 tests/fuzz/test_parsers.py \
+	KSTORE_FUZZ_RUNS=$(or $(RUNS),200000) $(BIN)/pytest -q -n 2 tests/fuzz/test_parsers.py tests/fuzz/test_native_loops.py \
 	    tests/fuzz/test_handshakes.py tests/fuzz/test_access_parsers.py tests/protocol/test_hostile.py
 
 # 2,000 idle connections, 200 that never read, 200 that send a byte a second: on a machine that does nothing else.
@@ -239,6 +240,7 @@ bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
 # Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
 # compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.
 bench-kafka: peers ## Kafka and kstore side by side
+	@$(PYTHON) tests/setup/prepare.py jmx-exporter
 	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(SLOW_DISK),--slow-disk) $(if $(KSTORE),--against $(KSTORE))
 
 # About ten minutes.
@@ -253,7 +255,7 @@ bench-shares: peers ## a share group, beside Kafka 4.4
 
 # As root, on a quiet machine. SHORT=1 only tries the loads.
 bench-page: build peers ## measures docs/performance.md and the README's table
-	@$(PYTHON) tests/setup/prepare.py fuse
+	@$(PYTHON) tests/setup/prepare.py fuse jmx-exporter
 	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short)
 
 # As root. ONLY="steady burst compaction quiet" selects loads, FS=xfs the other file system, and FS=local no model.
@@ -293,6 +295,14 @@ bench-console: peers ## the console with 10,000 partitions and a million Avro re
 # disk. KSTORE=../other runs the brokers of another clone.
 bench-growth: peers ## fails if a cost grows faster than the work
 	$(BIN)/python -m benchmarks.growth $(if $(ONLY),--only $(ONLY)) $(if $(ON),--on $(ON)) $(if $(DIR),--directory $(DIR)) $(if $(KSTORE),--checkout $(KSTORE))
+
+# About ten minutes. ONLY="metadata offset-fetch-wide" selects rows, and ONLY=loads runs the named loads instead.
+# SHORT=1 is a quick look with a cold Kafka, ALONE=1 leaves Kafka out, and KSTORE=../other runs another clone.
+.PHONY: bench-apis
+bench-apis: peers ## fails if a regular request costs more CPU than on Kafka 4.4
+	@$(PYTHON) tests/setup/prepare.py jmx-exporter
+	$(BIN)/python -m benchmarks.apis $(if $(ONLY),--only $(ONLY)) $(if $(SHORT),--short) $(if $(ALONE),--kstore-only) \
+		$(if $(DIR),--directory $(DIR)) $(if $(KSTORE),--checkout $(KSTORE))
 
 # About 15 minutes. ONLY=consumers selects one kind of client.
 bench-churn: $(VENV)/.test ## memory while 100,000 clients come and go
