@@ -1,0 +1,112 @@
+"""The rows of `make bench-apis`: each API has them, each of them runs, and their verdict."""
+
+from collections.abc import Iterator
+
+import pytest
+
+from benchmarks.apis.contest import KAFKA, KSTORE, TINY, Result
+from benchmarks.apis.page import PAGE, with_worst_row
+from benchmarks.apis.report import has_passed, report
+from benchmarks.apis.rows import state
+from benchmarks.apis.rows.catalog import ROWS, WHY_NO_ROW, WHY_NOT_WIDE
+from benchmarks.apis.rows.row import Row
+from benchmarks.apis.scene import Scene
+from benchmarks.apis.stage import staged
+from benchmarks.apis.timing import Sample
+from benchmarks.apis.wire import RefusedError
+from kstore.protocol.api_keys import Api
+from kstore.server.apis import APIS
+
+BY_NAME = {row.name: row for row in ROWS}
+
+
+def apis_with_rows(*, is_wide: bool) -> set[Api]:
+    return {api for row in ROWS if row.is_wide == is_wide for api in row.apis}
+
+
+def test_each_api_has_a_small_row_or_a_reason() -> None:
+    missing = set(APIS) - apis_with_rows(is_wide=False) - set(WHY_NO_ROW)
+    assert not missing, "add a row in benchmarks/apis/rows, or a reason to WHY_NO_ROW"
+
+
+def test_each_api_has_a_wide_row_or_a_reason() -> None:
+    missing = set(APIS) - apis_with_rows(is_wide=True) - set(WHY_NO_ROW) - set(WHY_NOT_WIDE)
+    assert not missing, "add a wide form in benchmarks/apis/rows, or Absent with the reason"
+
+
+def test_reasons_are_only_for_served_apis_without_rows() -> None:
+    assert set(WHY_NO_ROW) <= set(APIS) - apis_with_rows(is_wide=False)
+    assert all((*WHY_NO_ROW.values(), *WHY_NOT_WIDE.values()))
+
+
+def test_names_of_rows_are_unique() -> None:
+    assert len(BY_NAME) == len(ROWS)
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+    with staged(state.STAGE, "kstore", TINY.scale, tmp_path_factory.mktemp("apis")) as scene:
+        with scene.turn():
+            state.fill(scene)
+        yield scene
+
+
+def run_twice(scene: Scene, row: Row) -> None:
+    with scene.turn():
+        step = row.prepare(scene)
+        scene.journal.apis.clear()
+        step()
+        step()
+        scene.journal.check(scene.journal.take())
+        assert set(row.apis) <= scene.journal.apis, f"{row.name} does not send all its APIs"
+
+
+@pytest.mark.full
+def test_each_row_sends_its_apis_and_is_served(scene: Scene) -> None:
+    """One test runs them all, so that only one worker starts a broker."""
+    for row in ROWS:
+        try:
+            run_twice(scene, row)
+        except RefusedError as error:
+            pytest.fail(f"{row.name}: {error}")
+
+
+@pytest.mark.full
+def test_refusal_in_a_partition_is_found(scene: Scene) -> None:
+    with scene.turn():
+        scene.repeat(scene.list_offsets({"forbidden": 1}, -1))()
+        with pytest.raises(RefusedError, match="TOPIC_AUTHORIZATION_FAILED"):
+            scene.journal.check(scene.journal.take())
+
+
+def result(name: str, *ratios: float) -> Result:
+    samples = {KAFKA: [Sample(1, 0, 1, 0)] * len(ratios), KSTORE: [Sample(ratio, 0, 1, 0) for ratio in ratios]}
+    return Result(BY_NAME[name], samples)
+
+
+def test_only_the_median_of_a_regular_row_fails_the_check() -> None:
+    assert has_passed([result("metadata-wide", 0.5, 3, 0.9), result("elect-leaders-wide", 2)])
+    assert not has_passed([result("metadata-wide", 0.5, 3, 1.1)])
+
+
+def test_row_that_could_not_run_fails_the_check() -> None:
+    failed = Result(BY_NAME["elect-leaders-wide"], {}, "kstore: refused")
+    assert not has_passed([failed])
+    assert "elect-leaders-wide: failed on kstore: refused" in report([failed])
+
+
+def test_report_has_the_worst_row_first_and_names_costlier_rare_rows() -> None:
+    text = report([result("metadata-wide", 0.5), result("elect-leaders-wide", 2)])
+    assert text.index("| elect-leaders-wide") < text.index("| metadata-wide")
+    assert "Rare rows that cost more than on Kafka: elect-leaders-wide." in text
+
+
+@pytest.mark.kafka  # The page describes the machine, and its Java.
+def test_page_gets_the_worst_regular_row() -> None:
+    earlier = with_worst_row(PAGE.read_text(), [result("fetch-wide", 0.9)])
+    page = with_worst_row(
+        earlier, [result("metadata-wide", 0.5), result("fetch-wide", 0.2), result("reassign-wide", 2)]
+    )
+    assert "| metadata-wide |" in page
+    assert "| fetch-wide |" not in page
+    assert "Rare rows that cost more than on Kafka: `reassign-wide`." in page
