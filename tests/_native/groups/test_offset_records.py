@@ -1,4 +1,4 @@
-"""The records of a commit, which are copies of their neighbors, equal those that the codec makes one by one."""
+"""Records that are copies of their neighbors equal the records that the codec makes one by one."""
 
 from hypothesis import given
 from hypothesis import strategies as st
