@@ -13,6 +13,7 @@ import logging
 import os
 import socket
 import time
+from asyncio.tasks import sleep
 from collections.abc import Callable
 from concurrent.futures import Executor
 from contextlib import suppress
@@ -191,7 +192,7 @@ class Listeners:
             if not turns_left:
                 return
             turns_left -= 1
-            await asyncio.sleep(0)
+            await sleep(0)
 
     def close(self) -> None:
         self._is_closed = True
