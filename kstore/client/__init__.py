@@ -1,1 +1,1 @@
-"""Requests to other brokers. In dependency order: connection, login, broker_client."""
+"""Requests to other brokers. In dependency order: addresses, connection, login, identity, broker_client."""

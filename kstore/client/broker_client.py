@@ -21,7 +21,9 @@ from typing import TYPE_CHECKING, Self, TypeAlias, cast
 from kstore._native.codec.client_connection import Requester, SeriesCore
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
 from kstore._native.system_clock import LoopTime
+from kstore.client.addresses import open_any
 from kstore.client.connection import ClientConnection, Response
+from kstore.client.identity import CheckPeer
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, KstoreError, SaslAuthenticationError
 from kstore.protocol.schema import Message, RequestMessage, ResponseType
@@ -37,8 +39,10 @@ refusals = RateLimitedLogger(logging.getLogger(__name__))
 FindSecurity: TypeAlias = "Callable[[str], ClientSecurity | None]"
 CurrentSecurity: TypeAlias = "Callable[[], ClientSecurity | None]"
 
-# Includes the TLS handshake and the login.
+# For one address. Includes the TLS handshake, the login and the check of the peer, but not the look-up of the name.
 CONNECT_TIMEOUT_S = 10
+# Firewalls forget silent connections after a few minutes, and the system's first probe comes after two hours.
+KEEPALIVE = {socket.TCP_KEEPIDLE: 30, socket.TCP_KEEPINTVL: 10, socket.TCP_KEEPCNT: 3}
 # The clock of an event loop may be coarse, so a timer may end a little early.
 CLOCK_MARGIN_S = 0.02
 # Value of SO_LINGER (on, for 0 seconds): close resets the connection, and the system sends nothing more.
@@ -99,8 +103,9 @@ class Link(asyncio.BufferedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # Cast without a type check, because uvloop's transports do not inherit from asyncio's.
         self._transport = cast(asyncio.Transport, transport)
-        # Keepalive detects a dead peer on an idle connection.
         self._set_option(socket.SO_KEEPALIVE, 1)
+        for option, value in KEEPALIVE.items():
+            self._set_option(option, value, socket.IPPROTO_TCP)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self.connection.receive_buffer()
@@ -197,11 +202,11 @@ class Link(asyncio.BufferedProtocol):
     def set_receive_buffer(self, size: int) -> None:
         self._set_option(socket.SO_RCVBUF, size)
 
-    def _set_option(self, option: int, value: int | bytes) -> None:
+    def _set_option(self, option: int, value: int | bytes, level: int = socket.SOL_SOCKET) -> None:
         assert self._transport is not None
         found = self._transport.get_extra_info("socket")
         if found is not None:
-            found.setsockopt(socket.SOL_SOCKET, option, value)
+            found.setsockopt(level, option, value)
 
     def close(self, reason: str) -> None:
         self.is_open = False
@@ -219,12 +224,13 @@ class Link(asyncio.BufferedProtocol):
                 waiting.set_exception(BrokerUnreachableError(reason))
 
 
-# Connects a link to host and port, with TLS if there is a context. Raises OSError.
-Connect = Callable[[Link, str, int, ssl.SSLContext | None], Awaitable[object]]
+# Connects a link to an address and a port. With a context it uses TLS for the host name. Raises OSError.
+Connect = Callable[[Link, str, int, ssl.SSLContext | None, str], Awaitable[object]]
 
 
-def connect_in_loop(link: Link, host: str, port: int, tls: ssl.SSLContext | None) -> Awaitable[object]:
-    return asyncio.get_running_loop().create_connection(lambda: link, host, port, ssl=tls)
+def connect_in_loop(link: Link, address: str, port: int, tls: ssl.SSLContext | None, host: str) -> Awaitable[object]:
+    loop = asyncio.get_running_loop()
+    return loop.create_connection(lambda: link, address, port, ssl=tls, server_hostname=host if tls else None)
 
 
 class BrokerClient:
@@ -241,6 +247,7 @@ class BrokerClient:
         self._client_id = client_id
         self._connect_link = connect
         self._find_security: CurrentSecurity = lambda: None
+        self._check_peer: CheckPeer | None = None
         self._link: Link | None = None
         self._close_count = 0
         self._connecting = asyncio.Lock()
@@ -253,12 +260,14 @@ class BrokerClient:
         security: FindSecurity,
         *,
         client_id: str,
+        check_peer: CheckPeer | None = None,
         receive_buffer: int = -1,
         connect: Connect = connect_in_loop,
     ) -> Self:
         """A client with TLS and SASL as needed. Each connection calls `security`, because certificates change."""
         client = cls(endpoint.host, endpoint.port, client_id=client_id, receive_buffer=receive_buffer, connect=connect)
         client._find_security = lambda: security(endpoint.listener)
+        client._check_peer = check_peer
         return client
 
     async def ask(self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int) -> ResponseType:
@@ -324,17 +333,19 @@ class BrokerClient:
 
     async def _connect(self) -> Link | None:
         """Opens a connection. Returns None if `close` is called meanwhile."""
-        attempt = self._attempt = asyncio.ensure_future(self._open())
+        attempt = self._attempt = asyncio.ensure_future(open_any(self.host, self._open))
         try:
-            link = await asyncio.wait_for(attempt, CONNECT_TIMEOUT_S)
+            link = await attempt
         except (ssl.SSLError, SaslAuthenticationError) as error:
             # Log the failed authentication, because it needs an operator and callers retry quietly.
             reason = f"failed authentication with {self.host}:{self.port}: {error}"
             refusals.log((self.host, self.port), logging.ERROR, "%s", reason)
             raise BrokerUnreachableError(reason) from None
-        except (OSError, TimeoutError) as error:
+        except OSError as error:
             raise BrokerUnreachableError(f"{self.host}:{self.port} cannot be reached: {error}") from None
         except asyncio.CancelledError:
+            if attempt.done() and not attempt.cancelled() and attempt.exception() is None:
+                attempt.result().close("the request was cancelled")
             task = asyncio.current_task()
             if task is None or task.cancelling():
                 raise
@@ -345,12 +356,25 @@ class BrokerClient:
             link.set_receive_buffer(self._receive_buffer)
         return link
 
-    async def _open(self) -> Link:
+    async def _open(self, address: str) -> Link:
         security = self._find_security()
         link = Link(self._client_id, f"{self.host}:{self.port}")
-        await self._connect_link(link, self.host, self.port, security.tls if security else None)
-        if security is not None and security.login is not None:
-            await link.log_in(security.mechanism, security.login)
+        try:
+            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+                await self._connect_link(link, address, self.port, security.tls if security else None, self.host)
+                if security is not None and security.login is not None:
+                    await link.log_in(security.mechanism, security.login)
+                difference = await self._check_peer(link.ask) if self._check_peer else None
+        except BaseException as error:
+            link.close("connecting failed")
+            if isinstance(error, TimeoutError):
+                raise TimeoutError(f"{address} did not respond within {CONNECT_TIMEOUT_S} s") from None
+            raise
+        if difference is not None:
+            link.close(difference)
+            reason = f"{self.host}:{self.port} leads to the wrong node at {address}: {difference}"
+            refusals.log((self.host, self.port), logging.WARNING, "%s", reason)
+            raise BrokerUnreachableError(reason)
         return link
 
     def close(self) -> None:

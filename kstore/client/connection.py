@@ -7,12 +7,15 @@ from typing import Any, TypeAlias
 
 from kstore._native.codec.client_connection import ClientConnectionCore, RequestKind
 from kstore._native.receive_buffer import ReceiveBuffer
+from kstore.errors import UnsupportedVersionError
+from kstore.protocol.api_keys import Api
 from kstore.protocol.framing import frame_size
 from kstore.protocol.headers import encode_request_header, has_tagged_response_header
 from kstore.protocol.messages import schema
 
 # The message of the response, or FollowerFetchResponse. The type depends on the request.
 Response: TypeAlias = Any
+UNKNOWN_VERSION = UnsupportedVersionError.code.to_bytes(2)
 
 
 class ClientConnection(ClientConnectionCore):
@@ -30,6 +33,8 @@ class ClientConnection(ClientConnectionCore):
         frame_size(prefix, max_size)
 
     def decode(self, api_key: int, version: int, buffer: ReceiveBuffer, position: int, limit: int) -> Response:
+        if api_key == Api.API_VERSIONS and memoryview(buffer)[position : position + 2] == UNKNOWN_VERSION:
+            version = 0  # KIP-511
         return schema(api_key)[1].decode(buffer, position, limit, version)
 
     def feed(self, data: bytes) -> list[Response]:

@@ -15,9 +15,11 @@ if TYPE_CHECKING:
 READ_BYTES = 64 * 1024
 
 
-async def connect_in_poller(poller: Poller, link: Link, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+async def connect_in_poller(
+    poller: Poller, link: Link, address: str, port: int, tls: ssl.SSLContext | None, host: str
+) -> None:
     """Raises OSError, which may be an SSLError."""
-    transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, host, port)
+    transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, address, port)
     try:
         if transport.is_closing():
             raise ConnectionResetError("the connection was closed")

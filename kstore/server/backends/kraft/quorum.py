@@ -5,10 +5,13 @@ Each purpose has a connection of its own, because a controller handles the reque
 
 import asyncio
 import logging
+from functools import partial
 from itertools import cycle
 from typing import TYPE_CHECKING
 
 from kstore.client.broker_client import BrokerClient, FindSecurity
+from kstore.client.identity import check_controller
+from kstore.cluster import host_names
 from kstore.cluster.image import KRAFT_VERSION, BrokerEndpoint
 from kstore.errors import BrokerUnreachableError, NotControllerError
 from kstore.model import NO_LEADER
@@ -34,6 +37,8 @@ class Quorum:
         self._node_id = node_id
         self._find_security = security
         self._last_security: ClientSecurity | None = None
+        # Set when the start has found it. From then on each connection checks its controller (rule known-peer).
+        self.cluster_id: str | None = None
         self.leader_id = NO_LEADER
         self.leader: ControllerAddress | None = None
         self._has_leader = asyncio.Event()
@@ -51,7 +56,14 @@ class Quorum:
 
     def for_other_thread(self) -> "Quorum":
         """A quorum with its own connections. It does not look for new certificates, because their disk may hang."""
-        return Quorum(self._controllers, self._node_id, lambda _listener: self._last_security)
+        other = Quorum(self._controllers, self._node_id, lambda _listener: self._last_security)
+        other.cluster_id = self.cluster_id
+        return other
+
+    def look_up_names(self) -> None:
+        """Begins the look-ups, so that a later change of the leader does not wait for a slow name server."""
+        for address in self._addresses:
+            host_names.look_up(address.host)
 
     @property
     def addresses(self) -> list[ControllerAddress]:
@@ -127,7 +139,9 @@ class Quorum:
             self._clients.pop(purpose)[1].close()
         if purpose not in self._clients:
             endpoint = BrokerEndpoint(self._controllers.listener, *address, self._controllers.protocol)
-            client = BrokerClient.to(endpoint, self._security, client_id=f"broker-{self._node_id}-{purpose}")
+            check = None if self.cluster_id is None else partial(check_controller, self.cluster_id)
+            name = f"broker-{self._node_id}-{purpose}"
+            client = BrokerClient.to(endpoint, self._security, client_id=name, check_peer=check)
             self._clients[purpose] = address, client
         return self._clients[purpose][1]
 
