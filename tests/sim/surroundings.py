@@ -16,6 +16,7 @@ import kstore.log.storage.directory
 import kstore.server.app
 import kstore.server.hangs.watchdog
 from kstore._native.log.log import set_change_hook
+from kstore.cluster import host_names
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.partition_log import PartitionLog
@@ -80,6 +81,7 @@ def simulated(
         enter(patch.object(time, "monotonic", loop.time))
         enter(patch.object(time, "monotonic_ns", lambda: int(loop.now * 1e9)))
         enter(patch.object(kstore.cluster.zk.session, "KazooClient", kazoo_client.SimKazooClient))
+        enter(patch.object(host_names, "_is_address", lambda _host: True))
         enter(patch.object(kstore.server.app, "Listeners", listeners.SimListeners))
         enter(patch.object(kstore.log.storage.directory, "FileRecords", disk.SimRecords))
         enter(patch.object(kstore.server.hangs.watchdog, "WatchdogThread", SimWatchdogThread))

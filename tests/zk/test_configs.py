@@ -31,6 +31,15 @@ def test_broker_without_a_replica_changes_one_key_only(empty_zookeeper: ZooKeepe
             assert configs_of(broker.port, "orders", *wanted) == wanted
 
 
+def test_change_of_one_key_brings_no_defaults_of_a_missing_znode_back(empty_zookeeper: ZooKeeper, tmp_path) -> None:
+    with kstore_member(tmp_path, 1, empty_zookeeper) as one, znodes(empty_zookeeper) as zk:
+        create_topic([one], "orders", [[1]], retention_ms="-1")
+        zk.delete("/config/topics/orders")
+        assert configs_of(one.port, "orders", "retention.ms") == {"retention.ms": "-1"}
+        assert set_configs(one.port, "orders", segment_ms="7000") == 0
+        assert json_at(zk, "/config/topics/orders")["config"] == {"retention.ms": "-1", "segment.ms": "7000"}
+
+
 def test_concurrent_config_changes_are_all_kept(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     keys = [

@@ -53,9 +53,9 @@ class ConfigStore:
         self._session = session
 
     async def all(self, broker_id: int) -> dict[Resource, dict[str, str]]:
-        """Configurations of all topics, of all brokers together and of this broker. Raises CorruptMetadataError."""
+        """The stored configurations of all topics, of all brokers and of this one. Raises CorruptMetadataError."""
         stored = await self.read([*await self.resources(), (BROKER_RESOURCE, str(broker_id))])
-        return {resource: found.configs for resource, found in stored.items() if found.configs}
+        return {resource: found.configs for resource, found in stored.items() if found.version >= 0}
 
     async def resources(self) -> list[Resource]:
         """All topics, the groups with a configuration, and the defaults for all brokers."""
@@ -71,14 +71,21 @@ class ConfigStore:
 
         Raises CorruptMetadataError, SessionLostError.
         """
-        asked = dict.fromkeys(resources)
-        wanted = [resource for resource in asked if _may_exist(resource)]
-        found_znodes = await self._session.get_all([_path(resource) for resource in wanted])
-        found = dict.fromkeys(asked, StoredConfig({}))
-        for resource, znode in zip(wanted, found_znodes, strict=True):
-            if znode is not None:
-                found[resource] = StoredConfig(znodes.parse_config(_path(resource), znode.data), znode.version)
+        found = dict.fromkeys(resources, StoredConfig({}))
+        found |= await self._read_existing([resource for resource in found if _may_exist(resource)])
+        absent = [each for each in found if each[0] == TOPIC_RESOURCE and found[each].version < 0 and _may_exist(each)]
+        if absent:
+            await self.sync()  # The topics may be too new for this session's server.
+            found |= await self._read_existing(absent)
         return found
+
+    async def _read_existing(self, resources: list[Resource]) -> dict[Resource, StoredConfig]:
+        found_znodes = await self._session.get_all([_path(resource) for resource in resources])
+        return {
+            resource: StoredConfig(znodes.parse_config(_path(resource), znode.data), znode.version)
+            for resource, znode in zip(resources, found_znodes, strict=True)
+            if znode is not None
+        }
 
     async def write(self, resource: Resource, configs: Mapping[str, str], version: int) -> bool:
         """Writes a configuration and notifies all brokers, in one transaction. Returns False if the znode's version has

@@ -3,38 +3,55 @@
 Only this module deals with kazoo's threads: all calls are coroutines, and watchers and state changes are called on the
 loop. If the connection or the session is lost before a response arrives, the call raises SessionLostError, and the
 change may have happened or not. kazoo's own retries are not used, because they hide this (rule compare-and-set).
+
+After an expiry kazoo begins a new session by itself, with any server that responds. No call uses that session, and it
+is not reported as connected, until it has shown the id of the cluster (rule known-zookeeper).
 """
 
 import asyncio
 import copy
 import logging
+import threading
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from kazoo import exceptions
 from kazoo.client import KazooClient
 from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.interfaces import IAsyncResult
-from kazoo.protocol.states import KazooState, WatchedEvent
+from kazoo.protocol.states import KazooState, KeeperState, WatchedEvent
 from kazoo.security import ACL, CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
+from kstore.cluster.zk import znodes
 from kstore.cluster.zk.connection.client_options import client_options
 from kstore.cluster.zk.connection.connection_diagnosis import explain_failure, normalize
+from kstore.cluster.zk.connection.members import Members
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.security import NO_SECURITY, Security, is_open_to_all, is_sensitive
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError
+from kstore.rate_limited_logger import RateLimitedLogger
 
 log = logging.getLogger(__name__)
+rarely = RateLimitedLogger(log)
 
 # The result of a call, as kazoo returns it. Its type depends on the call: a ZnodeStat, a path, data, or a list.
 Result: TypeAlias = Any
 Value = TypeVar("Value")
 
 RETRY_S = 0.2
+# The pause before a session with the wrong ZooKeeper is replaced.
+WRONG_CLUSTER_S = 2
+# A stop waits so long for a silent server, because the logs are flushed afterwards.
+CLOSE_S = 2
+
+NO_CLUSTER = "a ZooKeeper without a cluster"
 
 CONNECTED, SUSPENDED, LOST = "connected", "suspended", "lost"
 _STATES = {KazooState.CONNECTED: CONNECTED, KazooState.SUSPENDED: SUSPENDED, KazooState.LOST: LOST}
+# kazoo connects no more after a refused login.
+GIVEN_UP = (KeeperState.AUTH_FAILED, KeeperState.CLOSED)
 
 CONNECTION_ERRORS = (
     exceptions.ConnectionLoss,
@@ -102,6 +119,13 @@ _REASONS = {
 }
 
 
+class SessionNumbers:
+    """Counts the sessions of a client. All threads share it, and each field has one writer."""
+
+    def __init__(self) -> None:
+        self.current = self.checked = 0
+
+
 class Session:
     """A ZooKeeper session.
 
@@ -129,15 +153,7 @@ class Session:
         self._loop = loop
         self._connection_timeout_ms = connection_timeout_ms
         self._changed = changed
-        self._client = client or KazooClient(
-            hosts=normalize(connect),
-            timeout=timeout_ms / 1000,
-            # Reconnect at least every second. kazoo's default delay doubles up to a minute, longer than a session
-            # lasts.
-            connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 1.0},
-            logger=logging.getLogger("kazoo"),
-            **client_options(security),
-        )
+        self._client = client or _new_client(connect, security, timeout_ms, connection_timeout_ms)
         # Connect without the chroot, because kazoo fails if it does not exist. `start` creates it first.
         self._chroot, self._client.chroot = self._client.chroot, ""
         self._closing = False
@@ -145,11 +161,17 @@ class Session:
         self.state = LOST
         self.connects = self.disconnects = self.expirations = 0
         self._pending: set[asyncio.Future[Result]] = set()
+        self._cluster_id: str | None = None
+        self._numbers = SessionNumbers()
+        self._checking: asyncio.Task[None] | None = None
+        self._stopping_client = threading.Lock()
 
     async def start(self, *, makes_chroot: bool = True) -> None:
         """Connects to ZooKeeper. Raises ConfigError if no server responds in time."""
         logging.getLogger("kazoo").setLevel(logging.WARNING)
         self._client.add_listener(self._state_changed)
+        if isinstance(members := getattr(self._client, "hosts", None), Members):
+            await self._loop.run_in_executor(None, members.look_up)  # apart from the timeout
         try:
             await self._loop.run_in_executor(None, self._client.start, self._connection_timeout_ms / 1000)
             await self.with_retries(lambda: self._first_calls(makes_chroot=makes_chroot))
@@ -207,8 +229,10 @@ class Session:
     async def close(self) -> None:
         """Ends the session. ZooKeeper deletes its ephemeral znodes at once."""
         self._closing = True
-        await self._loop.run_in_executor(None, self._end)
-        # Fail the pending calls, because kazoo's threads have ended and will not complete them.
+        if self._checking is not None:
+            self._checking.cancel()
+        await self._loop.run_in_executor(None, self._end_in_time)
+        # Fail the pending calls, because kazoo's threads will not complete them.
         for future in list(self._pending):
             if not future.done():
                 future.set_exception(SessionLostError("the session was closed"))
@@ -218,9 +242,15 @@ class Session:
         self._closing = True
         self._end()
 
+    def _end_in_time(self) -> None:
+        ending = threading.Thread(target=self._end, name="zookeeper-close", daemon=True)
+        ending.start()
+        ending.join(CLOSE_S)
+
     def _end(self) -> None:
-        self._client.stop()
-        self._client.close()
+        with self._stopping_client, suppress(exceptions.WriterNotClosedException):
+            self._client.stop()
+            self._client.close()
 
     @property
     def id(self) -> int:
@@ -237,10 +267,18 @@ class Session:
     # --- events, from kazoo's threads to the loop ---
 
     def _state_changed(self, state: str) -> None:
+        if state == KazooState.LOST and self._cluster_id is not None:
+            self._numbers.current += 1
         if not self._closing:
             self._loop.call_soon_threadsafe(self._on_state_change, _STATES[state])
 
     def _on_state_change(self, state: str) -> None:
+        if self.state != LOST or self._is_checked:
+            self._report(state)
+        elif state == CONNECTED and self._checking is None and not self._closing:
+            self._checking = self._loop.create_task(self._check_cluster())
+
+    def _report(self, state: str) -> None:
         self.state = state
         self.connects += state == CONNECTED
         self.disconnects += state == SUSPENDED
@@ -265,9 +303,67 @@ class Session:
 
         return fired
 
+    # --- the cluster of a new session ---
+
+    def belongs_to(self, cluster_id: str) -> None:
+        """Demands of each later session the id that the current one has shown."""
+        self._cluster_id = cluster_id
+
+    @property
+    def _is_checked(self) -> bool:
+        return self._numbers.checked == self._numbers.current
+
+    async def _check_cluster(self) -> None:
+        while not self._is_checked and not self._closing:
+            number = self._numbers.current
+            try:
+                found = await self._found_cluster(number)
+            except SessionLostError:
+                await sleep(RETRY_S)
+                if self._client.client_state not in GIVEN_UP:
+                    continue
+                found = "a ZooKeeper that refuses the login"
+            if found == self._cluster_id:
+                self._numbers.checked = number
+                continue
+            line = (
+                "ZooKeeper is not used: this broker belongs to cluster %s, and zookeeper.connect leads to %s. It keeps"
+                " its records and waits. Check the names in %s, or stop all brokers and restore ZooKeeper's data"
+            )
+            rarely.log(None, logging.ERROR, line, self._cluster_id, found, self._connect)
+            await sleep(WRONG_CLUSTER_S)
+            with suppress(exceptions.KazooException):  # The next round tries it again.
+                await self._loop.run_in_executor(None, self._begin_another)
+        self._checking = None
+        if not self._closing:
+            self._report(CONNECTED)
+
+    async def _found_cluster(self, number: int) -> str:
+        """The id, or a description in its place. Raises SessionLostError."""
+        try:
+            data, _ = await self._result_in(number, self._client.get_async, znodes.CLUSTER_ID, None)
+            return znodes.parse_cluster_id(data)
+        except exceptions.NoNodeError:
+            return NO_CLUSTER
+        except (CorruptMetadataError, *ACCESS_ERRORS) as error:
+            return f"an id that cannot be read ({error!r})"
+
+    def _begin_another(self) -> None:
+        """The names may lead to the right servers by now."""
+        with self._stopping_client:
+            if not self._closing:
+                self._client.stop()
+                self._client.start_async()
+
     async def _result(self, begin: Callable[..., IAsyncResult], *arguments: object) -> Result:
         """The result of an asynchronous kazoo call. Raises kazoo's exceptions, but SessionLostError for all in
-        CONNECTION_ERRORS."""
+        CONNECTION_ERRORS. It waits for the check of a new session, as kazoo waits for a connection."""
+        while not self._is_checked and not self._closing:
+            await sleep(RETRY_S)
+        return await self._result_in(self._numbers.checked, begin, *arguments)
+
+    async def _result_in(self, number: int, begin: Callable[..., IAsyncResult], *arguments: object) -> Result:
+        """Only the session with this number may respond."""
         if self._closing:
             raise SessionLostError("the session was closed")
         future: asyncio.Future[Result] = self._loop.create_future()
@@ -277,7 +373,9 @@ class Session:
         def settle(result: IAsyncResult) -> None:
             if future.done():
                 return
-            if result.exception is None:
+            if number != self._numbers.current:
+                future.set_exception(SessionLostError("the ZooKeeper session has expired"))
+            elif result.exception is None:
                 future.set_result(result.value)
             else:
                 future.set_exception(result.exception)
@@ -397,6 +495,20 @@ class Session:
             if isinstance(result, Exception):
                 raise SessionLostError(f"ZooKeeper refused: {result!r}")
         return list(results)
+
+
+def _new_client(connect: str, security: Security, timeout_ms: int, connection_timeout_ms: int) -> KazooClient:
+    members = Members(connect)
+    client = KazooClient(
+        hosts=normalize(connect),
+        timeout=timeout_ms / 1000,
+        # Reconnect at least every second. kazoo's default delay doubles up to a minute, longer than a session lasts.
+        connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 1.0},
+        logger=logging.getLogger("kazoo"),
+        **client_options(security, members, min(timeout_ms, connection_timeout_ms) / 1000),
+    )
+    client.hosts = members
+    return client
 
 
 def _describe_refusal(error: Exception, path: str, verb: str) -> str:

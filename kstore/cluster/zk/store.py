@@ -47,14 +47,16 @@ class ClusterStore:
         if block is not None and block.data == b"":
             await self.session.set(znodes.PRODUCER_IDS, None, block.version)
 
+    async def stored_cluster_id(self) -> str | None:
+        """Raises CorruptMetadataError."""
+        znode = await self.session.get(znodes.CLUSTER_ID)
+        return None if znode is None else znodes.parse_cluster_id(znode.data)
+
     async def cluster_id(self) -> str:
         """The cluster id. The first broker of a new cluster generates it. Raises CorruptMetadataError."""
-        znode = await self.session.get(znodes.CLUSTER_ID)
-        if znode is None:
+        while (found := await self.stored_cluster_id()) is None:
             await self.session.create(znodes.CLUSTER_ID, znodes.cluster_id_json(uuid_to_text(random_uuid())))
-            znode = await self.session.get(znodes.CLUSTER_ID)
-        assert znode is not None
-        return znodes.parse_cluster_id(znode.data)
+        return found
 
     # --- brokers ---
 

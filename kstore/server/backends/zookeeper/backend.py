@@ -85,6 +85,7 @@ class ZooKeeperBackend(ClusterBackend):
     async def load_logs(self, load: Callable[[], None]) -> None:
         self.member.incarnation.keep()
         load()
+        self.member.config_listener.on_logs_loaded()
 
     async def join(self, accept_connections: Callable[[], None]) -> None:
         """Registers before it accepts connections. Requests of the controller for an earlier registration, which may
@@ -167,6 +168,10 @@ class ZooKeeperBackend(ClusterBackend):
 
     async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
         return await self.member.controller.api.reassignments()
+
+    @property
+    def has_metadata(self) -> bool:
+        return self.member.first_metadata.has_arrived and self.member.is_registered
 
     def has_controller(self) -> bool:
         return self.may_lead and self.member.session.is_connected

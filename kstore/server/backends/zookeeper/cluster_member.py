@@ -6,33 +6,31 @@ The parts of a member are here too: the controller, the fetchers, and the handle
 import logging
 from asyncio.tasks import sleep
 from collections.abc import Callable, Collection
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
-from kstore.cluster.zk.session import CONNECTED, LOST, SUSPENDED, Session
+from kstore.cluster.zk.session import CONNECTED, LOST, NO_CLUSTER, SUSPENDED, Session
 from kstore.cluster.zk.store import ClusterStore
 from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, log_dir_event_json
-from kstore.error_names import error_name
 from kstore.errors import (
-    NONE,
     BrokerUnreachableError,
     ConfigError,
     CoordinatorNotAvailableError,
     CorruptMetadataError,
-    InvalidRequestError,
     SessionLostError,
 )
 from kstore.log.dirs.incarnation import NO_EPOCH, Incarnation, read_boot_id
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.model import TopicPartition
-from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.replica.effects import IsrProposed
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
+from kstore.server.backends.zookeeper.controlled_shutdown import ControlledShutdown
 from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
 from kstore.server.backends.zookeeper.controller_request_handler import ControllerRequestHandler
 from kstore.server.backends.zookeeper.first_metadata import FirstMetadata
@@ -44,6 +42,7 @@ from kstore.server.config.stored_passwords import with_new_secret
 from kstore.server.metadata.lost_logs import is_missing, log_lost, lost_logs
 from kstore.server.metadata.tiered import refuse_tiered, tiered_topics
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
+from kstore.server.replication.peers import client_to
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 
 if TYPE_CHECKING:
@@ -53,8 +52,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-CONTROLLED_SHUTDOWN_VERSION = 3
-SHUTDOWN_TIMEOUT_MS = 10_000
 REGISTER_RETRY_S = 0.5
 
 
@@ -91,8 +88,6 @@ class ClusterMember:
         # True after the first LeaderAndIsr for the current registration. Until then another broker may lead the
         # partitions that this one led before its session expired (rule session-expiry).
         self.is_confirmed = False
-        # The broker epoch of the last LeaderAndIsr, which may arrive before ZooKeeper's response to the registration.
-        self.addressed_epoch = -1
         self._is_connected = False
         # Called after each new connection to ZooKeeper.
         self.on_connected: list[Callable[[], None]] = []
@@ -122,16 +117,11 @@ class ClusterMember:
 
     async def connect(self, logs: LogManager) -> None:
         """Reads the metadata that loading the logs needs. Raises ConfigError, CorruptMetadataError."""
-        await self.session.start()
-        await self.session.with_retries(self.store.prepare)
-        cluster_id = await self.session.with_retries(self.store.cluster_id)
         for live in logs.live_dirs:
             refuse_kraft_mode(live.path)
-        if logs.cluster_id not in (None, "", cluster_id):
-            raise ConfigError(
-                f"{logs.live_dirs[0].path} belongs to cluster {logs.cluster_id}, and zookeeper.connect leads to"
-                f" {cluster_id}"
-            )
+        await self.session.start(makes_chroot=not logs.cluster_id)
+        cluster_id = await self.session.with_retries(lambda: self._find_cluster_id(logs))
+        await self.session.with_retries(self.store.prepare)
         logs.set_owner(cluster_id, await self.session.with_retries(lambda: self._find_broker_id(logs)))
         lock_ids = logs.lock_ids(self._boot_id)
         self._lock_ids = list(lock_ids.values())
@@ -142,6 +132,17 @@ class ClusterMember:
         if tiered := tiered_topics(self.image):
             topics = await self.session.with_retries(lambda: self.store.topics(tiered))
             refuse_tiered(self.image._replace(topics=topics), logs.node_id)
+
+    async def _find_cluster_id(self, logs: LogManager) -> str:
+        """Writes nothing into the ZooKeeper of another cluster, or into an empty one that awaits its backup."""
+        found = await (self.store.stored_cluster_id() if logs.cluster_id else self.store.cluster_id())
+        if found is None or logs.cluster_id not in (None, "", found):
+            raise ConfigError(
+                f"{logs.live_dirs[0].path} belongs to cluster {logs.cluster_id}, and zookeeper.connect leads to"
+                f" {found or NO_CLUSTER}"
+            )
+        self.session.belongs_to(found)
+        return found
 
     async def _encrypt_with_new_secret(self, broker_id: int) -> None:
         resource = (BROKER_RESOURCE, str(broker_id))
@@ -166,7 +167,7 @@ class ClusterMember:
         """Registers the broker. The controller may send requests from then on. Raises ConfigError."""
         logs = self._context.replicas.logs
         brokers = await self.store.brokers()
-        await check_peers(brokers.values(), self._context.config, self._context.client_security)
+        await check_peers(brokers.values(), self._context.config, partial(client_to, self._context))
         names = sorted(set(await self.store.topic_names()) - set(await self.store.topics_to_delete()))
         self.first_metadata.has_topics = bool(names)
         log_lost(lost := await self._lost_logs(logs, names))
@@ -224,41 +225,14 @@ class ClusterMember:
                     # The registration expired with its session, and the next session has none.
                     raise SessionLostError("the ZooKeeper session expired during the registration")
                 self.broker_epoch, self.is_registered = epoch, True
-                self.is_confirmed |= self.addressed_epoch == epoch
                 log.info("registered, broker=%d broker_epoch=%d", self._context.node_id, self.broker_epoch)
                 return
 
     async def controlled_shutdown(self) -> None:
-        """Asks the controller to move leadership to other in-sync replicas. After some failures the broker stops
-        without it (KafkaServer.controlledShutdown)."""
-        config = self._config
         self.full_disk_handover.stop()
-        if not config.controlled_shutdown_enable or self.is_out:
-            return
-        self._is_handing_over = True
-        for left in reversed(range(config.controlled_shutdown_max_retries)):
-            if await self._request_shutdown():
-                return
-            if left:
-                await sleep(config.controlled_shutdown_retry_backoff_ms / 1000)
-        log.warning("controlled shutdown: given up, some partitions may be without a leader for a while")
-
-    async def _request_shutdown(self) -> bool:
-        """Sends ControlledShutdown. True if no partition is left that another broker could lead."""
-        if not self._is_connected:
-            log.warning("controlled shutdown: no connection to ZooKeeper, so no other leader can be elected")
-            return False
-        request = ControlledShutdownRequest(broker_id=self._context.node_id, broker_epoch=self.broker_epoch)
-        try:
-            response = await self.ask_controller(request, CONTROLLED_SHUTDOWN_VERSION, timeout_ms=SHUTDOWN_TIMEOUT_MS)
-        except (BrokerUnreachableError, InvalidRequestError) as error:
-            log.warning("controlled shutdown: %s", error)
-            return False
-        if response.error_code == NONE and not response.remaining_partitions:
-            return True
-        left = [f"{each.topic_name}-{each.partition_index}" for each in response.remaining_partitions]
-        log.warning("controlled shutdown: error=%s remaining=%s", error_name(response.error_code), left)
-        return False
+        if self._config.controlled_shutdown_enable and not self.is_out:
+            self._is_handing_over = True
+            await ControlledShutdown(self._context, self, lambda: self._is_connected).run()
 
     async def finish_controller(self) -> None:
         """Waits until the other brokers have the requests of this controller."""
@@ -358,7 +332,7 @@ class ClusterMember:
         client = self._clients.get(key)
         if client is None:
             name = f"broker-{self._context.node_id}-to-controller"
-            client = self._clients[key] = BrokerClient.to(endpoint, self._context.client_security, client_id=name)
+            client = self._clients[key] = client_to(self._context, controller_id, endpoint, name)
         return await client.ask(request, version, timeout_ms=timeout_ms)
 
     def on_controller_changed(self, controller_id: int) -> None:

@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING
 
 from kstore._native.network.connection import Connection
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, TopicImage
-from kstore.cluster.zk.configs import Resource
+from kstore.cluster.zk.configs import Resource, StoredConfig
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.errors import (
     InvalidUpdateVersionError,
 )
+from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import ZERO_UUID
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
 from kstore.server.backends.zookeeper.controller.topic_change_set import TopicChangeSet
@@ -62,7 +63,7 @@ class ClusterTopics(MemberTopics):
         """Tries once to change the configurations. Returns False if one of them was changed since it was read."""
         async with zookeeper_call():
             stored = await self._broker.configs.read(resources)
-            image = self._with({resource: found.configs for resource, found in stored.items()})
+            image = self._with(stored)
             # Look up an unknown topic in ZooKeeper, because it may be so new that this broker has no metadata of it
             # yet.
             unknown = [name for kind, name in resources if kind == TOPIC_RESOURCE and name not in image.topics]
@@ -80,14 +81,21 @@ class ClusterTopics(MemberTopics):
     async def image_with_configs(self, resources: Sequence[Resource]) -> ClusterImage:
         async with zookeeper_call():
             stored = await self._broker.configs.read(resources)
-        return self._with({resource: found.configs for resource, found in stored.items()})
+        return self._with(stored)
 
     async def refresh_configs(self, resources: Sequence[Resource]) -> None:
         async with zookeeper_call():
             await self._listener.refresh(resources)
 
-    def _with(self, configs: Mapping[Resource, Mapping[str, str]]) -> ClusterImage:
-        return self.image._replace(configs={**self.image.configs, **configs})
+    def _with(self, stored: Mapping[Resource, StoredConfig]) -> ClusterImage:
+        """A change of one key must not bring back the defaults of a missing znode (rule no-default-setting)."""
+        configs = dict(self.image.configs)
+        for resource, found in stored.items():
+            if found.version >= 0:
+                configs[resource] = found.configs
+            elif resource[0] == TOPIC_RESOURCE:
+                configs.setdefault(resource, KEEP_EVERYTHING)
+        return self.image._replace(configs=configs)
 
     @property
     def brokers(self) -> Mapping[int, BrokerImage]:

@@ -1,7 +1,8 @@
 """Topic, group and broker configurations of a cluster member, read from ZooKeeper.
 
 They are read at the start, when the broker gets a replica of a new topic, and after every change, which a znode in
-/config/changes announces. A read that fails with the session is retried until it succeeds. Kafka:
+/config/changes announces. A read that fails with the session is retried until it succeeds. A znode that is missing or
+damaged never brings the defaults back, because they may delete records (rule no-default-setting). Kafka:
 ZkConfigManager.scala, ConfigHandler.scala, DynamicBrokerConfig.scala.
 """
 
@@ -45,6 +46,7 @@ class ConfigListener:
         self._is_stale = False
         # Resources whose last read failed.
         self._missing: set[Resource] = set()
+        self._found_at_start: set[Resource] = set()
         self._reading: asyncio.Task[None] | None = None
         self._lock = asyncio.Lock()
         # Held from a read until its values are applied. A short read could overtake a long one, whose older values
@@ -57,14 +59,29 @@ class ConfigListener:
         To be called before the logs are loaded. Raises CorruptMetadataError, SessionLostError.
         """
         image = self._broker.image
-        self._broker.image = image._replace(configs=await self._broker.configs.all(broker_id))
+        found = await self._broker.configs.all(broker_id)
+        self._broker.image = image._replace(configs={resource: each for resource, each in found.items() if each})
+        self._found_at_start = set(found)
+
+    def on_logs_loaded(self) -> None:
+        """Protects the logs of the topics that `read_all` has not found."""
+        topics = {(TOPIC_RESOURCE, key.topic) for key in self._context.replicas.logs.logs}
+        self._set({each: self._without_znode(each) for each in sorted(topics - self._found_at_start)})
+        self._found_at_start = set()
 
     def on_session_lost(self) -> None:
         self._is_stale = True
 
     async def read_topics(self, names: Iterable[str]) -> None:
-        """Reads the configurations of topics that are new to this broker, before their logs are created."""
-        await self._read([(TOPIC_RESOURCE, name) for name in names])
+        """Reads the configurations of topics that are new to this broker, and waits for ZooKeeper if it has to."""
+        wanted = [(TOPIC_RESOURCE, name) for name in names]
+        while True:
+            await self._read(wanted, are_new=True)
+            if not (wanted := [each for each in wanted if each in self._missing]) or self._broker.is_stopping:
+                break
+            await sleep(RETRY_S)
+        for resource in wanted:
+            self._keep_records(resource)
 
     async def refresh(self, resources: Sequence[Resource]) -> None:
         """Reads configurations without waiting for their notifications. Raises SessionLostError."""
@@ -105,14 +122,18 @@ class ConfigListener:
         if not self._broker.is_stopping:
             self._context.start_task(update())
 
-    async def _read(self, resources: Iterable[Resource]) -> None:
+    async def _read(self, resources: Iterable[Resource], *, are_new: bool = False) -> None:
         wanted = list(resources)
         if not wanted:
             return
         try:
             async with self._read_lock:
                 stored = await self._broker.configs.read(wanted)
-                self._set({resource: found.configs for resource, found in stored.items()})
+                configs: dict[Resource, Mapping[str, str]] = {key: found.configs for key, found in stored.items()}
+                absent = [resource for resource, found in stored.items() if found.version < 0]
+                for resource in absent if are_new else self._in_use(absent):
+                    configs[resource] = self._without_znode(resource)
+                self._set(configs)
             self._missing.difference_update(wanted)
         except SessionLostError as error:
             if not self._missing.issuperset(wanted):
@@ -128,7 +149,27 @@ class ConfigListener:
             else:
                 # Read the znodes one by one, so that a damaged one does not keep the others from being read.
                 for resource in wanted:
-                    await self._read([resource])
+                    await self._read([resource], are_new=are_new)
+
+    def _in_use(self, resources: list[Resource]) -> list[Resource]:
+        """Leaves out the topics without logs here, because deleted topics have no znode either."""
+        known = [each for each in resources if each[0] != TOPIC_RESOURCE and each in self._broker.image.configs]
+        names = {name for kind, name in resources if kind == TOPIC_RESOURCE}
+        here = names and names & {key.topic for key in self._context.replicas.logs.logs}
+        return known + [(TOPIC_RESOURCE, name) for name in sorted(here)]
+
+    def _without_znode(self, resource: Resource) -> Mapping[str, str]:
+        """Kafka's tools and kstore write a znode for each topic, and remove none while its owner exists."""
+        known, name = self._broker.image.configs.get(resource), resource[1] or "all brokers"
+        if known is not None and known != KEEP_EVERYTHING:
+            log.warning("configuration is missing in ZooKeeper, and its last values stay, resource=%s", name)
+            return known
+        log.warning(
+            "topic %s: ZooKeeper has no configuration, so no record is deleted. Set its configuration again, or remove"
+            " its directories if the topic was deleted",
+            name,
+        )
+        return KEEP_EVERYTHING
 
     def _keep_records(self, damaged: Resource) -> None:
         """A topic without known values deletes nothing, and a group skips nothing, because the znode may say so."""

@@ -17,7 +17,6 @@ class ClusterBroker(Member, Protocol):
     configs: ConfigStore
     admin_znodes: AdminZnodes
     broker_epoch: int
-    addressed_epoch: int
     is_stopping: bool
     is_registered: bool
     is_confirmed: bool

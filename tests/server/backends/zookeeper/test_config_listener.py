@@ -11,6 +11,7 @@ from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.configs import ConfigChange, Resource, StoredConfig
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.log.topic_keys import KEEP_EVERYTHING
+from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
 
 ORDERS, LETTERS = (TOPIC_RESOURCE, "orders"), (TOPIC_RESOURCE, "letters")
@@ -34,7 +35,10 @@ class FakeStore:
             raise SessionLostError("no answer")
         if self.damaged.intersection(wanted):
             raise CorruptMetadataError("no JSON")
-        return {resource: StoredConfig(self.stored.get(resource, {})) for resource in wanted}
+        return {
+            resource: StoredConfig(self.stored.get(resource, {}), 0 if resource in self.stored else -1)
+            for resource in wanted
+        }
 
     async def resources(self) -> list[Resource]:
         return [*self.stored, (BROKER_RESOURCE, "")]
@@ -71,17 +75,34 @@ class Scene:
         return dict(self.member.image.configs)
 
 
-def test_failed_reads_are_retried() -> None:
+def test_new_topic_waits_for_its_configuration(monkeypatch) -> None:
+    monkeypatch.setattr("kstore.server.backends.zookeeper.config_listener.RETRY_S", 0)
+
     async def story() -> None:
         scene = Scene()
         scene.store.stored[ORDERS] = {"min.insync.replicas": "2"}
-        scene.store.failures = 2
+        scene.store.failures = 5
         await scene.configs.read_topics(["orders"])
-        assert scene.known == {}
-        async with asyncio.timeout(20):
-            while not scene.known:
-                await asyncio.sleep(0.01)
         assert scene.known == {ORDERS: {"min.insync.replicas": "2"}}
+
+    asyncio.run(story())
+
+
+def test_missing_znodes_bring_no_defaults_back(monkeypatch) -> None:
+    monkeypatch.setattr("kstore.server.backends.zookeeper.config_listener.configure_logs", lambda *_: None)
+
+    async def story() -> None:
+        scene = Scene()
+        known = {ORDERS: {"retention.ms": "-1"}, (BROKER_RESOURCE, ""): {"log.retention.ms": "-1"}}
+        scene.member.image = ClusterImage(configs={**known, (TOPIC_RESOURCE, "deleted"): {"retention.ms": "1"}})
+        context = scene.configs._context
+        context.config = context.effects = None
+        context.replicas.logs.logs = dict.fromkeys([TopicPartition("orders", 0), TopicPartition("letters", 0)])
+        scene.configs.on_logs_loaded()
+        scene.configs.on_session_lost()
+        await scene.configs.update()
+        await scene.configs.read_topics(["new"])
+        assert scene.known == {**known, LETTERS: KEEP_EVERYTHING, (TOPIC_RESOURCE, "new"): KEEP_EVERYTHING}
 
     asyncio.run(story())
 
@@ -140,6 +161,7 @@ def test_topic_with_a_damaged_znode_keeps_its_records_until_the_repair() -> None
         await scene.configs.read_topics(["orders", "letters"])
         assert scene.known == {ORDERS: KEEP_EVERYTHING, LETTERS: {"retention.ms": "1"}}
         scene.store.damaged.clear()
+        scene.store.stored = {ORDERS: {}, LETTERS: {}}
         await scene.configs.read_topics(["orders", "letters"])
         assert scene.known == {}
 
@@ -153,8 +175,9 @@ def test_changes_that_are_read_together_are_applied_together() -> None:
         scene = Scene()
         scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
         scene.store.stored = {(TOPIC_RESOURCE, f"topic-{number}"): {"retention.ms": "2"} for number in range(5)}
-        await scene.configs.read_topics(["letters", *(name for _, name in scene.store.stored)])
-        assert (scene.known, scene.changes) == (scene.store.stored, 1)
+        expected, scene.store.stored[LETTERS] = dict(scene.store.stored), {}
+        await scene.configs.read_topics([name for _, name in scene.store.stored])
+        assert (scene.known, scene.changes) == (expected, 1)
 
     asyncio.run(story())
 

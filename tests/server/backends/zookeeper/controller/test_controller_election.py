@@ -144,6 +144,7 @@ class Scene:
         self.configs = FakeConfigs()
         context = self.context = SimpleNamespace(
             node_id=1,
+            cluster_id="cluster",
             client_security=lambda _listener: None,
             clock=SystemClock(),
             loop=asyncio.get_running_loop(),
