@@ -3,6 +3,7 @@
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.isolation import isolated
@@ -12,9 +13,10 @@ from kstore.replica.stalls import TICK_MS
 from kstore.server.context import Context
 from kstore.server.coordinators.other_brokers import OtherBrokers
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
-from kstore.server.replication.all_have_it import QUESTIONS_MS, AllHaveIt
 from kstore.server.replication.member import Member
+from kstore.server.replication.peers import client_to
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
+from kstore.server.replication.tombstone_guard import QUESTIONS_MS, TombstoneGuard
 from kstore.server.requests.effects import Replication
 from kstore.server.time_slices import TimeSlices
 
@@ -35,16 +37,17 @@ class ClusterBackend(MetadataBackend, ABC):
         for log_dir in context.replicas.logs.dirs:
             log_dir.is_in_cluster = True
         context.effects.replication = replication
-        context.transactions.other_brokers = OtherBrokers(self._member, context.node_id, context.client_security)
-        self._all_have_it = AllHaveIt(context, context.transactions.other_brokers.ask, self.has_controller)
-        return context.transactions.other_brokers
+        others = OtherBrokers(self._member, context.node_id, partial(client_to, context))
+        context.transactions.other_brokers = others
+        self._tombstone_guard = TombstoneGuard(context, others.ask, self.has_controller)
+        return others
 
     @abstractmethod
     def has_controller(self) -> bool:
         """True if this broker would learn of a new replica."""
 
     async def answer_cleaner(self) -> None:
-        await self._all_have_it.answer_all()
+        await self._tombstone_guard.answer_all()
 
     def _is_known(self, topic: str, index: int) -> bool:
         return self._member.image.has_partition(TopicPartition(topic, index))
@@ -62,7 +65,7 @@ class ClusterBackend(MetadataBackend, ABC):
         yield max(self._context.config.replica_lag_time_max_ms // 2, 1), self.shrink_isrs
         yield TICK_MS, self.excuse_followers
         if self._context.config.log_cleaner_enable:
-            yield QUESTIONS_MS, self._all_have_it.ask_replicas
+            yield QUESTIONS_MS, self._tombstone_guard.ask_replicas
 
     async def shrink_isrs(self) -> None:
         """Proposes to remove lagging replicas from the ISR."""
@@ -134,5 +137,5 @@ class ClusterBackend(MetadataBackend, ABC):
             lags=lags,
             max_lag=fetchers.max_lag,
             failed_partitions=fetchers.failed_partitions,
-            held_partitions=self._all_have_it.held_partitions(),
+            held_partitions=self._tombstone_guard.held_partitions(),
         )

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from itertools import count
 from typing import NamedTuple
 
-from kstore.client.broker_client import BrokerClient, FindSecurity
+from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, error_of
@@ -14,6 +14,7 @@ from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnReq
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.server.coordinators.marker_connections import client_id_of
 from kstore.server.replication.member import Member
+from kstore.server.replication.peers import NewClient
 
 # A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
 # is twice the time that the last request has waited, because the other broker may only be slow.
@@ -33,8 +34,8 @@ class Link(NamedTuple):
 
 
 class OtherBrokers:
-    def __init__(self, cluster: Member, node_id: int, security: FindSecurity) -> None:
-        self._security = security
+    def __init__(self, cluster: Member, node_id: int, new_client: NewClient) -> None:
+        self._new_client = new_client
         self._cluster = cluster
         self._node_id = node_id
         # Broker id and API -> client. A broker handles the requests of a connection in order, and a marker waits for
@@ -110,10 +111,7 @@ class OtherBrokers:
             if known is not None:
                 known.client.close()
             client_id = client_id_of(self._node_id, self._cluster.broker_epoch, next(self._link_numbers))
-            known = self._clients[purpose] = Link(
-                endpoint,
-                BrokerClient.to(endpoint, self._security, client_id=client_id),
-            )
+            known = self._clients[purpose] = Link(endpoint, self._new_client(broker_id, endpoint, client_id))
         loop, timeout_ms = asyncio.get_running_loop(), self._timeouts_ms.get(purpose, FIRST_TIMEOUT_MS)
         began_s = loop.time()
         try:

@@ -36,7 +36,7 @@ class Cluster:
     async def on_update(self, update):
         pass
 
-    def connect(self, endpoint, security, client_id):
+    def connect(self, endpoint, security, client_id, check_peer):
         route = self.routes.get((endpoint.host, endpoint.port))
         node_id = route and next(route)
 

@@ -6,11 +6,16 @@ from typing import Any
 
 import pytest
 
+from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from kstore.server.coordinators import other_brokers
 from kstore.server.coordinators.other_brokers import OtherBrokers
+
+
+def plain_client(_broker_id, endpoint, client_id):
+    return BrokerClient(endpoint.host, endpoint.port, client_id=client_id)
 
 
 def test_requests_to_a_failed_broker_fail_at_once() -> None:
@@ -28,7 +33,7 @@ def test_requests_to_a_failed_broker_fail_at_once() -> None:
             cluster: Any = SimpleNamespace(
                 broker_epoch=5, endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port)
             )
-            others = OtherBrokers(cluster, node_id=1, security=lambda _listener: None)
+            others = OtherBrokers(cluster, node_id=1, new_client=plain_client)
             asking = asyncio.ensure_future(others.ask(2, WriteTxnMarkersRequest(markers=[]), 1))
             await asyncio.wait_for(asked.wait(), 10)
             others.on_brokers_failed({3})
@@ -49,7 +54,7 @@ def test_request_on_a_silent_connection_ends_soon_and_the_next_one_waits_longer(
             cluster: Any = SimpleNamespace(
                 broker_epoch=5, endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port)
             )
-            others = OtherBrokers(cluster, node_id=1, security=lambda _listener: None)
+            others = OtherBrokers(cluster, node_id=1, new_client=plain_client)
             for timeout_ms in ("20", "[34].", "[678]."):
                 with pytest.raises(BrokerUnreachableError, match=f"within {timeout_ms} ms"):
                     await others.ask(2, WriteTxnMarkersRequest(markers=[]), 1)

@@ -22,6 +22,7 @@ class Replica:
     def __init__(self, topic_partition: TopicPartition) -> None:
         self.topic_partition = topic_partition
         self.leader_epoch = 0
+        self.is_adding = False
         self.log = SimpleNamespace(log_end_offset=0, must_flush=False, copy_mark=None)
 
 

@@ -90,6 +90,7 @@ class KraftMember:
     async def connect(self, logs: LogManager) -> None:
         """Reads the metadata up to the high watermark of the controllers. Raises ConfigError."""
         config, deadline_s = self._context.config, self._deadline_s()
+        self.quorum.look_up_names()
         address = await self._first_contact(deadline_s)
         while (cluster_id := await self._cluster_id(address, logs, deadline_s)) is None:
             await sleep(REGISTRATION_RETRY_S)
@@ -112,6 +113,7 @@ class KraftMember:
         self._keep_running(self.observer.run())
         logs.set_owner(cluster_id, config.node_id)
         await self._catch_up()
+        self.quorum.cluster_id = cluster_id
         check_features(self.image.features, self.quorum.leader or address)
         refuse_tiered(self.image, config.node_id)
         unformatted = [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]

@@ -12,6 +12,7 @@ from asyncio.events import get_running_loop
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Mapping
 
+from kstore.client.identity import METADATA_TOPIC_ID
 from kstore.cluster.metadata_log.metadata_follower import MetadataFollower, Update
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.error_names import error_codes, error_name
@@ -27,7 +28,6 @@ from kstore.server.time_slices import in_slices
 rarely = RateLimitedLogger(logging.getLogger(__name__))
 
 PURPOSE, WATERMARK_PURPOSE = "metadata", "watermark"
-METADATA_TOPIC_ID = (1).to_bytes(16)
 # With version 18 the leader responds as soon as its high watermark is above ours (KIP-1166).
 HIGHEST_FETCH_VERSION = 18
 FETCH_SNAPSHOT_VERSION = 1

@@ -1,6 +1,6 @@
 """Applies the controller's LeaderAndIsr and UpdateMetadata requests to this broker.
 
-Requests of an earlier controller, or for an earlier registration of this broker, change nothing (rule stale-requests;
+Requests of an earlier controller, or for another registration than this broker's, change nothing (rule stale-requests;
 ReplicaManager.becomeLeaderOrFollower, ZkBrokerEpochManager).
 """
 
@@ -43,7 +43,7 @@ class ControllerRequestHandler:
         self.reassigning: set[TopicPartition] = set()
 
     def check_sender(self, request: LeaderAndIsrRequest | StopReplicaRequest | UpdateMetadataRequest) -> None:
-        """Refuses a request with an old controller epoch or broker epoch.
+        """Refuses a request with an old controller epoch, or with another broker epoch.
 
         Raises StaleControllerEpochError, StaleBrokerEpochError (rule stale-requests).
         """
@@ -53,7 +53,7 @@ class ControllerRequestHandler:
                 f" epoch {self._controller_epoch}"
             )
         broker_epoch = self._broker.broker_epoch
-        if -1 < request.broker_epoch < broker_epoch:
+        if request.broker_epoch not in (-1, broker_epoch):
             raise StaleBrokerEpochError(
                 f"the request has broker epoch {request.broker_epoch}, now it is {broker_epoch}"
             )
@@ -66,7 +66,6 @@ class ControllerRequestHandler:
 
         The broker then leads exactly the partitions that the controller has assigned to it.
         """
-        self._broker.addressed_epoch = request.broker_epoch
         if self._broker.is_registered and request.broker_epoch in (-1, self._broker.broker_epoch):
             self._broker.is_confirmed = True
 

@@ -9,11 +9,11 @@ import logging
 import re
 from collections.abc import Collection, Iterable, Mapping
 
-from kstore.client.broker_client import BrokerClient, FindSecurity
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage
 from kstore.errors import NONE, BrokerUnreachableError, ClusterAuthorizationError, ConfigError, InvalidRequestError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.replication.peers import NewClient
 
 log = logging.getLogger(__name__)
 
@@ -28,7 +28,7 @@ VERSION, LISTENER, PROTOCOL = (
 )
 
 
-async def check_peers(brokers: Iterable[BrokerImage], config: ServerConfig, security: FindSecurity) -> None:
+async def check_peers(brokers: Iterable[BrokerImage], config: ServerConfig, new_client: NewClient) -> None:
     """Raises ConfigError with the broker and its setting that does not fit."""
     listener = config.inter_broker_listener
     # With an authorizer, accept peers that use another of our listeners, so that brokers can move to it one by one.
@@ -37,7 +37,7 @@ async def check_peers(brokers: Iterable[BrokerImage], config: ServerConfig, secu
     for broker in others:
         if fault := endpoint_error(broker, listener, config.protocols[listener]):
             raise ConfigError(fault)
-    configs = await asyncio.gather(*(_configs_of(broker, listener, security) for broker in others))
+    configs = await asyncio.gather(*(_configs_of(broker, listener, new_client) for broker in others))
     for broker, found in zip(others, configs, strict=True):
         if fault := config_error(broker.id, found, listener, alternatives):
             raise ConfigError(fault)
@@ -73,18 +73,18 @@ def config_error(
     return None
 
 
-async def _configs_of(broker: BrokerImage, listener: str, security: FindSecurity) -> dict[str, str]:
+async def _configs_of(broker: BrokerImage, listener: str, new_client: NewClient) -> dict[str, str]:
     endpoint = broker.endpoint_of(listener)
     assert endpoint is not None
     try:
-        return await _ask(broker.id, endpoint, security)
+        return await _ask(broker.id, endpoint, new_client)
     except (BrokerUnreachableError, InvalidRequestError) as error:
         log.warning("configuration of another broker not read, broker=%d: %s", broker.id, error)
         return {}
 
 
-async def _ask(broker_id: int, endpoint: BrokerEndpoint, security: FindSecurity) -> dict[str, str]:
-    client = BrokerClient.to(endpoint, security, client_id="kstore-joining")
+async def _ask(broker_id: int, endpoint: BrokerEndpoint, new_client: NewClient) -> dict[str, str]:
+    client = new_client(broker_id, endpoint, "kstore-joining")
     resource = DescribeConfigsRequest.DescribeConfigsResource(
         resource_type=BROKER_RESOURCE,
         resource_name=str(broker_id),

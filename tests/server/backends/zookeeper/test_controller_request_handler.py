@@ -66,7 +66,7 @@ def test_only_a_request_for_the_current_registration_confirms_it() -> None:
     assert scene.member.is_confirmed
 
 
-def test_requests_of_an_earlier_controller_or_for_an_earlier_registration_are_refused() -> None:
+def test_requests_of_an_earlier_controller_or_for_another_registration_are_refused() -> None:
     """The controller epoch and the broker epoch of each request are checked (rule stale-requests)."""
     commands = Scene().commands
     commands.check_sender(request(5, 10))
@@ -74,9 +74,10 @@ def test_requests_of_an_earlier_controller_or_for_an_earlier_registration_are_re
         commands.check_sender(request(4, 10))
     with pytest.raises(StaleBrokerEpochError):
         commands.check_sender(request(5, 9))
-    # No broker epoch, and one that this broker has not heard of yet, are accepted (ZkBrokerEpochManager).
+    # Kafka accepts a later broker epoch, although it may be that of another broker (ZkBrokerEpochManager).
+    with pytest.raises(StaleBrokerEpochError):
+        commands.check_sender(request(9, 11))
     commands.check_sender(request(5, -1))
-    commands.check_sender(request(5, 11))
 
 
 @pytest.mark.parametrize("epoch", [2, 3])

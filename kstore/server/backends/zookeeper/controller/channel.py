@@ -9,10 +9,10 @@ from asyncio.tasks import sleep
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from kstore.client.broker_client import BrokerClient
 from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
+from kstore.server.replication.peers import client_to
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -37,7 +37,7 @@ class Channel:
         self._broker_id = broker.id
         self._on_response = on_response
         self._loop = context.loop
-        self._client = BrokerClient.to(endpoint, context.client_security, client_id=f"controller-{context.node_id}")
+        self._client = client_to(context, broker.id, endpoint, f"controller-{context.node_id}")
         self._queue: asyncio.Queue[tuple[BrokerRequest, asyncio.Future[ControllerResponse]]] = asyncio.Queue()
         # Responses that have not arrived yet, in the order of their requests.
         self.pending: dict[asyncio.Future[ControllerResponse], None] = {}

@@ -25,6 +25,7 @@ from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.controller.topic_durability import TopicDurability
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.config.control_plane import control_plane_endpoint
+from kstore.server.replication.peers import client_to
 from kstore.server.time_slices import TimeSlices, in_slices
 
 if TYPE_CHECKING:
@@ -171,7 +172,7 @@ class PlanExecutor:
         brokers = dict(self._term.decisions().image.brokers)
         endpoints = {id: channel.endpoint for id, channel in self._channels.items()}
         ends = await query_log_ends(
-            queries, endpoints, self._context.client_security, timeout_ms=1000 * LOG_END_TIMEOUT_S
+            queries, endpoints, partial(client_to, self._context), timeout_ms=1000 * LOG_END_TIMEOUT_S
         )
         return LogEndReplies(queries, brokers, ends)
 

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
-from kstore.client.broker_client import BrokerClient, FindSecurity
+from kstore.client.broker_client import BrokerClient
 from kstore.cluster.controller.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import (
@@ -25,6 +25,7 @@ from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED,
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
+from kstore.server.replication.peers import NewClient
 
 log = logging.getLogger(__name__)
 
@@ -79,7 +80,7 @@ class EpochSearch:
 async def query_log_ends(
     queries: Mapping[TopicPartition, LogEndQuery],
     endpoints: Mapping[int, BrokerEndpoint],
-    security: FindSecurity,
+    new_client: NewClient,
     *,
     timeout_ms: int,
 ) -> LogEnds:
@@ -94,7 +95,7 @@ async def query_log_ends(
         def on_end(key: TopicPartition, end: LogEnd) -> None:
             ends.setdefault(key, {})[broker_id] = end
 
-        client = BrokerClient.to(endpoint, security, client_id="controller-comparing")
+        client = new_client(broker_id, endpoint, "controller-comparing")
         try:
             async with asyncio.timeout(timeout_ms / 1000):
                 await find_log_ends(client, own, on_end, timeout_ms=timeout_ms)

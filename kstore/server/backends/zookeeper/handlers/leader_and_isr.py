@@ -10,6 +10,7 @@ from kstore.errors import KafkaError, StaleBrokerEpochError, StaleControllerEpoc
 from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse
 from kstore.server.backends.zookeeper.backend import member_of
+from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices
@@ -17,6 +18,8 @@ from kstore.server.time_slices import TimeSlices
 
 def handle(context: Context, request: Request) -> object:
     asked = LeaderAndIsrRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if not is_addressee(context, asked.broker_epoch):
+        return refuse(context, request, asked.broker_epoch, LeaderAndIsrResponse(error_code=StaleBrokerEpochError.code))
     return respond_later(context, request, answer(context, asked))
 
 

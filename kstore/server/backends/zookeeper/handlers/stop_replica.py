@@ -16,6 +16,7 @@ from kstore.errors import (
 from kstore.model import TopicPartition
 from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplicaResponse
 from kstore.server.backends.zookeeper.backend import member_of
+from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices
@@ -26,6 +27,8 @@ ANY_EPOCH = (-1, -2)
 
 def handle(context: Context, request: Request) -> object:
     asked = StopReplicaRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if not is_addressee(context, asked.broker_epoch):
+        return refuse(context, request, asked.broker_epoch, StopReplicaResponse(error_code=StaleBrokerEpochError.code))
     return respond_later(context, request, answer(context, asked))
 
 

@@ -9,12 +9,17 @@ from kstore._native.network.connection import Request
 from kstore.errors import StaleBrokerEpochError, StaleControllerEpochError
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest, UpdateMetadataResponse
 from kstore.server.backends.zookeeper.backend import member_of
+from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
 
 
 def handle(context: Context, request: Request) -> object:
     asked = UpdateMetadataRequest.decode(request.buffer, request.position, request.limit, request.api_version)
+    if not is_addressee(context, asked.broker_epoch):
+        return refuse(
+            context, request, asked.broker_epoch, UpdateMetadataResponse(error_code=StaleBrokerEpochError.code)
+        )
     try:
         member_of(context).controller_request_handler.check_sender(asked)
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:

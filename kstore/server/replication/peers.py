@@ -1,0 +1,34 @@
+"""Creates the clients for other brokers, so that each connection has the security and the check of its peer."""
+
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from kstore.client.broker_client import BrokerClient, Connect, connect_in_loop
+from kstore.client.identity import check_broker
+from kstore.cluster.image import BrokerEndpoint
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
+
+# `client_to` with its context.
+NewClient = Callable[[int, BrokerEndpoint, str], BrokerClient]
+
+
+def client_to(
+    context: "CoreContext",
+    broker_id: int,
+    endpoint: BrokerEndpoint,
+    client_id: str,
+    *,
+    receive_buffer: int = -1,
+    connect: Connect = connect_in_loop,
+) -> BrokerClient:
+    return BrokerClient.to(
+        endpoint,
+        context.client_security,
+        client_id=client_id,
+        check_peer=partial(check_broker, context.cluster_id, broker_id),
+        receive_buffer=receive_buffer,
+        connect=connect,
+    )
