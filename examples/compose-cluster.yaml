@@ -8,6 +8,7 @@ name: kstore-cluster
 x-broker: &broker
   build: ..
   restart: on-failure
+  stop_grace_period: 2m
   depends_on:
     - zookeeper
 

@@ -8,6 +8,7 @@ name: kstore
 services:
   kafka:
     build: ..
+    stop_grace_period: 2m
     ports:
       - 127.0.0.1:9092:9092
     environment:

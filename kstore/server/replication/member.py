@@ -7,6 +7,9 @@ from kstore.cluster.image import BrokerEndpoint, ClusterImage
 from kstore.model import TopicPartition
 from kstore.protocol.schema import RequestMessage, ResponseType
 
+# A stop waits this long for a controller. That covers an election, and leaves time to flush within Docker's 10 s.
+NO_CONTROLLER_S = 6
+
 
 class Member(Protocol):
     @property

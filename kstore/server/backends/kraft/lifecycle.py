@@ -22,6 +22,7 @@ from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.context import Context
+from kstore.server.replication.member import NO_CONTROLLER_S
 
 log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)
@@ -33,7 +34,7 @@ HEARTBEAT_VERSION = 1
 # The interval of heartbeats while the broker waits to be unfenced, or for its shutdown.
 EAGER_INTERVAL_S = 0.1
 SHUTDOWN_TIMEOUT_S = 60
-# A shutdown does not wait for controllers that have been silent for this long.
+# The contact with the controllers is lost when a heartbeat is overdue for this long.
 SILENCE_S = 10
 NEW_CONTROLLER = error_codes("NOT_CONTROLLER", "REQUEST_TIMED_OUT")
 REPLACED = error_codes("STALE_BROKER_EPOCH", "BROKER_ID_NOT_REGISTERED")
@@ -169,9 +170,10 @@ class Lifecycle:
         self._wants_shutdown = True
         self.beat_now()
         now_s = asyncio.get_running_loop().time
-        deadline_s = now_s() + SHUTDOWN_TIMEOUT_S
+        began_s = now_s()
         while not self._may_shut_down:
-            if now_s() > deadline_s or not self.has_controller:
+            is_silent = not self.has_controller or now_s() > max(began_s, self._last_response_s) + NO_CONTROLLER_S
+            if is_silent or now_s() > began_s + SHUTDOWN_TIMEOUT_S:
                 log.warning("controlled shutdown: given up, some partitions may be without a leader for a while")
                 return
             await sleep(RETRY_S)

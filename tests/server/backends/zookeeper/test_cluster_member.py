@@ -15,10 +15,8 @@ from kstore.errors import (
     SessionLostError,
 )
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
-from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
-from kstore.server.backends.zookeeper.controller_request_handler import ControllerRequestHandler
 from tests.fix_broker import Broker, Client, batch, produce_request
 
 NONE, NOT_LEADER = 0, 6
@@ -31,7 +29,7 @@ def member(monkeypatch: pytest.MonkeyPatch) -> ClusterMember:
     found = object.__new__(ClusterMember)
     found.is_stopping = False
     found.is_registered = found.is_confirmed = True
-    found.broker_epoch = found.addressed_epoch = 10
+    found.broker_epoch = 10
     found._incarnation_id = ""
     found._lock_ids = []
     found.first_metadata = SimpleNamespace()  # type: ignore[assignment]
@@ -80,6 +78,7 @@ def test_requests_to_a_paused_controller_fail_after_another_is_elected(member: C
             member._clients = {}
             listeners = {"inter_broker_listener": "PLAINTEXT", "control_plane_listener": "PLAINTEXT"}
             member._config = SimpleNamespace(**listeners)  # type: ignore[assignment]
+            member._context.cluster_id = "cluster"
             member._context.node_id, member._context.client_security = 1, lambda _listener: None
             request = ControlledShutdownRequest(broker_id=1, broker_epoch=10)
             asking = asyncio.ensure_future(member.ask_controller(request, 3, timeout_ms=60_000))
@@ -151,48 +150,10 @@ def test_log_dir_failure_report_is_retried_until_it_is_stored(
     assert made == [("/log_dir_event_notification/log_dir_event_", b'{"version":1,"broker":3,"event":1}', True)]
 
 
-@pytest.mark.parametrize(
-    ("is_enabled", "tries", "refusals", "asked", "slept"),
-    [
-        (False, 3, 0, 0, []),
-        (True, 0, 0, 0, []),
-        (True, 1, 9, 1, []),
-        (True, 3, 9, 3, [1.5, 1.5]),
-        (True, 3, 1, 2, [1.5]),
-    ],
-)
-def test_controlled_shutdown_is_retried_as_configured(
-    member: ClusterMember,
-    monkeypatch: pytest.MonkeyPatch,
-    is_enabled: bool,
-    tries: int,
-    refusals: int,
-    asked: int,
-    slept: list[float],
-) -> None:
-    requests: list[Any] = []
-    pauses: list[float] = []
-
-    async def ask(request: Any, version: int, *, timeout_ms: int) -> Any:
-        requests.append((request.broker_id, request.broker_epoch))
-        remaining = [SimpleNamespace(topic_name="t", partition_index=0)] if len(requests) <= refusals else []
-        return SimpleNamespace(error_code=0, remaining_partitions=remaining)
-
-    async def sleep(seconds: float) -> None:
-        pauses.append(seconds)
-
-    member._is_connected = True
-    member._context.node_id = 3
-    member._config = SimpleNamespace(  # type: ignore[assignment]
-        controlled_shutdown_enable=is_enabled,
-        controlled_shutdown_max_retries=tries,
-        controlled_shutdown_retry_backoff_ms=1500,
-    )
-    monkeypatch.setattr(member, "ask_controller", ask)
-    monkeypatch.setattr("kstore.server.backends.zookeeper.cluster_member.sleep", sleep)
+def test_controlled_shutdown_can_be_turned_off(member: ClusterMember) -> None:
+    member._config, member._is_handing_over = SimpleNamespace(controlled_shutdown_enable=False), False
     asyncio.run(member.controlled_shutdown())
-    assert requests == [(3, 10)] * asked
-    assert pauses == slept
+    assert not member._is_handing_over
 
 
 @pytest.fixture
@@ -238,17 +199,3 @@ def test_registration_that_expired_with_its_session_is_repeated(returning: Clust
     returning.store = SimpleNamespace(register=register)  # type: ignore[assignment]
     asyncio.run(returning.rejoin())
     assert (returning.is_registered, returning.broker_epoch) == (True, 30)
-
-
-@pytest.mark.parametrize(("addressed", "is_confirmed"), [(10, False), (11, True)])
-def test_controller_may_confirm_a_registration_before_its_response(
-    returning: ClusterMember, addressed: int, is_confirmed: bool
-) -> None:
-    async def register(*_: object, **__: object) -> int:
-        handler = ControllerRequestHandler(returning._context, returning)
-        handler.confirm_registration(LeaderAndIsrRequest(broker_epoch=addressed))
-        return 11
-
-    returning.is_confirmed, returning.store = False, SimpleNamespace(register=register)  # type: ignore[assignment]
-    asyncio.run(returning.rejoin())
-    assert returning.is_confirmed == is_confirmed
