@@ -168,6 +168,11 @@ class MetadataBackend(ABC):
     def apis(self) -> Apis: ...
 
     @property
+    def has_metadata(self) -> bool:
+        """False until a broker that has started knows the partitions of the cluster."""
+        return True
+
+    @property
     def may_lead(self) -> bool:
         """False while other brokers may have taken over the partitions of this one (rule session-expiry)."""
         return True

@@ -1,8 +1,9 @@
-"""`--metrics-port`: an HTTP server in its own thread for /metrics, /healthz and /readyz.
+"""`--metrics-port`: an HTTP server in its own thread for /metrics, /healthz, /readyz and /syncedz.
 
 It starts before the first log is loaded, so that monitoring can tell a recovering broker from a dead one: /healthz is
-200 while the process works, /readyz once it accepts requests. The event loop owns the counters, and writes the page in
-slices. This thread only compresses and sends it, because Python in a thread would slow each system call of the loop.
+200 while the process works, /readyz once it accepts requests, and /syncedz once it has also caught up. The event loop
+owns the counters, and writes the page in slices. This thread only compresses and sends it, because Python in a thread
+would slow each system call of the loop.
 """
 
 import asyncio
@@ -129,6 +130,8 @@ class MetricsServer:
         self.without_loop: Callable[[], list[Metric]] = list
         # True while a hung disk keeps the broker from serving.
         self.is_out: Callable[[], bool] = bool
+        # Returns the reason why the broker has not caught up. It is forgotten after its first None.
+        self.reason_to_wait: Callable[[], Steps[str | None]] | None = None
         self._gathering = threading.Lock()
         self._gathered: list[Metric] = []
         self._gathered_at = float("-inf")
@@ -215,8 +218,16 @@ class MetricsServer:
             if is_ready:
                 self._on_loop(_gather_in_steps(list))
             return "200 OK", "alive"
-        if path == "/readyz" and self.is_out():
+        if path not in ("/readyz", "/syncedz"):
+            return "404 Not Found", "there are /metrics, /healthz, /readyz and /syncedz"
+        if self.is_out():
             return "503 Service Unavailable", "not ready: hung disk"
+        if not is_ready:
+            return "503 Service Unavailable", "not ready: starting or stopping"
         if path == "/readyz":
-            return ("200 OK", "ready") if is_ready else ("503 Service Unavailable", "not ready: starting or stopping")
-        return "404 Not Found", "there are /metrics, /healthz and /readyz"
+            return "200 OK", "ready"
+        if (find_reason := self.reason_to_wait) is not None and (reason := self._on_loop(find_reason())):
+            return "503 Service Unavailable", f"catching up: {reason}"
+        # A later lag may be the fault of another broker, and must not take this one out of service.
+        self.reason_to_wait = None
+        return "200 OK", "caught up"
