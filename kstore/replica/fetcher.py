@@ -15,7 +15,6 @@ succeeds and frees space here too.
 
 import logging
 from collections.abc import Callable
-from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
@@ -42,7 +41,7 @@ from kstore.protocol.messages.fetch import FetchResponse
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import NO_EFFECTS, Effect, HighWatermarkAdvanced
-from kstore.replica.one_source import CopyDroppedError, prepare_copy
+from kstore.replica.one_source import CopyDroppedError, end_copy, is_copying, note_compaction, prepare_copy
 from kstore.replica.partition import Partition
 from kstore.replica.suspicions import AfterGap, FirstOfEpoch, Suspicion
 from kstore.replica.throttle import ReplicationQuotas, is_listed
@@ -224,13 +223,11 @@ class Fetcher(FetcherCore):
     def after_copy(self, partition: Partition, state: PartitionFetchState) -> None:
         """The flush comes before the next fetch, so that no power cut makes an ISR member an unfinished copy."""
         log, mark = partition.log, partition.log.copy_mark
-        if mark is not None and log.recovery_point >= mark.end_offset:
-            with suppress(KafkaStorageError):  # logged by the log directory; the mark has no effect any more
-                log.set_copy_mark(None)
-        elif mark is not None and log.log_end_offset >= mark.end_offset:
+        end_copy(partition)
+        if mark is not None and log.recovery_point < mark.end_offset <= log.log_end_offset:
             self._unflushed[partition.topic_partition] = partition
             self.mark_changed(state)
-        state.is_copying = log.copy_mark is not None
+        state.is_copying = is_copying(partition)
 
     # --- damage on the leader (rule check-before-copy) ---
 
@@ -241,6 +238,8 @@ class Fetcher(FetcherCore):
         first, *others = islice(iter_batches(bytes(data.records), allow_partial_tail=True), 2)
         follows_gap, rise = first.base_offset > state.offset, first.partition_leader_epoch - log.latest_epoch
         if self._cleared.get(log.topic_partition) == state.offset:
+            if follows_gap:
+                note_compaction(log)
             return first.size_in_bytes
         if others or rise < 0:
             self._question(partition, state, monotonic_ms)
@@ -357,7 +356,7 @@ class Fetcher(FetcherCore):
         try:
             state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
         finally:
-            state.is_copying = partition.log.copy_mark is not None
+            state.is_copying = is_copying(partition)
         key = partition.topic_partition
         if self._truncations.get(key) == (leader_end, state.offset):
             # The same records were fetched again, so the leader's batches contradict its epochs.
@@ -570,7 +569,7 @@ class Fetcher(FetcherCore):
         elif bounds.start > log.log_end_offset:
             log.truncate_fully_and_start_at(bounds.start, now_ms=now_ms, wait=False)
         else:
-            log.suspect(log.log_end_offset - 1)  # The leader may not know our last epoch because it is damaged.
+            log.request_check(log.log_end_offset - 1)  # The leader may not know our last epoch because it is damaged.
             return False
         return True
 

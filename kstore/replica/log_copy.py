@@ -81,7 +81,7 @@ def check_epochs(source: PartitionLog, found: FetchData, records: bytes) -> None
     check = BatchCheck(found.segment_base_offset, source.log_end_offset, lambda *_: None, epoch_starts=starts)
     check.feed(records, 0, check_crc=False)
     for run, is_certain in wrong_epochs(check.runs, entries):
-        if segment is not None and (is_certain or segment.checked_ms is None or segment.has_doubts):
+        if segment is not None and (is_certain or segment.health.checked_ms is None or segment.health.is_in_doubt):
             raise segment.corruption_error(f"the batch at offset {run.first_offset} has leader epoch {run.epoch}")
 
 

@@ -3,6 +3,9 @@
 Replicas compact at different times. The first leader may still have a value whose tombstone the next one has removed.
 The old part ends at the leader's high watermark when the copy begins, because rule all-have-it keeps later tombstones.
 One leader is safe, because it removes a value in an earlier cleaning than its tombstone (rule own-run-first).
+
+A replica that is being added may still have the log of an earlier assignment, for which no cleaner has waited. So its
+records count only with a mark that names the current leader, and that mark stays until the move has ended.
 """
 
 import logging
@@ -21,45 +24,61 @@ class CopyDroppedError(DiskWaitError):
 
 
 def take_standing(partition: Partition, *, is_adding: bool, may_be_elected: bool) -> None:
-    """Takes over this replica's place in the latest metadata. Raises KafkaStorageError.
-
-    A settled replica that is being added was removed in between, and no cleaner has waited for it since.
-    """
-    log = partition.log
+    """Takes over this replica's place in the latest metadata."""
     partition.is_adding, partition.may_be_elected = is_adding, may_be_elected
-    if not is_adding:
-        with suppress(KafkaStorageError):  # a full disk must not cost the role
-            log.set_settled(log.config.compact)
-    elif may_be_elected or _is_empty(log):
-        log.set_settled(False)
-    elif log.is_settled:
-        log.mark_cut(log.log_end_offset + 1)
+    end_copy(partition)
+    if partition.log.config.compact:
+        note_compaction(partition.log)
+
+
+def note_compaction(log: PartitionLog) -> None:
+    """Lists a log in the cleaner's checkpoint, because a copy has gaps before its own first cleaning."""
+    if log.first_dirty_offset < 0:
+        log.first_dirty_offset = log.log_start_offset
+
+
+def is_copying(partition: Partition) -> bool:
+    return partition.log.copy_mark is not None or _is_added(partition)
+
+
+def end_copy(partition: Partition) -> None:
+    """Removes a mark that has no effect any more."""
+    log = partition.log
+    if log.copy_mark is not None and log.recovery_point >= log.copy_mark.end_offset and not _is_added(partition):
+        with suppress(KafkaStorageError):  # logged by the log directory
+            log.set_copy_mark(None)
 
 
 def prepare_copy(partition: Partition, *, high_watermark: int, log_start_offset: int, now_ms: int) -> None:
-    """To be called with the leader's offsets, before its response is appended to an empty or marked log.
+    """To be called with the leader's offsets, before its response is appended to an empty or copying log.
 
     Raises KafkaStorageError, and DiskWaitError if the records have to be fetched again.
     """
     log, mark = partition.log, partition.log.copy_mark
     source = partition.leader_id, partition.leader_epoch
-    if mark is not None and log.log_end_offset >= mark.end_offset:
-        mark = None  # It has no effect any more.
-    if mark is not None and _has_same_source(partition, mark):
+    is_added = _is_added(partition)
+    is_unfinished = mark is not None and log.log_end_offset < mark.end_offset
+    if mark is not None and (is_unfinished or is_added) and _has_same_source(partition, mark):
         log.set_copy_mark(CopyMark(*source, mark.end_offset))
     elif _is_empty(log):
         _begin_copy(partition, high_watermark)
-    elif mark is None:
+    elif not (is_unfinished or is_added):
         return
-    elif reason := _reason_to_keep(partition, mark, high_watermark):
-        logger.warning("%s: log is continued and may have deleted keys, because %s", log.topic_partition, reason)
-        log.set_settled(log.is_settled and not partition.is_adding)
-        log.set_copy_mark(None)
+    elif reason := _reason_to_keep(partition, mark if is_unfinished else None, high_watermark):
+        if is_unfinished:
+            logger.warning("%s: log is continued and may have deleted keys, because %s", log.topic_partition, reason)
+        log.set_copy_mark(CopyMark(*source, 0) if is_added else None)
     else:
         log.begin_again(log_start_offset, now_ms=now_ms, wait=False)
         line = "%s: copy of a compacted log begins again, because tombstones may be gone, leader=%d leader_epoch=%d"
         logger.warning(line, log.topic_partition, *source)
         raise CopyDroppedError(f"{log.topic_partition} begins again")
+
+
+def _is_added(partition: Partition) -> bool:
+    """The other replicas may have removed tombstones even if the topic is not compacted now."""
+    log = partition.log
+    return partition.is_adding and (log.config.compact or log.first_dirty_offset >= 0)
 
 
 def _is_empty(log: PartitionLog) -> bool:
@@ -72,20 +91,19 @@ def _has_same_source(partition: Partition, mark: CopyMark) -> bool:
 
 def _begin_copy(partition: Partition, high_watermark: int) -> None:
     log, mark = partition.log, CopyMark(partition.leader_id, partition.leader_epoch, high_watermark)
-    has_old_part = log.config.compact and log.log_end_offset < high_watermark
-    if has_old_part and log.durability.is_blocking:
+    needs_mark = _is_added(partition) or (log.config.compact and log.log_end_offset < high_watermark)
+    if needs_mark and log.durability.is_blocking:
         # After a power cut, removed segments must not be back beside the new mark.
         raise DiskWaitError(f"{log.topic_partition} has to wait for the disk")
-    log.set_settled(log.is_settled and not partition.is_adding)
-    log.set_copy_mark(mark if has_old_part else None)
+    log.set_copy_mark(mark if needs_mark else None)
 
 
-def _reason_to_keep(partition: Partition, mark: CopyMark, high_watermark: int) -> str | None:
+def _reason_to_keep(partition: Partition, mark: CopyMark | None, high_watermark: int) -> str | None:
     log = partition.log
     if partition.may_be_elected:
         return "it may be elected"
     if log.log_end_offset >= high_watermark:
         return "it may join the ISR now"
-    if log.latest_epoch > mark.leader_epoch:
+    if mark is not None and log.latest_epoch > mark.leader_epoch:
         return "another release has appended to it, and may have led"
-    return None if log.config.compact else "its topic is no longer compacted"
+    return None if log.config.compact or _is_added(partition) else "its topic is no longer compacted"

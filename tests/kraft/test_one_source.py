@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
-from kstore.log.storage.copy_mark import COPY_FILE
+from kstore.log.file_table import COPY_FILE
 from tests.fix_broker import Client, batch
 from tests.judge.tools import KafkaTools
 from tests.kraft.kraft_brokers import StartQuorum, admin_of, errors_of, kstore_member, running

@@ -8,8 +8,8 @@ from kstore._native.batches.batch import iter_batches
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.file_table import COPY_FILE
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.copy_mark import COPY_FILE
 from kstore.log.storage.directory import LOG_SUFFIX, file_name
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import NO_LEADER
@@ -176,18 +176,50 @@ def test_log_with_a_gap_is_fetched_as_a_whole(half: Follower, may_be_elected: bo
     assert half.copy_to(END) == [LEADER] * kept + [OTHER] * (END - kept)
 
 
-@pytest.mark.parametrize(("was_adding", "kept"), [(False, 0), (True, END)])
-def test_added_replica_drops_only_the_log_of_an_earlier_assignment(tmp_path: Path, was_adding: bool, kept: int) -> None:
+@pytest.mark.parametrize("earlier", ["assigned", "being added", "not compacted yet"])
+@pytest.mark.parametrize("leader", [LEADER, OTHER])
+def test_added_replica_drops_the_log_of_an_earlier_assignment(tmp_path: Path, earlier: str, leader: int) -> None:
     follower = Follower(tmp_path, 3)
-    follower.turn_to(LEADER, EPOCH, is_adding=was_adding)
+    follower.log.update_config(LogConfig() if earlier == "not compacted yet" else COMPACT)
+    follower.turn_to(LEADER, EPOCH, is_adding=earlier == "being added")
     follower.copy_to(END)
     follower.restart(END)
-    follower.turn_to(OTHER, EPOCH + 3, is_adding=True)
-    copied = follower.copy_to(6, high_watermark=6)
-    assert copied == [LEADER] * kept + [OTHER] * (6 - kept)
-    follower.restart(6)
-    follower.turn_to(LEADER, EPOCH + 6, is_adding=True)
-    assert follower.copy_to(7, high_watermark=7) == [*copied, LEADER]
+    follower.turn_to(leader, EPOCH + 3, is_adding=True)
+    follower.copy_to(END + 1, high_watermark=6)
+    assert (follower.log.generation, follower.log.copy_mark) == (1, (leader, EPOCH + 3, 6))
+
+
+def test_added_replica_drops_a_log_that_is_no_longer_compacted(tmp_path: Path) -> None:
+    follower = Follower(tmp_path, 3)
+    follower.turn_to(LEADER, EPOCH)
+    follower.copy_to(END)
+    follower.log.update_config(LogConfig())
+    follower.turn_to(LEADER, EPOCH + 3, is_adding=True)
+    follower.copy_to(END + 1, high_watermark=6)
+    assert follower.log.generation == 1
+
+
+def test_added_replica_goes_on_with_its_leader_and_keeps_its_mark_until_the_move_ends(tmp_path: Path) -> None:
+    follower = Follower(tmp_path, 3)
+    follower.turn_to(LEADER, EPOCH, is_adding=True)
+    follower.copy_to(END + 1)
+    follower.restart(END)
+    follower.turn_to(LEADER, EPOCH + 1, is_adding=True)
+    follower.copy_to(7, high_watermark=9)
+    assert (follower.log.generation, follower.log.copy_mark) == (0, (LEADER, EPOCH + 1, END))
+    take_standing(follower.partition, is_adding=False, may_be_elected=True)
+    assert not list(tmp_path.rglob(".kstore_[cs][oe]*"))
+
+
+@pytest.mark.parametrize(("may_be_elected", "high_watermark"), [(True, 6), (False, END)])
+def test_added_replica_that_may_be_elected_or_join_is_kept(tmp_path: Path, may_be_elected, high_watermark) -> None:
+    follower = Follower(tmp_path, 3)
+    follower.turn_to(LEADER, EPOCH)
+    follower.copy_to(END)
+    follower.turn_to(OTHER, EPOCH + 3, is_adding=True, may_be_elected=may_be_elected)
+    follower.copy_to(END + 1, high_watermark=high_watermark)
+    follower.partition.may_be_elected = False
+    assert follower.copy_to(6, high_watermark=9) == [LEADER] * END + [OTHER] * 2
 
 
 def test_log_that_starts_beyond_its_mark_gets_a_new_one(half: Follower) -> None:

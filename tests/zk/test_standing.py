@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore.log.dirs.incarnation import INCARNATION_FILE, read_boot_id
+from kstore.log.dirs.incarnation import read_boot_id
+from kstore.log.file_table import INCARNATION_FILE
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.zk.admin_requests import elect, elected, json_at, znodes
 from tests.zk.zk_brokers import (

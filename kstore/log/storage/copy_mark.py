@@ -8,29 +8,28 @@ old or the new one:
 The end offset was committed before the copy began, so each log that has joined the ISR has reached it. Therefore a mark
 that Kafka or an earlier release has left beside such a log has no effect.
 
-A *cut* mark names no leader. Its log may have been in the ISR, but has lost old records or its assignment since.
+The mark of a replica that is being added stays until its move has ended. Without a mark such a replica is the rest of
+an earlier assignment.
 
-The empty file `.kstore_settled` says that the replica was assigned, and no longer being added.
+A mark without a leader *needs a full copy*. Its log may have been in the ISR, but has lost old records since.
 """
 
 from typing import NamedTuple
 
+from kstore.log.file_table import COPY_FILE
 from kstore.log.storage.files import Directory
 from kstore.model import NO_LEADER
 
-COPY_FILE = ".kstore_copy"
-SETTLED_FILE = ".kstore_settled"
-
 
 class CopyMark(NamedTuple):
-    """`leader_id` is NO_LEADER if the log was cut in its old part, so that no leader can continue it."""
+    """`leader_id` is NO_LEADER if the log has lost records in its old part, so that no leader can continue it."""
 
     leader_id: int
     leader_epoch: int
     end_offset: int
 
     @property
-    def is_cut(self) -> bool:
+    def needs_full_copy(self) -> bool:
         return self.leader_id == NO_LEADER
 
     def encode(self) -> bytes:

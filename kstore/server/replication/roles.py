@@ -4,7 +4,6 @@ import logging
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage, PartitionImage
-from kstore.errors import KafkaStorageError
 from kstore.model import TopicPartition
 from kstore.replica.one_source import take_standing
 from kstore.server.metadata.catalog import log_config
@@ -65,14 +64,10 @@ def take_role(
 def update_standing(context: "CoreContext", key: TopicPartition, state: PartitionImage) -> None:
     """To be called for each new state, and before the replica fetches in it (rule one-source)."""
     partition, node_id = context.replicas.partitions.get(key), context.node_id
-    if partition is None:
-        return
-    try:
+    if partition is not None:
         take_standing(
             partition, is_adding=node_id in state.adding_replicas, may_be_elected=may_be_elected(state, node_id)
         )
-    except KafkaStorageError as error:
-        log.error("%s: the log of an earlier assignment is continued, and may have deleted keys: %s", key, error)
 
 
 def later_epoch_in_log(context: "CoreContext", key: TopicPartition, topic_id: bytes, leader_epoch: int) -> int | None:
