@@ -89,7 +89,10 @@ static void mark_batch(struct ks_plan *plan) {
     ks_mark(&plan->marks, plan->batch_number);
 }
 
-/* Applies the delete horizon to a tombstone or a free marker. True if that removes it. */
+/* Applies the delete horizon to a tombstone or a free marker. True if that removes it.
+ *
+ * A marker whose header has to stay remains whole, because aiokafka and kafka-python fail at a control
+ * batch without a record. A later cleaning removes it. */
 static bool expire(struct ks_plan *plan, const uint8_t *header) {
     int64_t horizon = ks_load64(header + KS_BATCH_BASE_TIMESTAMP);
     if (!ks_batch_has(header, KS_DELETE_HORIZON)) {
@@ -97,6 +100,8 @@ static bool expire(struct ks_plan *plan, const uint8_t *header) {
         if (horizon < 0)
             return false;
         mark_batch(plan);
+    } else if (ks_batch_has(header, KS_CONTROL) && ks_is_header_owed(&plan->rules, header)) {
+        return false;
     } else if (horizon <= plan->rules.now_ms && plan->offset < plan->rules.expiry_end_offset) {
         ks_mark(&plan->marks, plan->number);
         return true;

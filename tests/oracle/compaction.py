@@ -50,6 +50,8 @@ def compact(log: list[OracleBatch], rules: Rules, dirty_offset: int, end_offset:
                 expires = record.value is None
             if not batch.attributes & DELETE_HORIZON:
                 needs_horizon |= expires
+            elif batch.attributes & CONTROL and is_owed(batch, rules):
+                pass
             elif expires and batch.base_timestamp <= rules.now_ms and record.offset < rules.expiry_end_offset:
                 continue
             kept.append(record)

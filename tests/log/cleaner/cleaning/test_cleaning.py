@@ -9,9 +9,9 @@ import pytest
 
 from kstore._native.storage.plan import ENTRY_SIZE
 from kstore.log.cleaner.cleaning import rewrite
+from kstore.log.file_table import REMOVED_TOMBSTONE_FILE
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage import scratch_file
-from kstore.log.storage.directory import REMOVED_TOMBSTONE_FILE
 from kstore.model import LONG_MAX
 from tests.log.build import NOW, batches_of, open_log
 from tests.log.cleaner.compacted import COMPACT, clean, cleaner_of, items_of, roll, write
