@@ -19,6 +19,7 @@ from kstore.log.cleaner.confirmations import Confirmations
 from kstore.log.cleaner.holds import Holds
 from kstore.log.cleaner.lateness import Deadlines, deadlines_of
 from kstore.log.cleaner.schedule import LogSchedule, Turns, trimming_task
+from kstore.log.cleaner.small_segments import warn_of_small_segments
 from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, CleaningStats, SyncFailedError
 from kstore.log.cleaner.throttle import Throttle
 from kstore.log.partition.partition_log import PartitionLog
@@ -327,7 +328,7 @@ class LogCleaner:
         self.uncleanable[log] = str(error)
         self._failed_at[log] = log.segments.first.base_offset
         if isinstance(error, KstoreError):
-            log.suspect(error.offset if isinstance(error, CorruptRecordError) else None)
+            log.request_check(error.offset if isinstance(error, CorruptRecordError) else None)
             logger.error("%s: not cleaned until the next start or a repair: %s", log.topic_partition, error)
         else:
             logger.error("%s: not cleaned until the next start", log.topic_partition, exc_info=error)
@@ -346,6 +347,7 @@ class LogCleaner:
         if not stats.has_worked:
             return
         self.stats = stats
+        warn_of_small_segments(log)
         logger.info(
             "%s: cleaned offsets %d to %d: kept %d of %d records, %d of %d bytes, map %d%% full, %d ms,"
             " copied_bytes=%d scratch_bytes=%d%s",
