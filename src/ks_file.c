@@ -247,6 +247,11 @@ int64_t ks_file_sync(int fd) {
     return status == 0 ? KS_OK : -errno;
 }
 
+/* Not the link count of fstat, because a question for its times makes the next write update the inode. */
+bool ks_file_is_missing(const char *path) {
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
 int64_t ks_file_preallocate(int fd, int64_t size) {
     while (fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, size) != 0)
         if (errno != EINTR)

@@ -41,6 +41,9 @@ int64_t ks_file_is_cached(int fd, int64_t position, int64_t size);
  * is. */
 int64_t ks_file_sync(int fd);
 
+/* True if nothing has this name. */
+bool ks_file_is_missing(const char *path);
+
 /* Starts to write the dirty pages of a range, or with `wait` waits for the started ones. Size 0 means all.
  * Only a call that waits takes the report of a lost page from the next fsync. */
 int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bool wait);

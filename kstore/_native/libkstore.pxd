@@ -171,6 +171,7 @@ cdef extern from "ks_file.h" nogil:
     int64_t ks_file_is_cached(int fd, int64_t position, int64_t size)
     int64_t ks_file_inode(int fd, const char *path)
     int64_t ks_file_sync(int fd)
+    bint ks_file_is_missing(const char *path)
     int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bint wait)
     void ks_file_warm_end(int fd, int64_t size)
     int64_t ks_file_truncate(int fd, int64_t size)

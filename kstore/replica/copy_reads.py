@@ -12,7 +12,7 @@ from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.partition import Partition
 
 FETCH_VERSION = 17
-# A read in a hole gets CORRUPT_MESSAGE at once.
+# A read in a damaged range gets CORRUPT_MESSAGE at once.
 READ_RACK = ".kstore-read"
 # The read also fails until the segment has been checked.
 CHECK_RACK = ".kstore-check"

@@ -19,7 +19,7 @@ from kstore.log.partition.partition_log import (
     PartitionLog,
     TimestampAndOffset,
 )
-from kstore.log.segment.hole import AwaitsRepairError
+from kstore.log.segment.damaged_range import AwaitsRepairError
 from kstore.model import (
     EARLIEST_TIMESTAMP,
     LATEST_TIMESTAMP,
@@ -171,10 +171,11 @@ class Partition(PartitionCore):
         """Truncates what the leader does not have, and returns the new log end (rule truncation-point)."""
         log = self.log
         offset = truncation_offset(leader_end, log.epoch_end_offset(leader_end.epoch), log.log_end_offset)
-        if (hole := log.hole_at(offset)) is not None and hole.first_offset < offset:
-            if self.may_be_elected:  # As a leader it would make the others drop the committed part of the hole.
-                raise AwaitsRepairError(f"{self.topic_partition}: the log diverges within the damaged {hole}")
-            offset = hole.first_offset
+        if (damaged := log.damage_at(offset)) is not None and damaged.first_offset < offset:
+            # As a leader it would make the others drop the committed part of the damaged range.
+            if self.may_be_elected:
+                raise AwaitsRepairError(f"{self.topic_partition}: the log diverges within the damaged {damaged}")
+            offset = damaged.first_offset
         if offset < log.high_watermark:
             logger.warning(
                 "%s: truncating below the high watermark, offset=%d high_watermark=%d log_end=%d leader_epoch=%d",
@@ -187,7 +188,7 @@ class Partition(PartitionCore):
         # Compaction may have left the leader no record of our last epoch, and so none of its tombstones. Or the cut
         # records have replaced older ones here (rule one-source).
         if offset < (old_end := max(min(log.high_watermark, leader_end.end_offset), log.first_dirty_offset)):
-            log.mark_cut(old_end)
+            log.require_full_copy(old_end)
         log.truncate_to(offset, now_ms=now_ms, wait=wait)
         return log.log_end_offset
 

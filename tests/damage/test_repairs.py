@@ -10,19 +10,18 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from kstore.errors import CorruptRecordError, KafkaStorageError
-from kstore.server.healing.case import Case
 from kstore.server.metrics.damage_metrics import damage_metrics
 from tests.cli.run import commit
+from tests.damage.cluster import KEY, TOPIC, Cluster
 from tests.damage.harm import FIELDS, batches_in, flip, overwrite
-from tests.damage.ward import KEY, TOPIC, Ward
 from tests.log.build import batch, content
 
 GROUPS = "__consumer_offsets"
 
 
 @pytest.fixture
-def ward(tmp_path):
-    with Ward(tmp_path) as made:
+def cluster(tmp_path):
+    with Cluster(tmp_path) as made:
         made.write(random.Random(1))
         yield made
 
@@ -37,52 +36,54 @@ def metrics(node):
     return {sample.name: sample.value for each in damage_metrics(node.context) for sample in each.samples}
 
 
-def read(ward, node, offset):
-    return node.host.do(lambda: content(ward.log(node).read(offset, 1 << 20)))
+def read(cluster, node, offset):
+    return node.host.do(lambda: content(cluster.log(node).read(offset, 1 << 20)))
 
 
-def test_consumer_waits_at_known_damage_while_producers_go_on(ward):
-    leader, expected = ward.leader, [each.offset for each in ward.brokers.read(TOPIC)]
-    others = [node for node in ward.all if node is not leader]
+def test_consumer_waits_at_known_damage_while_producers_go_on(cluster):
+    leader, expected = cluster.leader, [each.offset for each in cluster.brokers.read(TOPIC)]
+    others = [node for node in cluster.all if node is not leader]
     for node in others:
-        ward.nodes.stop(node)
-    lost = flip_batch(ward.segments(leader)[0], 5)
-    ward.scrub(leader)
-    assert len(read(ward, leader, 0)) == lost.position
-    assert read(ward, leader, lost.next_offset)
+        cluster.nodes.stop(node)
+    lost = flip_batch(cluster.segments(leader)[0], 5)
+    cluster.scrub(leader)
+    assert len(read(cluster, leader, 0)) == lost.position
+    assert read(cluster, leader, lost.next_offset)
     with pytest.raises(KafkaStorageError, match=f"offsets {lost.base_offset} to {lost.last_offset} wait"):
-        read(ward, leader, lost.base_offset)
+        read(cluster, leader, lost.base_offset)
     assert (metrics(leader)["kstore_damaged_ranges"], metrics(leader)["kstore_damaged_ranges_without_copy"]) == (1, 0)
     options = {"group.id": "g", "check.crcs": True, "fetch.error.backoff.ms": 20}
-    with closing(Consumer({"bootstrap.servers": ward.brokers.brokers[leader.id], **options})) as consumer:
+    with closing(Consumer({"bootstrap.servers": cluster.brokers.brokers[leader.id], **options})) as consumer:
         consumer.assign([TopicPartition(TOPIC, 0, 0)])
-        ward.wait(lambda: leader.context.traffic[TOPIC].failed_fetches, "the consumer to reach the damage")
-        ward.nodes.start(*others)
-        ward.append([batch()])
+        cluster.wait(lambda: leader.context.traffic[TOPIC].failed_fetches, "the consumer to reach the damage")
+        cluster.nodes.start(*others)
+        cluster.append([batch()])
         messages = consumer.consume(len(expected), 30)
     assert [each.error() or each.offset() for each in messages] == expected
     assert (metrics(leader)["kstore_damage_found_total"], metrics(leader)["kstore_damage_repaired_total"]) == (1, 1)
-    assert ward.leader is leader
+    assert cluster.leader is leader
 
 
-def test_overlapping_holes_are_filled_from_several_replicas(ward):
-    expected = ward.content(ward.leader)
-    for node, numbers in zip(ward.all, [(2, 3, 4), (2, 3), (4, 5)], strict=True):
+def test_overlapping_holes_are_filled_from_several_replicas(cluster):
+    expected = cluster.content(cluster.leader)
+    for node, numbers in zip(cluster.all, [(2, 3, 4), (2, 3), (4, 5)], strict=True):
         for number in numbers:
-            flip_batch(ward.segments(node)[0], number)
-    ward.scrub()
-    ward.wait_until_whole(expected)
+            flip_batch(cluster.segments(node)[0], number)
+    cluster.scrub()
+    cluster.wait_until_whole(expected)
 
 
-def test_without_a_sound_copy_no_byte_changes(ward, caplog):
-    lost, _, _ = (flip_batch(ward.segments(node)[0], 5) for node in ward.all)
-    before = [ward.segments(node)[0].read_bytes() for node in ward.all]
-    ward.scrub(ward.leader)  # The others learn of their damage from its questions.
-    ward.wait(lambda: all(metrics(node)["kstore_damaged_ranges_without_copy"] for node in ward.all), "final holes")
+def test_without_a_sound_copy_no_byte_changes(cluster, caplog):
+    lost, _, _ = (flip_batch(cluster.segments(node)[0], 5) for node in cluster.all)
+    before = [cluster.segments(node)[0].read_bytes() for node in cluster.all]
+    cluster.scrub(cluster.leader)  # The others learn of their damage from its questions.
+    cluster.wait(
+        lambda: all(metrics(node)["kstore_damaged_ranges_without_copy"] for node in cluster.all), "final damaged_ranges"
+    )
     with pytest.raises(CorruptRecordError):
-        read(ward, ward.leader, lost.base_offset)
+        read(cluster, cluster.leader, lost.base_offset)
     assert f"offsets {lost.base_offset} to {lost.last_offset} have no sound copy" in caplog.text
-    assert [ward.segments(node)[0].read_bytes() for node in ward.all] == before
+    assert [cluster.segments(node)[0].read_bytes() for node in cluster.all] == before
 
 
 @pytest.mark.parametrize(
@@ -95,15 +96,15 @@ def test_without_a_sound_copy_no_byte_changes(ward, caplog):
         *(pytest.param(field, number, 2, marks=pytest.mark.slow) for field in FIELDS for number in (0, 4, -1)),
     ],
 )
-def test_empty_replica_copies_no_damage_of_the_leader(ward, field, number, mask):
-    leader, expected = ward.leader, ward.content(ward.leader)
-    empty = next(node for node in ward.all if node is not leader)
-    ward.nodes.stop(empty)
+def test_empty_replica_copies_no_damage_of_the_leader(cluster, field, number, mask):
+    leader, expected = cluster.leader, cluster.content(cluster.leader)
+    empty = next(node for node in cluster.all if node is not leader)
+    cluster.nodes.stop(empty)
     for path in Path(empty.path, str(KEY)).glob("0*"):
         path.unlink()
-    flip_batch(ward.segments(leader)[0], number, field, mask)
-    ward.nodes.start(empty)
-    ward.wait_until_whole(expected)
+    flip_batch(cluster.segments(leader)[0], number, field, mask)
+    cluster.nodes.start(empty)
+    cluster.wait_until_whole(expected)
 
 
 @pytest.mark.parametrize(
@@ -117,29 +118,29 @@ def test_empty_replica_copies_no_damage_of_the_leader(ward, field, number, mask)
         ),
     ],
 )
-def test_move_to_another_directory_copies_no_damage(ward, field, number, mask):
-    node, expected = ward.leader, ward.content(ward.leader)
-    other = ward.add_directory(node)
-    flip_batch(ward.segments(node)[0], number, field, mask)
-    ward.move(node, other)
-    ward.wait_until_whole(expected)
+def test_move_to_another_directory_copies_no_damage(cluster, field, number, mask):
+    node, expected = cluster.leader, cluster.content(cluster.leader)
+    other = cluster.add_directory(node)
+    flip_batch(cluster.segments(node)[0], number, field, mask)
+    cluster.move(node, other)
+    cluster.wait_until_whole(expected)
 
 
-def test_stop_does_not_wait_for_a_repair(ward):
-    leader, expected = ward.leader, ward.content(ward.leader)
-    for node in [each for each in ward.all if each is not leader]:
-        ward.nodes.stop(node)
-    flip_batch(ward.segments(leader)[1], 5)
-    ward.scrub(leader)
+def test_stop_does_not_wait_for_a_repair(cluster):
+    leader, expected = cluster.leader, cluster.content(cluster.leader)
+    for node in [each for each in cluster.all if each is not leader]:
+        cluster.nodes.stop(node)
+    flip_batch(cluster.segments(leader)[1], 5)
+    cluster.scrub(leader)
     leader.stop()
-    ward.nodes.start(*ward.all)
-    ward.scrub(leader)
-    ward.wait_until_whole(expected)
+    cluster.nodes.start(*cluster.all)
+    cluster.scrub(leader)
+    cluster.wait_until_whole(expected)
 
 
-def test_unreadable_sector_is_a_hole(ward, monkeypatch):
-    leader, expected, preadv = ward.leader, ward.content(ward.leader), os.preadv
-    segment = ward.segments(leader)[1]
+def test_unreadable_sector_is_a_hole(cluster, monkeypatch):
+    leader, expected, preadv = cluster.leader, cluster.content(cluster.leader), os.preadv
+    segment = cluster.segments(leader)[1]
     overwrite(segment, 0, b"unreadable")
 
     def fail_until_written(descriptor, buffers, position):
@@ -149,72 +150,73 @@ def test_unreadable_sector_is_a_hole(ward, monkeypatch):
         return size
 
     monkeypatch.setattr(os, "preadv", fail_until_written)
-    ward.scrub(leader)
-    ward.wait_until_whole(expected)
+    cluster.scrub(leader)
+    cluster.wait_until_whole(expected)
 
 
-def test_hole_across_the_log_start_needs_only_its_retained_part(ward):
-    leader = ward.leader
-    _, kept = (flip_batch(ward.segments(leader)[0], number) for number in (3, 4))
-    for node in ward.all:
-        node.host.do(lambda node=node: ward.log(node).maybe_increment_log_start_offset(kept.base_offset))
-    ward.scrub(leader)
-    ward.wait_until_whole(ward.content(next(node for node in ward.all if node is not leader)))
+def test_hole_across_the_log_start_needs_only_its_retained_part(cluster):
+    leader = cluster.leader
+    _, kept = (flip_batch(cluster.segments(leader)[0], number) for number in (3, 4))
+    for node in cluster.all:
+        node.host.do(lambda node=node: cluster.log(node).maybe_increment_log_start_offset(kept.base_offset))
+    cluster.scrub(leader)
+    cluster.wait_until_whole(cluster.content(next(node for node in cluster.all if node is not leader)))
 
 
-def test_lost_segment_is_read_only_with_its_aborts(ward, monkeypatch):
-    node, expected, seen = ward.leader, ward.content(ward.leader), []
-    ward.nodes.stop(node)
-    segment = ward.segments(node)[1]
+def test_lost_segment_is_read_only_with_its_aborts(cluster, monkeypatch):
+    node, expected, seen = cluster.leader, cluster.content(cluster.leader), []
+    cluster.nodes.stop(node)
+    segment = cluster.segments(node)[1]
     for path in segment.parent.glob(f"{segment.stem}.*"):
         path.unlink()
     monkeypatch.setattr(
-        Case, "_on_repaired", lambda *_: seen.append(ward.log(node).collect_aborted_transactions(0, 999))
+        "kstore.server.healing.log_repair.report_repair",
+        lambda *_: seen.append(cluster.log(node).collect_aborted_transactions(0, 999)),
     )
-    ward.nodes.start(node)
-    ward.scrub(node)
-    ward.wait_until_whole(expected)
+    cluster.nodes.start(node)
+    cluster.scrub(node)
+    cluster.wait_until_whole(expected)
     assert seen == [expected[1]]
 
 
-def test_topic_id_is_written_again(ward):
-    path = Path(ward.leader.path, str(KEY), "partition.metadata")
+def test_topic_id_is_written_again(cluster):
+    path = Path(cluster.leader.path, str(KEY), "partition.metadata")
     before = path.read_bytes()
     flip(path, 25)
-    ward.scrub(ward.leader)
-    ward.wait(lambda: path.read_bytes() == before, "the new file")
+    cluster.scrub(cluster.leader)
+    cluster.wait(lambda: path.read_bytes() == before, "the new file")
 
 
 def test_leader_of_a_compacted_log_without_exact_bytes_resigns_and_copies(tmp_path, caplog):
-    with Ward(tmp_path) as ward:
-        ward.write(random.Random(2), is_compacted=True)
-        leader, expected = ward.leader, ward.content(ward.leader)
-        ward.compact(leader)
-        overwrite(ward.segments(leader)[0], 0, bytes(1024))
-        with ward.kill_images(leader) as images:
-            ward.scrub(leader)
-            ward.wait_until_whole(expected)
+    with Cluster(tmp_path) as cluster:
+        cluster.write(random.Random(2), is_compacted=True)
+        leader, expected = cluster.leader, cluster.content(cluster.leader)
+        cluster.compact(leader)
+        overwrite(cluster.segments(leader)[0], 0, bytes(1024))
+        with cluster.kill_images(leader) as images:
+            cluster.scrub(leader)
+            cluster.wait_until_whole(expected)
         assert "copying the compacted log" in caplog.text
-        assert ward.leader is not leader
-        assert ward.log(leader).first_dirty_offset == -1
+        assert cluster.leader is not leader
+        assert cluster.log(leader).first_dirty_offset == -1
         for image in images[:: len(images) // 3]:
-            ward.start_from(leader, image)
-            ward.scrub(leader)
-            ward.wait_until_whole(expected)
+            cluster.start_from(leader, image)
+            cluster.scrub(leader)
+            cluster.wait_until_whole(expected)
 
 
 @pytest.mark.parametrize(("size", "offset_of_old"), [(3, 3), (1, 2)], ids=["repaired", "skipped"])
 @pytest.mark.parametrize("field", ["last offset", "base offset", pytest.param("length", marks=pytest.mark.slow)])
 def test_coordinator_loses_at_most_the_damaged_commit(tmp_path, size, offset_of_old, field):
-    with Ward(tmp_path, size, **{"log.index.interval.bytes": "1"}) as ward:
-        ward.brokers.create_topic(TOPIC)
+    with Cluster(tmp_path, size, **{"log.index.interval.bytes": "1"}) as cluster:
+        cluster.brokers.create_topic(TOPIC)
         for group, offset in [("old", 2), ("old", 3), ("billing", 49), ("billing", 50)]:
-            commit(ward.brokers.bootstrap_servers, group, TOPIC, {0: offset})
-        node = ward.nodes.get(ward.brokers.coordinator("old"))
-        ward.nodes.stop(node)
-        flip_batch(ward.segments(node, GROUPS)[0], 1, field, 0x40)
-        ward.nodes.start(node)
+            commit(cluster.brokers.bootstrap_servers, group, TOPIC, {0: offset})
+        node = cluster.nodes.get(cluster.brokers.coordinator("old"))
+        cluster.nodes.stop(node)
+        flip_batch(cluster.segments(node, GROUPS)[0], 1, field, 0x40)
+        cluster.nodes.start(node)
         if size > 1:
-            ward.brokers.faults.move_coordinator("old", to=node.id)
-        assert ward.brokers.committed_offsets("billing") == {KEY: 50}
-        assert ward.brokers.committed_offsets("old") == {KEY: offset_of_old}
+            cluster.brokers.faults.move_coordinator("old", to=node.id)
+        assert cluster.brokers.committed_offsets("billing") == {KEY: 50}
+        assert cluster.brokers.committed_offsets("old") == {KEY: offset_of_old}

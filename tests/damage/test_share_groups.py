@@ -7,8 +7,8 @@ import pytest
 from confluent_kafka import KafkaException, ShareConsumer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
+from tests.damage.cluster import TOPIC, Cluster
 from tests.damage.harm import FIELDS, batches_in, flip
-from tests.damage.ward import TOPIC, Ward
 from tests.log.build import batch
 
 JOBS = 200
@@ -16,15 +16,15 @@ JOBS = 200
 
 @pytest.mark.parametrize(("number", "max_records"), [(-1, 500), (5, 10)], ids=["ends a segment", "ends a fetch"])
 def test_raised_base_offset_skips_no_job(tmp_path, number, max_records):
-    with Ward(tmp_path) as ward:
-        ward.brokers.create_topic(TOPIC, partitions=1, segment_bytes=3000)
-        ward.append([batch(1, timestamp=int(1000 * time.time()), value=b"%d" % job) for job in range(JOBS)])
+    with Cluster(tmp_path) as cluster:
+        cluster.brokers.create_topic(TOPIC, partitions=1, segment_bytes=3000)
+        cluster.append([batch(1, timestamp=int(1000 * time.time()), value=b"%d" % job) for job in range(JOBS)])
         entry = ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)
         group = ConfigResource("group", "g", incremental_configs=[entry])
-        ward.admin.incremental_alter_configs([group])[group].result(30)
-        segment, done = ward.segments(ward.leader)[0], set()
+        cluster.admin.incremental_alter_configs([group])[group].result(30)
+        segment, done = cluster.segments(cluster.leader)[0], set()
         flip(segment, batches_in(segment)[number].position + FIELDS["base offset"][-1], 0x80)
-        options = {"bootstrap.servers": ward.brokers.bootstrap_servers, "group.id": "g"}
+        options = {"bootstrap.servers": cluster.brokers.bootstrap_servers, "group.id": "g"}
         with closing(ShareConsumer({**options, "max.poll.records": max_records})) as consumer:
             consumer.subscribe([TOPIC])
 
@@ -33,5 +33,5 @@ def test_raised_base_offset_skips_no_job(tmp_path, number, max_records):
                     done.update(int(each.value()) for each in consumer.poll(0.1) if not each.error())
                 return JOBS - 1 in done
 
-            ward.wait(work, "the last job")
+            cluster.wait(work, "the last job")
         assert done == set(range(JOBS))

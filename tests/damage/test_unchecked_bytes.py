@@ -10,7 +10,7 @@ from kstore.errors import CorruptRecordError
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
-from kstore.log.segment.hole import Hole
+from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_offsets, write_offsets
 from tests.damage.harm import FIELDS, batches_in, flip
 from tests.log.build import NOW, TP, append, batch, marker, open_log
@@ -51,7 +51,7 @@ def test_read_skips_no_offsets_because_of_damage(tmp_path, number, field, mask, 
     with closing(open_log(tmp_path)) as log:
         with pytest.raises(CorruptRecordError):
             log.read(offset, 1000)
-        assert list(log.log_dir.suspects) == [(TP, 0)]
+        assert list(log.log_dir.to_check) == [(TP, 0)]
 
 
 @pytest.mark.parametrize("number", [0, 4, 9])
@@ -64,7 +64,7 @@ def test_damaged_log_is_not_compacted(tmp_path, field, number):
     with closing(open_log(tmp_path, config)) as log:
         log.update_high_watermark(log.log_end_offset)
         LogCleaner({TP: log}, CleanerConfig()).run_due(NOW)
-        assert (TP, 0) in log.log_dir.suspects
+        assert (TP, 0) in log.log_dir.to_check
     assert segment.read_bytes() == before
 
 
@@ -94,7 +94,7 @@ def test_read_from_a_gap_before_a_hole_is_not_the_end_of_the_log(tmp_path):
     with closing(open_log(tmp_path)) as log:
         for offset in (0, 20, 30):
             size = log.append_as_follower(batch(base_offset=offset, leader_epoch=0)).size_in_bytes
-        log.segments.active.holes = (Hole(size, 2 * size, 20, 21, is_final=True),)
+        log.segments.active.health.damaged_ranges = (DamagedRange(size, 2 * size, 20, 21, is_final=True),)
         with pytest.raises(CorruptRecordError):
             log.read(10, 1000)
 

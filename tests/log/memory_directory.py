@@ -257,6 +257,8 @@ class MemoryCheck:
 
 
 class MemoryRecords:
+    is_missing = False
+
     """As FileRecords, over a MemoryFile."""
 
     def __init__(self, directory: MemoryDirectory, name: str, file: MemoryFile) -> None:

@@ -167,7 +167,7 @@ def verify(root: str) -> int:
     check = DirectoriesCheck(findings, Progress("", 0, enabled=False))
     check.read_metadata(root)
     check.run(root)
-    return findings.damage + findings.notices  # a hole before the last batch may have been left by compaction
+    return findings.damage + findings.notices  # a damaged range before the last batch may have been left by compaction
 
 
 def check(scratch: Scratch, damage: Damage) -> None:

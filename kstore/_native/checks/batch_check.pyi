@@ -18,9 +18,10 @@ class Stretch:
 class BatchCheck:
     next_offset: int
     gaps: int
+    last_gap_offset: int
     complete_offset: int
     emptied_offset: int
-    holes: list[Stretch]
+    damaged_ranges: list[Stretch]
     runs: list[Stretch]
     aborts: list[tuple[int, int, int, int]]
     def __init__(

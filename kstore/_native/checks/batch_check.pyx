@@ -3,7 +3,7 @@
 Offsets increase and belong to the segment. Compaction may leave gaps between them. A changed base offset therefore
 shows as an overlap with a neighbour, unless it has moved within such a gap.
 
-The check collects what `log/checks` judges: holes, runs of leader epochs, and aborted transactions.
+The check collects what `log/checks` judges: damaged ranges, runs of leader epochs, and aborted transactions.
 """
 
 cimport cython
@@ -41,7 +41,7 @@ cdef enum:
 cdef class Stretch:
     """The bytes from `position` to `end`, which have or should have the offsets from `first_offset` to `end_offset`.
 
-    A hole has no `batches`. Those of a run have one leader `epoch`.
+    A damaged range has no `batches`. Those of a run have one leader `epoch`.
     """
 
     cdef readonly int64_t position, end, first_offset, end_offset, batches
@@ -56,7 +56,8 @@ cdef class BatchCheck:
     `open_txns` maps producer ids to the first offsets of their transactions, oldest first, and is kept up to date.
 
     `aborts` has a tuple for each abort marker: producer id, first offset or -1, the marker's offset, and the first
-    offset of the transactions that stay open or -1. `gaps` counts missing offsets between two sound batches.
+    offset of the transactions that stay open or -1. `gaps` counts missing offsets between two sound batches,
+    the highest of which is `last_gap_offset`.
     `emptied_offset` follows the last empty batch, which may stand for records and markers that an operator gave up.
     """
 
@@ -66,12 +67,12 @@ cdef class BatchCheck:
     cdef object epoch_starts
     cdef int64_t next_epoch_start
     cdef dict open_txns
-    # The hole or the run that the last bytes belong to.
-    cdef Stretch hole, run
+    # The damaged range or the run that the last bytes belong to.
+    cdef Stretch damaged, run
     # The position and the base offset of the last sound batch, and the end of the offsets before it.
     cdef int64_t last_position, last_base_offset, previous_offset
-    cdef readonly int64_t next_offset, gaps, emptied_offset
-    cdef readonly list holes, runs, aborts
+    cdef readonly int64_t next_offset, gaps, last_gap_offset, emptied_offset
+    cdef readonly list damaged_ranges, runs, aborts
 
     def __init__(self, base_offset, end_offset, report, *, indexes=(), epoch_starts=(), open_txns=None):
         self.base_offset = self.next_offset = self.last_base_offset = self.previous_offset = base_offset
@@ -80,7 +81,7 @@ cdef class BatchCheck:
         self.indexes = tuple(indexes)
         self.epoch_starts = iter(epoch_starts)
         self.open_txns = {} if open_txns is None else open_txns
-        self.holes, self.runs, self.aborts = [], [], []
+        self.damaged_ranges, self.runs, self.aborts = [], [], []
 
     @property
     def complete_offset(self):
@@ -112,13 +113,13 @@ cdef class BatchCheck:
 
     cpdef skip(self, int64_t position, int64_t end):
         """Takes bytes that are no sound batch."""
-        if self.hole is None:
-            self.hole = Stretch()
-            self.hole.position, self.hole.first_offset = position, self.next_offset
-            self.holes.append(self.hole)
-        self.hole.end, self.hole.end_offset = end, self.end_offset
+        if self.damaged is None:
+            self.damaged = Stretch()
+            self.damaged.position, self.damaged.first_offset = position, self.next_offset
+            self.damaged_ranges.append(self.damaged)
+        self.damaged.end, self.damaged.end_offset = end, self.end_offset
         self.run = None
-        self.open_txns.clear()  # Their markers may be in the hole.
+        self.open_txns.clear()  # Their markers may be in the damaged range.
         for index in self.indexes:
             index._skip(position, max(end, position + 1))
 
@@ -130,10 +131,11 @@ cdef class BatchCheck:
             if not self.judge_offsets(first, last, position):
                 self.skip(position, position + size)
                 return False
-        if self.hole is not None:
-            self.hole.end_offset, self.hole = first, None
+        if self.damaged is not None:
+            self.damaged.end_offset, self.damaged = first, None
         elif first > self.next_offset and position:
             self.gaps += 1
+            self.last_gap_offset = first - 1
         self.last_position, self.last_base_offset, self.previous_offset = position, first, self.next_offset
         self.next_offset = last + 1
         self.extend_run(ks_load32(p + KS_BATCH_LEADER_EPOCH), position + size)
@@ -163,16 +165,16 @@ cdef class BatchCheck:
         return is_sound
 
     cdef int take_back(self, int64_t end) except -1:
-        """Makes the last sound batch a part of a hole."""
+        """Makes the last sound batch a part of a damaged range."""
         cdef Stretch run = self.runs[len(self.runs) - 1]
         run.end, run.end_offset, run.batches = self.last_position, self.previous_offset, run.batches - 1
         if not run.batches:
             self.runs.pop()
-        if self.hole is not None:
-            self.holes.pop()
-        before = self.holes[len(self.holes) - 1] if self.holes else None
-        self.hole = before if before is not None and before.end == self.last_position else None
-        if self.hole is None and self.last_position > 0:
+        if self.damaged is not None:
+            self.damaged_ranges.pop()
+        before = self.damaged_ranges[len(self.damaged_ranges) - 1] if self.damaged_ranges else None
+        self.damaged = before if before is not None and before.end == self.last_position else None
+        if self.damaged is None and self.last_position > 0:
             self.gaps -= 1
         self.next_offset = self.last_base_offset = self.previous_offset
         self.skip(self.last_position, end)

@@ -12,7 +12,7 @@ cdef class FlushJobCore:
     cdef public int64_t changes
     cdef public object epochs
     cdef public object checkpoints
-    cdef public object cut_segment
+    cdef public object truncated_segment
     cdef public object cold_file
     cdef public int64_t obsolete_snapshot
     cdef public object sealed

@@ -22,7 +22,7 @@ class FlushJobCore:
     changes: int
     epochs: EpochWrite | None
     checkpoints: Sequence[Replacement]
-    cut_segment: Segment | None
+    truncated_segment: Segment | None
     cold_file: FileRecords | None
     obsolete_snapshot: int
     sealed: Sequence[Segment]

@@ -100,7 +100,7 @@ def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is
     if durability.sealed:
         job.sealed, durability.sealed = durability.sealed, []
     if closing:
-        job.cut_segment = durability.cut_segment  # It is the active segment, which this job syncs.
+        job.truncated_segment = durability.truncated_segment  # It is the active segment, which this job syncs.
         job.epochs = epochs.begin_last_write(end_offset)
     elif epochs.dirty or epochs._writes:
         job.epochs = epochs.begin_write(end_offset)
@@ -115,8 +115,11 @@ def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
     if job.error is not None:
         log.durability.sealed[:0] = job.sealed
         log.producer_state.snapshots.unsynced[:0] = job.snapshots
-    if job.error is not None or job.epochs is not None or job.cut_segment is not None:
+    if job.error is not None or job.epochs is not None or job.truncated_segment is not None:
         log.complete_sync(job)
+    for records in job.records:
+        if records.is_missing:
+            log.on_missing_file(records)
     log.last_flush_ms = now_ms
     if job.truncations == log._truncations and job.offset > log.recovery_point:
         log.recovery_point = min(job.offset, log.log_end_offset)

@@ -687,7 +687,7 @@ cdef class LogCore:
             start = batch.position
             wanted = max(max_bytes, <int64_t>batch.size) if min_one_message else max_bytes
             size = min((bound.position if segment is bound.segment else segment.size) - start, wanted)
-            if segment.holes:
+            if segment.health.damaged_ranges:
                 size = min(size, <int64_t>segment.sound_end(start) - start)
             if size <= 0:
                 break

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import NamedTuple, Protocol
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch, iter_batches
+from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.checksum import crc32c
 from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
@@ -192,3 +193,27 @@ def find_batch(records: Readable, position: int, offsets: range = range(LONG_MAX
             at = chunk.find(2, at + 1)
         position += CHUNK
     return -1
+
+
+def feed_sound_batches(records: Readable, check: BatchCheck, end: int) -> int:
+    """Feeds the batches before position `end`, up to the first that is incomplete or has a wrong CRC. Returns their
+    size."""
+    position = 0
+    while position < end:
+        if not (size := check.feed(records.read(position, min(CHUNK, end - position)), position)):
+            large = read_at(records, position)
+            if not (isinstance(large, RecordBatch) and (size := check.feed(large.memoryview(), position))):
+                break
+        position += size
+    return position
+
+
+def is_torn_end(records: Readable, position: int, next_offset: int) -> bool:
+    """True for preallocated space and for the start of a batch. A damaged length would hide acknowledged records."""
+    remaining = records.size_in_bytes - position
+    if remaining < HEADER_SIZE or is_zero(records, position):
+        return True
+    _, length, _, _ = HEAD.unpack(records.read(position, HEAD.size))
+    if LOG_OVERHEAD + length <= remaining or is_large_batch(records, position, remaining):
+        return False
+    return find_batch(records, position + HEADER_SIZE, range(next_offset + 1, next_offset + 2**31)) < 0

@@ -1,21 +1,34 @@
 """The reaction of a log to damage: it asks for a check, and reads pass over no bytes that were not checked."""
 
+import errno
+import os
+from contextlib import suppress
+
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.chunks import check_chunk
-from kstore.errors import CorruptRecordError, KafkaError, NotCachedError, UnsupportedForMessageFormatError
+from kstore.errors import (
+    CorruptRecordError,
+    KafkaError,
+    KafkaStorageError,
+    NotCachedError,
+    UnsupportedForMessageFormatError,
+)
 from kstore.log.partition.log_state import LogState
-from kstore.log.segment.hole import AwaitsRepairError, Hole, LostRecordsError, MayBeCutError
+from kstore.log.segment.damaged_range import AwaitsRepairError, DamagedRange, LostRecordsError, UnjudgedGapError
+from kstore.log.segment.gap_verdict import may_be_compacted
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segment_reader import BatchPosition
+from kstore.log.storage.directory import LOG_SUFFIX, offset_of
+from kstore.log.storage.files import Directory, RecordsFile
 
 # The most bytes before a gap that a read checks. Usually the last index entry is a few KB away.
 MAX_CHECKED_BYTES = 4 << 20
 
 
-def suspect(log: LogState, offset: int | None = None) -> None:
+def request_check(log: LogState, offset: int | None = None) -> None:
     """Asks for a check of the segment with this offset, or of all segments."""
     for segment in log.segments if offset is None else [log.segments.floor(offset) or log.segments.first]:
-        log.log_dir.suspect(log.topic_partition, segment.base_offset)
+        log.log_dir.request_check(log.topic_partition, segment.base_offset)
 
 
 def on_failed_read(log: LogState, offset: int, error: KafkaError) -> KafkaError:
@@ -27,14 +40,14 @@ def on_failed_read(log: LogState, offset: int, error: KafkaError) -> KafkaError:
         if error.position is not None and segment.holds_old_message(error.position):
             return error
         error = segment.corruption_error(error, error.position)
-    suspect(log, offset)
+    request_check(log, offset)
     return AwaitsRepairError(str(error)) if log.log_dir.is_in_cluster else error
 
 
-def hole_at(log: LogState, offset: int) -> Hole | None:
+def damage_at(log: LogState, offset: int) -> DamagedRange | None:
     segment = log.segments.floor(offset)
-    holes = () if segment is None else segment.holes
-    return next((hole for hole in holes if hole.first_offset <= offset < hole.end_offset), None)
+    damaged_ranges = () if segment is None else segment.damaged_ranges
+    return next((damaged for damaged in damaged_ranges if damaged.first_offset <= offset < damaged.end_offset), None)
 
 
 def end_of(log: LogState, segment: Segment) -> int:
@@ -43,9 +56,43 @@ def end_of(log: LogState, segment: Segment) -> int:
     return log.log_end_offset if following is None else following.base_offset
 
 
-def may_have_gaps(log: LogState, segment: Segment) -> bool:
+def may_have_gaps(log: LogState, segment: Segment, *, has_inner_gaps: bool = False) -> bool:
     """True if compaction is known to explain missing offsets. A copy of a log that was once compacted has them too."""
-    return log.config.compact or segment.base_offset < log.first_dirty_offset
+    return may_be_compacted(
+        is_compacted=log.config.compact or None,
+        first_offset=segment.base_offset,
+        clean_offset=log.first_dirty_offset,
+        has_inner_gaps=has_inner_gaps,
+    )
+
+
+def on_missing_file(log: LogState, records: RecordsFile) -> None:
+    """A flush has not found the name of its file. Raises KafkaStorageError if that was the active segment."""
+    segment = next((each for each in log.segments if each.records_if_open is records), None)
+    if segment is None or log.directory.is_deleted:
+        return
+    bases = [offset_of(name) for name in _names_if_present(log.directory) if name.endswith(LOG_SUFFIX)]
+    if segment.base_offset in bases or (not os.path.isdir(log.directory.path) and os.fstat(records.fileno()).st_nlink):
+        return  # The directory has another name now.
+    if segment is log._active and max(bases, default=-1) < segment.base_offset:
+        raise on_active_segment_removed(log)
+    request_check(log, segment.base_offset)
+
+
+def _names_if_present(directory: Directory) -> list[str]:
+    try:
+        return directory.names()
+    except OSError:
+        return []
+
+
+def on_active_segment_removed(log: LogState) -> KafkaStorageError:
+    """Appends would go on into a file without a name. The next start counts as one that lost data."""
+    with suppress(OSError):
+        log.log_dir.record_lost_batches()
+    path = f"{log.directory.path}/{log._active.file_names()[0]}"
+    error = FileNotFoundError(errno.ENOENT, "the active segment was removed, and its records are lost", path)
+    return log.log_dir.fail(f"flushing {log.topic_partition}", error)
 
 
 def check_gap(log: LogState, segment: Segment, offset: int, found: BatchPosition | None, wait: bool) -> None:
@@ -54,22 +101,22 @@ def check_gap(log: LogState, segment: Segment, offset: int, found: BatchPosition
     Raises CorruptRecordError, AwaitsRepairError, OSError, and without `wait` NotCachedError.
     """
     try:
-        if not segment.holes:  # Otherwise all its other batches were checked.
+        if not segment.damaged_ranges:  # Otherwise all its other batches were checked.
             _check_before(segment, offset, segment.size if found is None else found.position, wait)
             _check_after(log, segment, found, wait)
     except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
         raise on_failed_read(log, segment.base_offset, segment.corruption_error(error)) from error
-    may_be_cut = found is None and segment is not log._active and not segment.is_end_checked
-    if may_be_cut and log.log_dir.is_in_cluster and not may_have_gaps(log, segment):
-        if not segment.has_doubts:
-            suspect(log, segment.base_offset)
-        raise MayBeCutError(f"{log.topic_partition}: segment {segment.base_offset} ends before offset {offset}")
+    is_unjudged = found is None and segment is not log._active and not segment.health.is_end_judged
+    if is_unjudged and log.log_dir.is_in_cluster and not may_have_gaps(log, segment):
+        if not segment.health.is_in_doubt:
+            request_check(log, segment.base_offset)
+        raise UnjudgedGapError(f"{log.topic_partition}: segment {segment.base_offset} ends before offset {offset}")
 
 
-def check_cut(log: LogState, segment: Segment, offset: int) -> None:
+def check_truncation(log: LogState, segment: Segment, offset: int) -> None:
     """Raises KafkaError if damage may make a truncation to `offset` remove earlier records. Raises OSError."""
     try:
-        found = None if hole_at(log, offset) else segment.translate_offset(offset)
+        found = None if damage_at(log, offset) else segment.translate_offset(offset)
         if found is not None and found.base_offset > offset:
             check_gap(log, segment, offset, found, wait=True)
         elif found is not None and found.base_offset < offset and (batch := segment.records.read_batch(found.position)):

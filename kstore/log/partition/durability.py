@@ -17,7 +17,6 @@ class Durability:
     __slots__ = (
         "changes",
         "checkpoints",
-        "cut_segment",
         "end_offset",
         "has_copy_mark",
         "has_stale_epochs",
@@ -28,6 +27,7 @@ class Durability:
         "sealed",
         "synced",
         "topic_id_file",
+        "truncated_segment",
         "txn_index_base",
     )
 
@@ -57,7 +57,7 @@ class Durability:
         # True if an append waits until the epoch file has lost the entries of truncated records.
         self.has_stale_epochs = False
         # The segment of the last truncation, until it is synced. Appends wait for that.
-        self.cut_segment: Segment | None = None
+        self.truncated_segment: Segment | None = None
         # Lowered checkpoints that a truncation waits for.
         self.checkpoints: list[Replacement] = []
 

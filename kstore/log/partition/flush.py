@@ -8,10 +8,11 @@ from contextlib import suppress
 
 from kstore._native.log.flush import begin_flush, complete_flush
 from kstore.errors import DiskWaitError
+from kstore.log.file_table import PARTITION_METADATA, TRUNCATION_MARK
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
-from kstore.log.storage.directory import LOG_SUFFIX, PARTITION_METADATA, SWAP_SUFFIX, TRUNCATION_MARK
+from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX
 
 
 def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
@@ -98,7 +99,7 @@ def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | Non
     job.cold_file = log.cold_file
     if with_new_epochs or durability.has_stale_epochs:
         job.epochs = log.leader_epoch_cache.begin_write(log.log_end_offset, is_stale=durability.has_stale_epochs)
-    cut = job.cut_segment = durability.cut_segment
+    cut = job.truncated_segment = durability.truncated_segment
     if cut is not None and log.segments.get(cut.base_offset) is cut:
         # Sync the truncation, or a power loss could bring old records back beside new segments and new epochs.
         try:
@@ -122,8 +123,8 @@ def complete_sync(log: LogState, job: FlushJob) -> None:
         log.on_end_warmed()
     if job.epochs is not None:
         log.leader_epoch_cache.complete_write(job.epochs)
-    if job.cut_segment is not None and job.truncations == log._truncations:
-        log.durability.cut_segment = None
+    if job.truncated_segment is not None and job.truncations == log._truncations:
+        log.durability.truncated_segment = None
         with suppress(OSError):  # A mark that stays costs the next start one fsync.
             log.directory.delete(TRUNCATION_MARK)
 
@@ -153,7 +154,7 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     if epochs.has_stale_entries(log.log_end_offset):
         durability.has_stale_epochs = True
         wait_for_disk(log, wait)
-    elif durability.is_blocking or durability.cut_segment is not None:
+    elif durability.is_blocking or durability.truncated_segment is not None:
         wait_for_disk(log, wait)
     log._unsynced = False
     if epochs.dirty:

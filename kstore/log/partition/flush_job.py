@@ -1,9 +1,7 @@
 """The rare steps of a flush that wait for the disk. They may run in any thread (`_native/log/flush.pyx`)."""
 
 from kstore._native.log.flush import FlushJobCore
-from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
-from kstore.log.storage.copy_mark import COPY_FILE
-from kstore.log.storage.directory import PARTITION_METADATA
+from kstore.log.file_table import COPY_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
 

@@ -8,9 +8,11 @@ leader keeps its log, because no better one was elected (rule complete-data).
 
 import logging
 
+from kstore.log.file_table import COPY_FILE, GAP_FILE
+from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.storage.checkpoint_file import INT_MAX
-from kstore.log.storage.copy_mark import COPY_FILE, CopyMark
+from kstore.log.storage.copy_mark import CopyMark
 from kstore.log.storage.directory import (
     DELETED_SUFFIX,
     INDEX_SUFFIXES,
@@ -25,7 +27,6 @@ from kstore.model import NO_LEADER
 
 logger = logging.getLogger(__name__)
 
-GAP_FILE = ".kstore_gap"
 NO_GAP = -1
 
 
@@ -72,12 +73,22 @@ def mark_gap(directory: Directory, names: list[str], removed: list[int]) -> int:
     return min(marked, default=NO_GAP)
 
 
-def find_gap(options: LoadOptions, names: list[str]) -> int:
+def removed_head(options: LoadOptions, epochs: list[EpochEntry], first_base_offset: int) -> list[int]:
+    """The former start of a log whose oldest segments were removed with their indexes, or nothing.
+
+    A clean stop stores the start as that of the first epoch. After a crash, retention may explain the difference.
+    """
+    if not options.clean_shutdown or not epochs:
+        return []
+    start_offset = max(epochs[0].start_offset, options.log_start_offset)
+    return [start_offset] if start_offset < first_base_offset else []
+
+
+def find_gap(options: LoadOptions, names: list[str], removed: list[int]) -> int:
     """Reports removed segments as a loss, and returns the offset of the first gap if it is to be repaired.
 
     Raises OSError.
     """
-    removed = lost_segments(options.directory, names, options.log_start_offset)
     if removed:
         logger.error("%s: records are lost, segments were removed, base_offsets=%s", options.topic_partition, removed)
     if removed or (options.marks_gap and GAP_FILE in names):

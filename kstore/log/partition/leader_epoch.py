@@ -14,13 +14,8 @@ from functools import lru_cache
 from typing import NamedTuple, Protocol
 
 from kstore._native.log.fields import LeaderEpochCacheCore
-from kstore.log.storage.checkpoint_file import (
-    INT_MAX,
-    LEADER_EPOCH_CHECKPOINT,
-    format_entries,
-    parse_entries,
-    parse_numbers,
-)
+from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT
+from kstore.log.storage.checkpoint_file import INT_MAX, format_entries, parse_entries, parse_numbers
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Header
 from kstore.model import LONG_MAX

@@ -13,7 +13,14 @@ from typing import NamedTuple
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
-from kstore.log.partition.gaps import find_gap
+from kstore.log.file_table import (
+    CLEANER_NOTES_FILE,
+    COPY_FILE,
+    LEADER_EPOCH_CHECKPOINT,
+    PARTITION_METADATA,
+    TRUNCATION_MARK,
+)
+from kstore.log.partition.gaps import find_gap, lost_segments, removed_head
 from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.recovery import Recovery, SegmentOverflowError
@@ -24,17 +31,14 @@ from kstore.log.segment.segment import Segment, create_segment, roll_jitter
 from kstore.log.segment.segment_split import split_segment
 from kstore.log.segment.segments import Segments
 from kstore.log.segment.swaps import end_reindex, finish_interrupted_work, to_reindex
-from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, read_notes
-from kstore.log.storage.copy_mark import COPY_FILE, SETTLED_FILE, CopyMark, read_copy_mark
+from kstore.log.storage.copy_mark import CopyMark, read_copy_mark
 from kstore.log.storage.directory import (
-    CLEANER_NOTES_FILE,
     INDEX_SUFFIXES,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
-    PARTITION_METADATA,
     TIME_INDEX_SUFFIX,
-    TRUNCATION_MARK,
     TXN_INDEX_SUFFIX,
     offset_of,
     parse_partition_metadata,
@@ -63,7 +67,6 @@ class LoadedLog(NamedTuple):
     has_unsynced_truncation: bool
     gap_offset: int
     copy_mark: CopyMark | None
-    is_settled: bool
     doubtful_gaps: tuple[range, ...]
 
 
@@ -83,7 +86,8 @@ def load(options: LoadOptions) -> LoadedLog:
 def _load_once(options: LoadOptions) -> LoadedLog:
     directory, now_ms = options.directory, options.now_ms
     found = directory.names()
-    gap_offset = find_gap(options, found)
+    removed = lost_segments(directory, found, options.log_start_offset)
+    gap_offset = find_gap(options, found, removed)
     names = finish_interrupted_work(directory, found)
     segments, damaged = _load_segments(directory, names, options.config, now_ms)
     if reindexed := to_reindex(directory, names):
@@ -93,6 +97,8 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         options.topic_partition, directory, expiration_ms=options.producer_id_expiration_ms, names=names
     )
     epochs = _load_leader_epochs(options, segments)
+    if not (removed or is_new) and (head := removed_head(options, epochs.entries, segments.first.base_offset)):
+        gap_offset = find_gap(options, found, head)
     recovery = Recovery(options, segments, state, epochs)
 
     log_start_offset = log_end_offset = options.log_start_offset
@@ -148,7 +154,6 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         TRUNCATION_MARK in (directory.names() if recovery.has_run else names),
         gap_offset,
         read_copy_mark(directory) if COPY_FILE in names or options.log_dir.has_lost_batches else None,
-        SETTLED_FILE in names,
         recovery.doubtful_gaps,
     )
 

@@ -10,6 +10,7 @@ from threading import Lock
 from kstore._native.log.log import LogCore
 from kstore.errors import OffsetOutOfRangeError
 from kstore.log.config import LogConfig
+from kstore.log.file_table import LOG_START_OFFSET_CHECKPOINT
 from kstore.log.partition.append import AppendRules
 from kstore.log.partition.durability import Durability
 from kstore.log.partition.leader_epoch import EpochEndOffset
@@ -17,7 +18,6 @@ from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
 from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.segment.segment import Segment
-from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT
 from kstore.model import LONG_MAX
 
 
@@ -33,7 +33,6 @@ class LogState(LogCore):
         "future_segments",
         "gap_offset",
         "generation",
-        "is_settled",
         "last_flush_ms",
         "recovered_from_crash",
         "rewrite_lock",
@@ -99,8 +98,6 @@ class LogState(LogCore):
         # Set while a follower lacks a part of the old records (rule one-source).
         self.copy_mark = loaded.copy_mark
         self.durability.has_copy_mark = loaded.copy_mark is not None
-        # True if the directory has `.kstore_settled`.
-        self.is_settled = loaded.is_settled
         # How often the log began again in this process. A future replica has the number of the records that it copies.
         self.generation = 0
 

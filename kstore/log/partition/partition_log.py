@@ -14,11 +14,21 @@ from kstore._native.log.flush import begin_flush, complete_flush
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.errors import CorruptRecordError, InconsistentTopicIdError, KafkaStorageError, NotCachedError
 from kstore.log.config import LogConfig
+from kstore.log.file_table import (
+    CLEANER_OFFSET_CHECKPOINT,
+    COPY_FILE,
+    GAP_FILE,
+    HIGH_WATERMARK_CHECKPOINT,
+    LOG_START_OFFSET_CHECKPOINT,
+    PARTITION_METADATA,
+    RECOVERY_POINT_CHECKPOINT,
+    REMOVED_TOMBSTONE_FILE,
+)
 from kstore.log.partition import damage, flush, log_reader, rolling
 from kstore.log.partition.damage import UnexpectedAppendOffsetError
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
-from kstore.log.partition.gaps import GAP_FILE, NO_GAP
+from kstore.log.partition.gaps import NO_GAP
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import load
 from kstore.log.partition.log_state import LogState
@@ -27,23 +37,10 @@ from kstore.log.producers.producer_replay import rebuild_producer_state, take_sn
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.log.segment.swaps import withdraw_swaps
-from kstore.log.storage.checkpoint_file import (
-    CLEANER_OFFSET_CHECKPOINT,
-    HIGH_WATERMARK_CHECKPOINT,
-    LOG_START_OFFSET_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT,
-)
 from kstore.log.storage.cleaner_notes import NO_NOTES, CleanerNotes, write_notes
-from kstore.log.storage.copy_mark import COPY_FILE, SETTLED_FILE, CopyMark
+from kstore.log.storage.copy_mark import CopyMark
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.directory import (
-    DELETED_SUFFIX,
-    PARTITION_METADATA,
-    REMOVED_TOMBSTONE_FILE,
-    SWAP_SUFFIX,
-    DiskDirectory,
-    format_partition_metadata,
-)
+from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirectory, format_partition_metadata
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
@@ -77,10 +74,12 @@ class PartitionLog(LogState):
 
     check_gap = damage.check_gap
     end_of = damage.end_of
-    hole_at = damage.hole_at
+    damage_at = damage.damage_at
     may_have_gaps = damage.may_have_gaps
+    on_active_segment_removed = damage.on_active_segment_removed
+    on_missing_file = damage.on_missing_file
     on_failed_read = damage.on_failed_read
-    suspect = damage.suspect
+    request_check = damage.request_check
 
     wrong_offset_error = damage.wrong_offset_error
     postpone_roll = rolling.postpone_roll
@@ -145,7 +144,7 @@ class PartitionLog(LogState):
             # A process that was killed may not have synced the files that it created.
             log.durability.require_own_name(log_dir)
         if loaded.has_unsynced_truncation:
-            log.durability.cut_segment = log._active
+            log.durability.truncated_segment = log._active
         if loaded.is_new or loaded.has_unsynced_truncation:
             log_dir.unsynced_partitions[topic_partition] = None
         if topic_id is not None:
@@ -210,7 +209,6 @@ class PartitionLog(LogState):
         self.store_cleaner_notes(other.cleaner_notes)
         if removed_tombstone := other.directory.read_file(REMOVED_TOMBSTONE_FILE):
             self.directory.write_file(REMOVED_TOMBSTONE_FILE, removed_tombstone)
-        self.set_settled(other.is_settled)
         self.set_copy_mark(other.copy_mark)
         if self.copy_mark is not None:
             wait_for_disk(self, wait=True)
@@ -235,24 +233,10 @@ class PartitionLog(LogState):
         self.log_dir.unsynced_partitions[self.topic_partition] = None
         self._unsynced = True
 
-    def set_settled(self, is_settled: bool) -> None:
-        """Raises KafkaStorageError."""
-        if is_settled == self.is_settled:
-            return
-        try:
-            if is_settled:
-                self.directory.write_file(SETTLED_FILE, b"")
-            else:
-                self.directory.delete(SETTLED_FILE)
-        except OSError as error:
-            raise self.log_dir.io_error(f"marking the replica of {self.topic_partition}", error) from error
-        self.is_settled = is_settled
-        self.durability.on_names_changed()
-
-    def mark_cut(self, end_offset: int) -> None:
+    def require_full_copy(self, end_offset: int) -> None:
         """Notes that the log loses old records below `end_offset`. Raises KafkaStorageError."""
         mark = self.copy_mark
-        if self.config.compact and (mark is None or not mark.is_cut or mark.end_offset < end_offset):
+        if self.config.compact and (mark is None or not mark.needs_full_copy or mark.end_offset < end_offset):
             end_offset = max(end_offset, mark.end_offset if mark else 0)
             self.set_copy_mark(CopyMark(NO_LEADER, self.latest_epoch, end_offset))
 
@@ -280,7 +264,7 @@ class PartitionLog(LogState):
             self.on_segment_changed(segment)
 
     def on_segment_changed(self, segment: Segment) -> None:
-        """Takes a sealed segment that is new, or has other holes or files."""
+        """Takes a sealed segment that is new, or has other damaged ranges or files."""
         self.segments.add(segment)
         self._has_aborted |= segment.txn_index.exists
         self.reset_positions()
@@ -358,8 +342,8 @@ class PartitionLog(LogState):
         except OSError as error:
             raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
         for segment in segments:
-            if segment.is_time_confirmed is False and segment.checked_ms is None:
-                self.suspect(segment.base_offset)
+            if segment.is_time_confirmed is False and segment.health.checked_ms is None:
+                self.request_check(segment.base_offset)
         self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
         if not verdict.segments or self.log_dir.keeps_segments:
             return 0
@@ -471,7 +455,7 @@ class PartitionLog(LogState):
         if is_leader:
             logger.error("%s: leading without a removed segment, offset=%d", self.topic_partition, self.gap_offset)
         else:
-            self.mark_cut(max(self.high_watermark, self.gap_offset + 1))
+            self.require_full_copy(max(self.high_watermark, self.gap_offset + 1))
             self.truncate_to(self.gap_offset, now_ms=now_ms)
         self.directory.delete(GAP_FILE)
         self.directory.sync()
@@ -480,9 +464,9 @@ class PartitionLog(LogState):
     def truncate_to(self, offset: int, *, now_ms: int, wait: bool = True) -> bool:
         """Removes all records from `offset` on. False if there were none (rule truncation-point).
 
-        If `offset` is inside a batch or a hole, all of it goes. Raises KafkaStorageError, and CorruptRecordError with
-        nothing removed. Without `wait` it raises DiskWaitError if it needs an fsync; whole segments above `offset` may
-        be removed by then.
+        If `offset` is inside a batch or a damaged range, all of it goes. Raises KafkaStorageError, and
+        CorruptRecordError with nothing removed. Without `wait` it raises DiskWaitError if it needs an fsync; whole
+        segments above `offset` may be removed by then.
         """
         self.log_dir.check()
         if offset < 0:
@@ -495,12 +479,12 @@ class PartitionLog(LogState):
         if self.segments.first.base_offset > offset:
             self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
             return True
-        if (hole := self.hole_at(offset)) is not None:
-            offset = hole.first_offset
+        if (damaged := self.damage_at(offset)) is not None:
+            offset = damaged.first_offset
         survivor = self.segments.floor(offset)
         try:
             if survivor is not None:
-                damage.check_cut(self, survivor, offset)
+                damage.check_truncation(self, survivor, offset)
         except OSError as error:
             raise self.log_dir.io_error(f"truncating {self.topic_partition}", error) from error
         self._prepare_truncation(offset, min(offset, self.log_start_offset), wait)
@@ -525,6 +509,10 @@ class PartitionLog(LogState):
         """Ends the log at `offset`, in its last segment."""
         active = self._active = self.segments.active
         try:
+            if active.health.is_missing:
+                for name in set(active.file_names()).difference(self.directory.names()):
+                    self.directory.write_file(name, b"")
+                self.durability.on_names_changed()
             active.become_writable()
             active.truncate_to(offset, now_ms)
             active.set_roll_limits(self.config.segment_bytes, self.config.max_segment_ms)
@@ -599,7 +587,7 @@ class PartitionLog(LogState):
         self._unsynced = True  # The epoch file may have stale entries now.
         self.durability.on_names_changed()
         self.durability.txn_index_base = -1
-        self.durability.cut_segment = self._active
+        self.durability.truncated_segment = self._active
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)
@@ -662,8 +650,8 @@ class PartitionLog(LogState):
         self.durability.on_names_changed()
         if closed.durability.is_blocking:
             self.durability.require_identity()
-        if closed.durability.cut_segment is not None:
-            self.durability.cut_segment = self._active
+        if closed.durability.truncated_segment is not None:
+            self.durability.truncated_segment = self._active
         self.log_dir.unsynced_partitions[self.topic_partition] = None
         if job is not None:
             sealed = [self.segments.get(segment.base_offset) for segment in job.sealed]

@@ -20,6 +20,7 @@ from kstore.log.partition.load_options import LoadOptions
 from kstore.log.producers.producer_replay import load_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
+from kstore.log.segment.gap_verdict import may_be_compacted
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
 from kstore.log.storage.delay import Delay
@@ -122,7 +123,7 @@ class Recovery:
             if self._write_indexes(segment) and segment is not unflushed[-1]:
                 segment.become_sealed()
             following = unflushed[index + 1 :]
-            if not removed and not self._is_hole(end_offset, following):
+            if not removed and not self._has_lost_records(end_offset, following):
                 continue
             if following and following[0].base_offset <= log_start_offset:
                 # Remove the segments up to the gap and go on, because the missing records are below the log start.
@@ -151,7 +152,7 @@ class Recovery:
             return False
         return True
 
-    def _is_hole(self, end_offset: int, following: list[Segment]) -> bool:
+    def _has_lost_records(self, end_offset: int, following: list[Segment]) -> bool:
         """True if records are missing between `end_offset` and the next segment.
 
         A power loss may keep the name of a segment and lose the records before it. Compaction also removes offsets, but
@@ -159,7 +160,7 @@ class Recovery:
         """
         if not following or following[0].base_offset <= end_offset:
             return False
-        if self.config.compact or self._has_gaps:
+        if may_be_compacted(is_compacted=self.config.compact or None, has_inner_gaps=self._has_gaps):
             if self.log_dir.may_have_lost_pages:
                 self.doubtful_gaps += (range(end_offset, following[0].base_offset),)
             return False
@@ -240,7 +241,7 @@ class Recovery:
                 segment.truncate_at(position)
             else:
                 segment.is_time_confirmed = False
-                self.log_dir.suspect(self.topic_partition, segment.base_offset)
+                self.log_dir.request_check(self.topic_partition, segment.base_offset)
         return removed, next_offset
 
     def _next_odd_batch(self, segment: Segment, recovered: SegmentRecovery, headers: Iterator[Header]) -> Header | None:

@@ -32,7 +32,7 @@ def roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segmen
 
 def postpone_roll(log: LogState) -> bool:
     """True if a roll would wait for the disk. A background task then syncs the log."""
-    if log.durability.cut_segment is None:
+    if log.durability.truncated_segment is None:
         return False
     log.log_dir.unsynced_partitions[log.topic_partition] = None
     return True
@@ -49,7 +49,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
             f"{log.topic_partition}: cannot roll to offset {new_offset}, below the active segment's"
             f" {active.base_offset}"
         )
-    if log.durability.cut_segment is not None:
+    if log.durability.truncated_segment is not None:
         wait_for_disk(log, wait=True)
     try:
         active.records.trim()  # first, because only the last segment may end with zeros (rule mapped-append)

@@ -1,10 +1,10 @@
-"""Fills a hole with the very bytes that it had (rule exact-fit).
+"""Fills a damaged range with the very bytes that it had (rule exact-fit).
 
 Replicas compact at different times. So the batches of another copy fit only if they have a record for each offset, or
 if the damaged bytes still identify each of them. Otherwise a value could return without its tombstone.
 
-The bytes are written in place. That changes no sound byte and needs no copy of the segment, and after a crash the hole
-is only smaller.
+The bytes are written in place. That changes no sound byte and needs no copy of the segment, and after a crash the
+damaged range is only smaller.
 """
 
 import errno
@@ -16,9 +16,9 @@ from tempfile import SpooledTemporaryFile
 from kstore._native.batches.batch import RecordBatch
 from kstore.log.checks.direct_file import BLOCK, PIECE, DirectFile
 from kstore.log.checks.epochs import agrees
-from kstore.log.checks.survey import Subject
+from kstore.log.checks.scan import SegmentInfo
 from kstore.log.cleaner.cleaning.rewrite import MAX_SEGMENT_BYTES
-from kstore.log.segment.hole import Hole
+from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.segment_reader import CRC_END, CRC_POSITION
 from kstore.log.storage.directory import DELETED_SUFFIX
 
@@ -29,30 +29,31 @@ WITNESSES = (slice(8), slice(CRC_POSITION, CRC_END), slice(CRC_END, None))
 class Patch:
     """Collects checked and committed batches, from `next_offset` on. Methods raise OSError, and run in any thread.
 
-    With `is_dense` it wants a record for each offset, and otherwise only the batches that the hole identifies.
+    With `is_dense` it wants a record for each offset, and otherwise only the batches that the damaged range identifies.
     """
 
     def __init__(
-        self, subject: Subject, hole: Hole, log_start_offset: int, *, is_dense: bool, may_have_gaps: bool
+        self, info: SegmentInfo, damaged: DamagedRange, log_start_offset: int, *, is_dense: bool, may_have_gaps: bool
     ) -> None:
-        self._subject = subject
-        self._hole = hole
+        self._subject = info
+        self._damaged = damaged
         self._is_dense = is_dense
         self._may_have_gaps = may_have_gaps
-        self.path = subject.path()
-        self._file = DirectFile(self.path, lambda _: None)
-        self._batches = SpooledTemporaryFile(4 * PIECE, dir=subject.directory, suffix=DELETED_SUFFIX)  # noqa: SIM115
+        self.path = info.path()
+        self._file = None if is_dense else DirectFile(self.path, lambda _: None)
+        self._batches = SpooledTemporaryFile(4 * PIECE, dir=info.directory, suffix=DELETED_SUFFIX)  # noqa: SIM115
         self.first_offset = -1
-        self.next_offset = max(hole.first_offset, log_start_offset)
+        self.next_offset = max(damaged.first_offset, log_start_offset)
         self.size = 0
         self.has_markers = False
 
     @property
     def wants_more(self) -> bool:
-        return self.next_offset < self._hole.end_offset and (self._is_dense or self.size < self._hole.size)
+        return self.next_offset < self._damaged.end_offset and (self._is_dense or self.size < self._damaged.size)
 
     def add(self, batches: list[RecordBatch]) -> bool:
-        """Takes the batches of a read at `next_offset`. False if their copy cannot fill the rest of the hole."""
+        """Takes the batches of a read at `next_offset`. False if their copy cannot fill the rest of the damaged
+        range."""
         for batch in batches:
             if not self.wants_more:
                 break
@@ -66,31 +67,32 @@ class Patch:
         return bool(batches)
 
     def _belongs(self, batch: RecordBatch) -> bool:
-        lowest_offset = self.next_offset if self.size else self._hole.first_offset
-        if not lowest_offset <= batch.base_offset <= batch.last_offset < self._hole.end_offset:
+        lowest_offset = self.next_offset if self.size else self._damaged.first_offset
+        if not lowest_offset <= batch.base_offset <= batch.last_offset < self._damaged.end_offset:
             return False
         if self._is_dense and (batch.base_offset > self.next_offset or batch.count <= batch.last_offset_delta):
             return False
         return agrees(self._subject.epochs, batch.partition_leader_epoch, batch.last_offset)
 
     def _is_stored(self, batch: RecordBatch) -> bool:
-        stored, offered = self._file.read(self._hole.position + self.size, batch.size_in_bytes), batch.memoryview()
+        assert self._file is not None
+        stored, offered = self._file.read(self._damaged.position + self.size, batch.size_in_bytes), batch.memoryview()
         return sum(stored[part] == bytes(offered[part]) for part in WITNESSES) >= 2
 
     @property
     def position(self) -> int | None:
-        """The position of the batches, or None if they are not those of the hole."""
-        hole, spare = self._hole, self._hole.size - self.size
+        """The position of the batches, or None if they are not those of the damaged range."""
+        damaged, spare = self._damaged, self._damaged.size - self.size
         if self.wants_more or not self.size:
             return None
         if spare == 0:
-            return hole.position
+            return damaged.position
         if self._may_have_gaps or not self._is_dense:
             return None
         if spare > 0:  # The first batches may lie below the log start.
-            return hole.position + spare if self.first_offset > hole.first_offset else None
-        was_cut = hole.end == self._subject.size and self._subject.is_sealed
-        return hole.position if was_cut and hole.position + self.size <= MAX_SEGMENT_BYTES else None
+            return damaged.position + spare if self.first_offset > damaged.first_offset else None
+        was_cut = damaged.end == self._subject.size and self._subject.is_sealed
+        return damaged.position if was_cut and damaged.position + self.size <= MAX_SEGMENT_BYTES else None
 
     def content(self) -> Iterator[bytes]:
         self._batches.seek(0)
@@ -107,16 +109,19 @@ class Patch:
             position += len(piece)
 
     def close(self) -> None:
-        self._file.close()
+        if self._file is not None:
+            self._file.close()
         self._batches.close()
 
 
 class SegmentWriter:
     """Overwrites bytes of a segment. It keeps the file's time, by which retention may judge. Raises OSError."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, *, create: bool = False) -> None:
         self.path = path
-        self._descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW)
+        self._descriptor = os.open(
+            path, os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW | (os.O_CREAT | os.O_TRUNC) * create, 0o666
+        )
         self._status = os.fstat(self._descriptor)
 
     def write(self, piece: bytes, position: int) -> None:

@@ -12,6 +12,7 @@ harmless because the result is discarded. The files are closed when the warm-up 
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from copy import copy
 from typing import SupportsIndex, overload
 
 from kstore.errors import CorruptIndexError, KafkaStorageError, KstoreError
@@ -51,7 +52,7 @@ class WarmupSegment(Segment):
             suffix=segment.suffix,
         )
         self.txn_index = segment.txn_index
-        self.holes = segment.holes
+        self.health = copy(segment.health)
         self.is_time_confirmed = segment.is_time_confirmed
         self.max_timestamp = segment.max_timestamp
         self.max_timestamp_offset = segment.max_timestamp_offset
@@ -63,7 +64,7 @@ class WarmupSegment(Segment):
             records = self._records = self._directory.open_records(self._name(LOG_SUFFIX), writable=False)
         return records
 
-    def rebuild_suspect_indexes(self, reason: object, *, wait: bool = True) -> None:
+    def rebuild_unfit_indexes(self, reason: object, *, wait: bool = True) -> None:
         self.rebuild_indexes(reason, wait=wait)
 
     def rebuild_indexes(self, reason: object, *, wait: bool = True) -> tuple[OffsetIndexFile, TimeIndexFile]:

@@ -11,16 +11,12 @@ from functools import partial
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
+from kstore.log.file_table import TRUNCATION_MARK
 from kstore.log.segment import segment_reader
 from kstore.log.segment.segment_files import MAX_RELATIVE_OFFSET, NOT_LOADED, SegmentFiles
 from kstore.log.segment.segment_reader import is_time_of, leads_to
 from kstore.log.segment.transaction_index import AbortedTxn
-from kstore.log.storage.directory import (
-    LOG_SUFFIX,
-    OFFSET_INDEX_SUFFIX,
-    TIME_INDEX_SUFFIX,
-    TRUNCATION_MARK,
-)
+from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.model import LONG_MAX, NO_TIMESTAMP
@@ -129,18 +125,19 @@ class Segment(SegmentFiles):
         self.records.trim()  # Removes preallocated space.
         self.become_sealed()
 
-    def cut_position(self, offset: int) -> int:
-        """The size after a truncation to `offset`, which lies inside no hole. Raises CorruptRecordError, OSError."""
-        for hole in self.holes:
-            if hole.first_offset == offset:
-                return hole.position
+    def truncation_position(self, offset: int) -> int:
+        """The size after a truncation to `offset`, which lies inside no damaged range. Raises CorruptRecordError,
+        OSError."""
+        for damaged in self.damaged_ranges:
+            if damaged.first_offset == offset:
+                return damaged.position
         batch = self.translate_offset(offset)
         return self.size if batch is None else batch.position
 
     def truncate_to(self, offset: int, now_ms: int) -> int:
         """Removes all batches whose last offset is `offset` or higher. Returns the number of removed bytes."""
-        position = self.cut_position(offset)
-        self.holes = tuple(hole for hole in self.holes if hole.position < position)
+        position = self.truncation_position(offset)
+        self.health.on_truncated(position)
         self._rebuilt = False
         self.offset_index.truncate_to(offset)
         self.time_index.truncate_to(offset)

@@ -15,7 +15,8 @@ from contextlib import suppress
 
 from kstore._native.log.segment import SegmentCore
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
-from kstore.log.segment.hole import Hole
+from kstore.log.segment.damaged_range import DamagedRange
+from kstore.log.segment.health import SegmentHealth
 from kstore.log.segment.transaction_index import TransactionIndex
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
@@ -43,11 +44,8 @@ class SegmentFiles(SegmentCore):
         "_rolling_timestamp",
         "_segment_ms",
         "_writable",
-        "checked_ms",
         "created_ms",
-        "has_doubts",
-        "holes",
-        "is_end_checked",
+        "health",
         "is_removed",
         "is_time_confirmed",
         "max_index_bytes",
@@ -91,13 +89,7 @@ class SegmentFiles(SegmentCore):
         self.max_timestamp_offset = base_offset
         # False if the batches contradict that timestamp. None while only the time index has been read.
         self.is_time_confirmed: bool | None = True
-        # The known damage, in order, and the monotonic time of the last check.
-        self.holes: tuple[Hole, ...] = ()
-        self.checked_ms: int | None = None
-        # True while other replicas have to judge what a check has found.
-        self.has_doubts = False
-        # True once a check has judged the offsets that are missing before the next segment.
-        self.is_end_checked = False
+        self.health = SegmentHealth()
         # True once it is no part of its log. Any thread may ask.
         self.is_removed = False
         # Max timestamp of the first batch, from which `segment.ms` counts; -1 if the segment is empty.
@@ -114,6 +106,10 @@ class SegmentFiles(SegmentCore):
 
     def _name(self, kind: str) -> str:
         return file_name(self.base_offset, kind) + self.suffix
+
+    @property
+    def damaged_ranges(self) -> tuple[DamagedRange, ...]:
+        return self.health.damaged_ranges
 
     @property
     def records(self) -> RecordsFile:
@@ -189,7 +185,7 @@ class SegmentFiles(SegmentCore):
         self.flush_indexes()
         return offset_index, time_index
 
-    def rebuild_suspect_indexes(self, reason: object, *, wait: bool = True) -> None:
+    def rebuild_unfit_indexes(self, reason: object, *, wait: bool = True) -> None:
         """Rebuilds the indexes after an entry did not fit the log, unless the log itself is damaged.
 
         Then the indexes are kept, because they lead to the batches behind the damage, and CorruptRecordError or

@@ -48,18 +48,18 @@ def translate_offset(
     Raises CorruptRecordError if the bytes are not a batch or the last batch is torn, because None would send the
     reader to the next segment.
     """
-    found = (_find_between_holes if segment.holes else _find_batch)(segment, offset, start_position, wait)
+    found = (_find_between_damage if segment.damaged_ranges else _find_batch)(segment, offset, start_position, wait)
     return None if found is None else BatchPosition(*found)
 
 
-def _find_between_holes(
+def _find_between_damage(
     segment: SegmentFiles, offset: int, start_position: int, wait: bool
 ) -> tuple[int, int, int, int] | None:
-    for hole in segment.holes:
-        if hole.end_offset <= offset:
-            start_position = max(start_position, hole.end)
-        elif hole.first_offset <= offset:
-            raise hole.read_error(segment._directory.path)
+    for damaged in segment.damaged_ranges:
+        if damaged.end_offset <= offset:
+            start_position = max(start_position, damaged.end)
+        elif damaged.first_offset <= offset:
+            raise damaged.read_error(segment._directory.path)
     if start_position >= segment.size:
         return None
     entry_offset, position = segment._offsets(wait).lookup(offset, wait)
@@ -68,15 +68,15 @@ def _find_between_holes(
     ):
         start_position = position
     found = segment.records.search_for_offset(offset, start_position, wait=wait)
-    for hole in segment.holes:
-        if start_position < hole.end and (found is None or BatchPosition(*found).position >= hole.position):
-            raise hole.read_error(segment._directory.path)
+    for damaged in segment.damaged_ranges:
+        if start_position < damaged.end and (found is None or BatchPosition(*found).position >= damaged.position):
+            raise damaged.read_error(segment._directory.path)
     return found
 
 
 def sound_end(segment: SegmentFiles, position: int) -> int:
     """The end of the bytes that a read from `position` may return."""
-    return next((hole.position for hole in segment.holes if hole.end > position), segment.size)
+    return next((damaged.position for damaged in segment.damaged_ranges if damaged.end > position), segment.size)
 
 
 def _find_batch(
@@ -101,7 +101,7 @@ def _find_batch(
     if segment._rebuilt:
         raise segment.corruption_error(reason)
     # Rebuild the indexes and search again. The rebuild raises if the log is damaged and not the index.
-    segment.rebuild_suspect_indexes(reason, wait=wait)
+    segment.rebuild_unfit_indexes(reason, wait=wait)
     _, position = segment._offsets(wait).lookup(offset, wait)
     return segment.records.search_for_offset(offset, max(position, start_position), wait=wait)
 
@@ -185,12 +185,15 @@ def first_batch_timestamp(segment: SegmentFiles) -> int:
 def largest_timestamp(segment: SegmentFiles, *, wait: bool = True) -> int:
     """The timestamp for time-based retention.
 
-    It is the file's modification time if no record has a timestamp, and at least that while there is damage.
+    It is the file's modification time if no record has a timestamp, and at least that while there is damage. A segment
+    without its file counts as written when it was loaded.
     """
+    if segment.health.is_missing:
+        return max(segment.max_timestamp, segment.created_ms)
     timestamp = segment.load_max_timestamp(wait=wait)
     if segment.is_time_confirmed is None:
         segment.is_time_confirmed = _is_time_confirmed(segment, wait)
-    if timestamp >= 0 and segment.is_time_confirmed and not segment.holes:
+    if timestamp >= 0 and segment.is_time_confirmed and not segment.damaged_ranges:
         return timestamp
     return max(timestamp, segment._directory.modified_ms(segment._name(LOG_SUFFIX), wait=wait))
 
@@ -215,7 +218,7 @@ def find_offset_by_timestamp(
     """The first record from `start_offset` on whose timestamp is not below `timestamp`."""
     try:
         entry = segment._times(wait).lookup(timestamp, wait)
-        if entry[0] >= 0 and entry[1] >= start_offset and not segment.holes:
+        if entry[0] >= 0 and entry[1] >= start_offset and not segment.damaged_ranges:
             # Both indexes mostly have an entry for the same batch. The first read of the search then confirms both.
             _, position = segment._offsets(wait).lookup(entry[1], wait)
             return _found(
@@ -237,15 +240,15 @@ def _search_carefully(
     except CorruptIndexError as error:
         if segment._rebuilt:
             raise segment.corruption_error(error) from error
-        segment.rebuild_suspect_indexes(error, wait=wait)
+        segment.rebuild_unfit_indexes(error, wait=wait)
         _, entry_offset = segment._times(wait).lookup(timestamp, wait)
     batch = translate_offset(segment, max(entry_offset, start_offset), wait=wait)
     if batch is None:
         return None
     found = segment.records.search_for_timestamp(timestamp, batch.position, start_offset, wait=wait)
-    for hole in segment.holes:
-        if hole.end > batch.position and (found is None or found[1] >= hole.first_offset):
-            raise hole.read_error(segment._directory.path)
+    for damaged in segment.damaged_ranges:
+        if damaged.end > batch.position and (found is None or found[1] >= damaged.first_offset):
+            raise damaged.read_error(segment._directory.path)
     return _found(found)
 
 

@@ -7,17 +7,15 @@ because a segment that lacks its transaction index looks like one without aborte
 import logging
 from collections.abc import Callable
 
+from kstore.log.file_table import CLEANER_NOTES_FILE, PARTITION_METADATA, REINDEX_FILE, REMOVED_TOMBSTONE_FILE
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
-    CLEANER_FILES,
     DAMAGED_SUFFIX,
     DELETED_SUFFIX,
     INDEX_SUFFIXES,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
-    PARTITION_METADATA,
     READER_SUFFIXES,
-    REINDEX_FILE,
     SWAP_SUFFIX,
     file_name,
     offset_of,
@@ -38,7 +36,8 @@ PLAIN_SUFFIXES = (
     "checkpoint",
     PARTITION_METADATA,
     *READER_SUFFIXES,
-    *CLEANER_FILES,
+    CLEANER_NOTES_FILE,
+    REMOVED_TOMBSTONE_FILE,
 )
 
 

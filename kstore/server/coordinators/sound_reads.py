@@ -12,7 +12,7 @@ from kstore._native.checks.sound_part import sound_part
 from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptRecordError
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.segment.hole import AwaitsRepairError, LostRecordsError
+from kstore.log.segment.damaged_range import AwaitsRepairError, LostRecordsError
 
 logger = logging.getLogger(__name__)
 
@@ -39,11 +39,11 @@ async def sound_reads(
                 return  # Compaction has removed all batches up to the end.
             batches, next_offset = await loop.run_in_executor(None, _read, found.records, offset, end_offset)
             if next_offset == offset:
-                log.suspect(found.segment_base_offset)
+                log.request_check(found.segment_base_offset)
         except LostRecordsError as error:
-            logger.error("%s: %s are passed over, because they are damaged", log.topic_partition, error.hole)
+            logger.error("%s: %s are passed over, because they are damaged", log.topic_partition, error.damaged)
             on_lost()
-            offset = error.hole.end_offset
+            offset = error.damaged.end_offset
             continue
         except (AwaitsRepairError, CorruptRecordError):
             next_offset = offset

@@ -1,4 +1,5 @@
-"""Finds damaged data in the background, and repairs it from other replicas (docs/internals/healing.md).
+"""Finds damaged data in the background, and repairs it from other replicas (docs/damage.md).
 
-In dependency order: settings, workers, donors, small_files, history, treatment, case, healer, progress, scrub.
+In dependency order: settings, workers, reports, peer_replicas, small_files, history, segment_repair, log_repair,
+healer, progress, scrub.
 """

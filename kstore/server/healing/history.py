@@ -1,7 +1,7 @@
-"""Copies all old records of a compacted log from one replica, because none has the exact bytes of a hole.
+"""Copies all old records of a compacted log from one replica, because none has the exact bytes of a damaged range.
 
 The old segments stay in use until the copy is complete and a second reading has found the same batches. Otherwise the
-donor has compacted meanwhile, and the copy may have a value without its tombstone. Only a follower switches, because a
+peer has compacted meanwhile, and the copy may have a value without its tombstone. Only a follower switches, because a
 replica that copies from the leader must have one source (rules exact-fit and one-source).
 """
 
@@ -11,13 +11,13 @@ from hashlib import sha256
 
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch
 from kstore.log.cleaner.steps import RENAME, SWAP
+from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.repair.new_history import NewHistory
-from kstore.log.storage.checkpoint_file import CLEANER_OFFSET_CHECKPOINT
+from kstore.log.repair.log_replacement import LogReplacement
 from kstore.log.storage.cleaner_notes import NO_NOTES
 from kstore.log.storage.disk_space import FileSystemSize
 from kstore.server.context import Context
-from kstore.server.healing.donors import Donors, NotNowError
+from kstore.server.healing.peer_replicas import NotNowError, PeerReplicas
 from kstore.server.healing.workers import Workers
 
 POLL_S = 0.1
@@ -33,24 +33,24 @@ async def wait_until(is_true: Callable[[], bool], otherwise: str) -> None:
 
 
 class HistoryCopy:
-    def __init__(self, context: Context, workers: Workers, donors: Donors, log: PartitionLog) -> None:
+    def __init__(self, context: Context, workers: Workers, peers: PeerReplicas, log: PartitionLog) -> None:
         self._context = context
         self._workers = workers
-        self._donors = donors
+        self._peers = peers
         self._log = log
         self._start_offset = log.log_start_offset
-        self._history = NewHistory(log, context.clock.now_ms())
+        self._history = LogReplacement(log, context.clock.now_ms())
         self._require_current = workers.pace(log, self._history.old[0])
 
-    async def run(self, donor: int) -> None:
-        """Raises NotNowError, OutdatedError, LogTruncatedError, KafkaError, OSError."""
+    async def run(self, peer: int) -> None:
+        """Raises NotNowError, OutdatedError, CleaningAbortedError, KafkaError, OSError."""
         log, history, resigning = self._log, self._history, self._context.replicas.resigning
         disk = await self._workers.run(FileSystemSize, log.log_dir.path)
         if disk.available < 2 * log.size_in_bytes + disk.margin:
             raise NotNowError("the disk has no room for a copy of the log")
         try:
-            if await self._read_all(donor, history.add) != await self._read_all(donor, lambda _: None):
-                raise NotNowError(f"broker {donor} has compacted during the copy")
+            if await self._read_all(peer, history.add) != await self._read_all(peer, lambda _: None):
+                raise NotNowError(f"broker {peer} has compacted during the copy")
             resigning.add(log.topic_partition)
             await wait_until(self._is_follower, "no other replica has become the leader")
             # Open transactions know their positions in the old segments.
@@ -61,7 +61,7 @@ class HistoryCopy:
             resigning.discard(log.topic_partition)
             await self._workers.run(history.rewrite.close)
 
-    async def _read_all(self, donor: int, take: Callable[[list[RecordBatch]], None]) -> bytes:
+    async def _read_all(self, peer: int, take: Callable[[list[RecordBatch]], None]) -> bytes:
         """Returns a digest of the batch headers, which contain the CRCs."""
         digest, offset, end_offset = sha256(), self._start_offset, self._history.end_offset
 
@@ -71,7 +71,7 @@ class HistoryCopy:
             digest.update(b"".join(batch.memoryview()[:HEADER_SIZE] for batch in old))
             take(old)
 
-        while offset < end_offset and (batches := await self._donors.read(donor, offset, end_offset)):
+        while offset < end_offset and (batches := await self._peers.read(peer, offset, end_offset)):
             await self._workers.run(take_old, batches)
             offset = batches[-1].next_offset
         return digest.digest()
@@ -81,7 +81,7 @@ class HistoryCopy:
         return partition is not None and partition.leader is None
 
     async def _make_all_dirty(self) -> None:
-        """The donor may have compacted less, and no tombstone may go before its value (rule own-run-first)."""
+        """The peer may have compacted less, and no tombstone may go before its value (rule own-run-first)."""
         log, context = self._log, self._context
         log.first_dirty_offset = -1
         log.store_cleaner_notes(NO_NOTES)

@@ -7,8 +7,8 @@ import json
 from contextlib import suppress
 from typing import NamedTuple
 
+from kstore.log.file_table import SCRUB_FILE
 from kstore.log.storage.checkpoint_file import read_file, replace_file
-from kstore.log.storage.log_dir import SCRUB_FILE
 
 NO_ROUND = -1
 

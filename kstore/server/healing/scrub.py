@@ -48,7 +48,7 @@ class Scrub:
         self._stored = await workers.run(read_progress, self._log_dir.path)
         self._progress = self._stored or self._progress
         for topic, index, base_offset in self._progress.damaged:
-            self._log_dir.suspect(TopicPartition(topic, index), base_offset)
+            self._log_dir.request_check(TopicPartition(topic, index), base_offset)
         current: asyncio.Task[None] | None = None
         try:
             while self._log_dir.failure is None:
@@ -69,9 +69,11 @@ class Scrub:
         return self._is_wanted or (settings.rate > 0 and (progress.place != NO_ROUND or not is_recent))
 
     async def _store(self) -> None:
-        cases = [(log, case) for log, case in self._healer.cases.items() if log.log_dir is self._log_dir]
-        known = [(log.topic_partition, segment.base_offset) for log, case in cases for segment in case.surveys]
-        damaged = sorted({(*key, base_offset) for key, base_offset in [*known, *self._log_dir.suspects]})
+        logs = [log for log in self._healer.repairs if log.log_dir is self._log_dir]
+        known = [
+            (log.topic_partition, each.base_offset) for log in logs for each in log.segments if each.health.findings
+        ]
+        damaged = sorted({(*key, base_offset) for key, base_offset in [*known, *self._log_dir.to_check]})
         progress = self._progress._replace(damaged=tuple(damaged))
         if progress != self._stored and self._log_dir.failure is None and not self._log_dir.space.is_short:
             self._stored = progress
@@ -107,7 +109,7 @@ class Scrub:
                 "%s: scrub %s, partitions_in_repair=%d",
                 path,
                 "complete" if is_complete else "incomplete",
-                len(self._healer.cases),
+                len(self._healer.repairs),
             )
         self._wake.set()
 

@@ -6,10 +6,11 @@ from contextlib import suppress
 from functools import partial
 
 from kstore.errors import CorruptRecordError
+from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers.producer_snapshots import decode_snapshot
-from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, parse_entries, read_file
-from kstore.log.storage.directory import PARTITION_METADATA, SNAPSHOT_SUFFIX, file_name, parse_partition_metadata
+from kstore.log.storage.checkpoint_file import parse_entries, read_file
+from kstore.log.storage.directory import SNAPSHOT_SUFFIX, file_name, parse_partition_metadata
 from kstore.log.storage.log_dir import LogDir
 from kstore.server.context import Context
 from kstore.server.healing.workers import Workers

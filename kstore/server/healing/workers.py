@@ -7,7 +7,7 @@ from collections.abc import Callable, Coroutine
 from typing import TypeVar
 
 from kstore.log.checks.direct_file import Pace
-from kstore.log.checks.survey import Subject
+from kstore.log.checks.scan import SegmentInfo
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.server.core_context import CoreContext
@@ -70,8 +70,8 @@ class Workers:
         return pace
 
 
-def subject_of(log: PartitionLog, segment: Segment) -> Subject:
-    return Subject(
+def info_of(log: PartitionLog, segment: Segment) -> SegmentInfo:
+    return SegmentInfo(
         log.directory.path,
         segment.base_offset,
         log.end_of(segment),
@@ -79,4 +79,5 @@ def subject_of(log: PartitionLog, segment: Segment) -> Subject:
         segment is not log.segments.active,
         log.leader_epoch_cache.entries,
         list(segment.txn_index.entries()) if segment.txn_index.is_written else None,
+        log.log_start_offset,
     )

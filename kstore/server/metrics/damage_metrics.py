@@ -15,16 +15,18 @@ def damage_metrics(context: Context) -> Iterator[Metric]:
     yield CounterMetricFamily(
         "kstore_damage_repaired", "Damaged ranges and files that were repaired", value=counts.repaired
     )
-    holes = [
-        hole
+    damaged_ranges = [
+        damaged
         for log in context.replicas.logs.cleaner.in_repair
         for segment in log.segments
-        for hole in segment.holes
-        if hole.has_records_from(log.log_start_offset)
+        for damaged in segment.damaged_ranges
+        if damaged.has_records_from(log.log_start_offset)
     ]
-    yield gauge("kstore_damaged_ranges", "Ranges of offsets that cannot be read now", len(holes))
+    yield gauge("kstore_damaged_ranges", "Ranges of offsets that cannot be read now", len(damaged_ranges))
     yield gauge(
-        "kstore_damaged_ranges_without_copy", "Damaged ranges that no replica has", sum(hole.is_final for hole in holes)
+        "kstore_damaged_ranges_without_copy",
+        "Damaged ranges that no replica has",
+        sum(damaged.is_final for damaged in damaged_ranges),
     )
     ages = GaugeMetricFamily("kstore_scrub_age_seconds", "Time since the last complete check", labels=["logdirectory"])
     for path, completed_ms in counts.completed_ms.items():

@@ -2,7 +2,8 @@
 
 import pytest
 
-from kstore.log.partition.gaps import GAP_FILE, NO_GAP, mark_gap, removed_segments
+from kstore.log.file_table import GAP_FILE
+from kstore.log.partition.gaps import NO_GAP, mark_gap, removed_segments
 from kstore.log.storage.directory import DiskDirectory, file_name
 
 

@@ -4,8 +4,9 @@ import errno
 
 import pytest
 
+from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT
 from kstore.log.partition.leader_epoch import UNDEFINED, EpochEndOffset, EpochEntry, LeaderEpochCache
-from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT, CorruptCheckpointError
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from tests.log.build import epoch_at
 from tests.log.memory_directory import MemoryDirectory
 

@@ -13,10 +13,11 @@ from kstore.cli.logs.dump import Dump, DumpOptions
 from kstore.cli.logs.files import describe_file
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
+from kstore.log.file_table import INCARNATION_FILE
 from kstore.log.segment.damaged_end import keep_damaged_end
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import DAMAGED_SUFFIX, DiskDirectory
-from kstore.log.storage.log_dir import INCARNATION_FILE, LogDir
+from kstore.log.storage.log_dir import LogDir
 from tests.log.build import append, batch, batches_of, crash, fill, offsets_of, open_log
 from tests.log.build_segment import add, segment
 from tests.log.memory_directory import MemoryDirectory

@@ -32,14 +32,15 @@ QUICK = {
     "kstore.server.log_dir_moves.log_dir_moves.TROUBLE_S": 0.05,
     "kstore.server.background_tasks.LOG_TICK_MS": 20,
     "kstore.server.background_tasks.SPACE_CHECK_MS": 100,
-    "kstore.server.healing.case.FIRST_PAUSE_S": 0.02,
-    "kstore.server.healing.case.LONGEST_PAUSE_S": 0.3,
+    "kstore.server.healing.log_repair.FIRST_PAUSE_S": 0.02,
+    "kstore.server.healing.log_repair.LONGEST_PAUSE_S": 0.3,
+    "kstore.server.healing.healer.READ_PAUSE_S": 0.01,
     "kstore.server.healing.history.POLL_S": 0.01,
 }
 STEPS = ((SegmentWriter, "write"), (DiskDirectory, "rename"), (DiskDirectory, "sync_file"))
 
 
-class Ward(ExitStack):
+class Cluster(ExitStack):
     def __init__(self, directory: Path, size: int = 3, **config: str) -> None:
         super().__init__()
         self.directory = directory
@@ -156,15 +157,15 @@ class Ward(ExitStack):
         for node in nodes or self.all:
             node.host.run(check(node))
 
-    def holes(self, node: Node) -> list:
-        return [hole for segment in list(self.log(node).segments) for hole in segment.holes]
+    def damaged_ranges(self, node: Node) -> list:
+        return [damaged for segment in list(self.log(node).segments) for damaged in segment.damaged_ranges]
 
     def wait(self, is_true: Callable[[], object], what: str) -> None:
         wait_for(what, lambda: is_true() or None)
 
     def wait_until_whole(self, expected: object, *nodes: Node) -> None:
         for node in nodes or self.all:
-            self.wait(lambda node=node: not node.host.app.tasks.healer.cases, f"the repair of broker {node.id}")
+            self.wait(lambda node=node: not node.host.app.tasks.healer.repairs, f"the repair of broker {node.id}")
             self.wait(lambda node=node: self.content(node) == expected, f"the records of broker {node.id}")
 
     def add_directory(self, node: Node) -> str:

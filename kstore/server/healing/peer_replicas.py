@@ -23,7 +23,7 @@ class NotNowError(KstoreError):
     """A later attempt may succeed."""
 
 
-class Donors:
+class PeerReplicas:
     def __init__(self, context: Context, workers: Workers, log: PartitionLog) -> None:
         self._context = context
         self._workers = workers
@@ -39,41 +39,45 @@ class Donors:
         found = dict.fromkeys([*state.isr, *(() if only_in_sync else state.replicas)])
         return [each for each in found if each != self._context.node_id]
 
-    async def read(self, donor: int, offset: int, end_offset: int) -> list[RecordBatch]:
+    def is_in_sync(self, peer: int) -> bool:
+        state = self._context.topics.image.partition(self._log.topic_partition)
+        return state is None or peer in state.isr
+
+    async def read(self, peer: int, offset: int, end_offset: int) -> list[RecordBatch]:
         """Committed batches from `offset` on, or none if compaction has left none up to `end_offset`.
 
-        Raises CorruptRecordError if the donor has no sound batch there, and NotNowError.
+        Raises CorruptRecordError if the peer has no sound batch there, and NotNowError.
         """
-        if self._ends_before(donor, offset):
-            raise CorruptRecordError(f"broker {donor} has yet to fetch offset {offset} from here")
-        result = await self._ask(donor, offset, READ_RACK)
+        if self._ends_before(peer, offset):
+            raise CorruptRecordError(f"broker {peer} has yet to fetch offset {offset} from here")
+        result = await self._ask(peer, offset, READ_RACK)
         if result.error_code not in (0, CorruptRecordError.code):
-            raise NotNowError(f"broker {donor} responds {error_name(result.error_code)}")
+            raise NotNowError(f"broker {peer} responds {error_name(result.error_code)}")
         if not result.error_code and not result.records:
             if result.high_watermark < end_offset:
-                raise NotNowError(f"broker {donor} has only the records below {result.high_watermark}")
+                raise NotNowError(f"broker {peer} has only the records below {result.high_watermark}")
             return []
         batches = await self._workers.run(sound_batches, bytes(result.records or b""), offset)
         if len(batches) == 1 and (lone := batches[0]).base_offset > offset:
-            again = await self._ask(donor, lone.last_offset, READ_RACK)
+            again = await self._ask(peer, lone.last_offset, READ_RACK)
             if not await self._workers.run(begins_with, bytes(again.records or b""), lone):
-                raise NotNowError(f"broker {donor} does not confirm the batch at offset {lone.base_offset}")
+                raise NotNowError(f"broker {peer} does not confirm the batch at offset {lone.base_offset}")
         if batches:
             return batches
-        await self._ask(donor, offset, CHECK_RACK)
-        raise CorruptRecordError(f"offset {offset} is damaged on broker {donor} too")
+        await self._ask(peer, offset, CHECK_RACK)
+        raise CorruptRecordError(f"offset {offset} is damaged on broker {peer} too")
 
-    def _ends_before(self, donor: int, offset: int) -> bool:
+    def _ends_before(self, peer: int, offset: int) -> bool:
         partition = self._context.replicas.partitions.get(self._log.topic_partition)
-        state = None if partition is None or partition.leader is None else partition.leader.followers.get(donor)
+        state = None if partition is None or partition.leader is None else partition.leader.followers.get(peer)
         return state is not None and 0 <= state.end_offset <= offset
 
-    async def _ask(self, donor: int, offset: int, rack: str) -> "FetchResponse.PartitionData":
+    async def _ask(self, peer: int, offset: int, rack: str) -> "FetchResponse.PartitionData":
         brokers = self._context.transactions.other_brokers
         partition = self._context.replicas.partitions.get(self._log.topic_partition)
         if brokers is None or partition is None or partition.log is not self._log:
             raise NotNowError("this replica has no role")
         try:
-            return result_in(await brokers.ask(donor, read_request(partition, offset, rack), FETCH_VERSION))
+            return result_in(await brokers.ask(peer, read_request(partition, offset, rack), FETCH_VERSION))
         except (BrokerUnreachableError, InvalidRequestError) as error:
-            raise NotNowError(f"broker {donor}: {error}") from error
+            raise NotNowError(f"broker {peer}: {error}") from error

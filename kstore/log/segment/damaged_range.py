@@ -1,4 +1,4 @@
-"""Damage that a check has found in a segment. Reads end before a hole, fail in it, and go on behind it."""
+"""Damage that a check has found in a segment. Reads end before a damaged range, fail in it, and go on behind it."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -6,7 +6,7 @@ from typing import NamedTuple
 from kstore.errors import CorruptRecordError, KafkaError, KafkaStorageError
 
 
-class Hole(NamedTuple):
+class DamagedRange(NamedTuple):
     """The bytes from `position` to `end`. The offsets are those between the sound batches around them.
 
     `is_final` is true if no other replica has these records.
@@ -36,22 +36,25 @@ class Hole(NamedTuple):
 
 
 class LostRecordsError(CorruptRecordError):
-    """A read in a final hole."""
+    """A read in a final damaged range."""
 
-    def __init__(self, path: str, hole: Hole) -> None:
-        super().__init__(f"{path}: {hole} are damaged, position={hole.position}")
-        self.hole = hole
+    def __init__(self, path: str, damaged: DamagedRange) -> None:
+        super().__init__(f"{path}: {damaged} are damaged, position={damaged.position}")
+        self.damaged = damaged
 
 
 class AwaitsRepairError(KafkaStorageError):
     """A read has met damage that another replica may repair."""
 
 
-class MayBeCutError(AwaitsRepairError):
+class UnjudgedGapError(AwaitsRepairError):
     """A read has met missing offsets at the end of a segment, and the other replicas have yet to judge them."""
 
 
-def sound_parts(holes: Sequence[Hole], start: int, end: int) -> list[range]:
-    """The positions from `start` to `end` that lie in no hole."""
-    starts, ends = [0, *(hole.end for hole in holes)], [*(hole.position for hole in holes), end]
+def sound_parts(damaged_ranges: Sequence[DamagedRange], start: int, end: int) -> list[range]:
+    """The positions from `start` to `end` that lie in no damaged range."""
+    starts, ends = (
+        [0, *(damaged.end for damaged in damaged_ranges)],
+        [*(damaged.position for damaged in damaged_ranges), end],
+    )
     return [part for first, stop in zip(starts, ends, strict=True) if (part := range(max(first, start), stop))]

@@ -17,7 +17,7 @@ from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.transaction_index import AbortedTxn
 
 
-class NewHistory:
+class LogReplacement:
     """The thread that owns the log creates it. `add` and `finish` run in any thread, and raise OSError."""
 
     def __init__(self, log: PartitionLog, now_ms: int) -> None:
