@@ -13,7 +13,8 @@ import pytest
 
 from kstore._native.batches.batch import RecordBatch
 from kstore.log.config import LogConfig
-from kstore.log.dirs.manager import CLEAN_SHUTDOWN_FILE, LogManager
+from kstore.log.dirs.manager import LogManager
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE
 from kstore.log.partition.partition_log import HIGH_WATERMARK, PartitionLog
 from kstore.model import TopicPartition
 from tests.log.build import NOW, batch, open_log

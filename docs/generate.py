@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 
 from kstore.config_def import ConfigKey
+from kstore.log.file_table import FILES, Location
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
 from kstore.protocol.api_keys import api_name
 from kstore.server.apis import APIS, CLUSTER_APIS, KRAFT_APIS
@@ -20,7 +21,7 @@ from kstore.server.config.config_keys import OWN_DEFAULTS, broker_key, broker_ke
 from kstore.server.config.dynamic_config import ONLY_AT_START
 
 DOCS = Path(__file__).parent
-PAGES = ("compatibility.md", "configuration.md")
+PAGES = ("compatibility.md", "configuration.md", "files.md")
 PLACE = re.compile(r"(<!-- table ([a-z-]+): .*? -->\n).*?(<!-- end of table -->\n)", re.DOTALL)
 
 SUPPORTED = "honoured"
@@ -180,12 +181,22 @@ def broker_apis() -> str:
     )
 
 
+# --- files ---
+
+
+def files_in(location: Location) -> str:
+    rows = [(f"`{file.name}`", file.content, file.if_lost, "yes" if file.is_copied else "") for file in FILES[location]]
+    return table(("file", "content", "if it is lost", "a backup copies it"), rows)
+
+
 TABLES: dict[str, Callable[[], str]] = {
     "broker-apis": broker_apis,
     "broker-keys": supported_broker_keys,
     "broker-keys-without-effect": broker_keys_without_effect,
     "client-apis": client_apis,
     "earlier-keys": keys_of_earlier_kafkas,
+    "log-dir-files": lambda: files_in(Location.LOG_DIR),
+    "partition-files": lambda: files_in(Location.PARTITION),
     "refused-broker-keys": refused_broker_keys,
     "topic-keys": topic_keys,
 }

@@ -25,7 +25,8 @@ from benchmarks.side_by_side.machine import memory_mb, process_times
 from benchmarks.side_by_side.statistics import ratio_of_pairs
 from kstore import __version__
 from kstore._native.batches.batch import iter_batches
-from kstore.log.storage.checkpoint_file import CLEANER_OFFSET_CHECKPOINT, read_offsets
+from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT
+from kstore.log.storage.checkpoint_file import read_offsets
 from kstore.model import TopicPartition
 from tests.judge.java import wait_until
 

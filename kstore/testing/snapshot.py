@@ -9,7 +9,7 @@ import shutil
 from typing import TYPE_CHECKING
 
 from kstore._native.system_clock import SystemClock
-from kstore.log.storage.disk_space import RESERVE_FILE
+from kstore.log.file_table import META_PROPERTIES, RESERVE_FILE
 from kstore.protocol.messages.metadata_records import ProducerIdsRecord
 from kstore.testing.expiry import expire_all_members
 from kstore.testing.node import Node
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 # Relative path -> content.
 Files = dict[str, bytes]
-META_PROPERTIES = "meta.properties"
 
 
 class Snapshot:

@@ -1,5 +1,7 @@
 """`kstore log repair` on the directory of a stopped broker."""
 
+import errno
+import os
 import random
 import shutil
 from contextlib import closing
@@ -10,18 +12,18 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from kstore import LogStore
+from tests.damage.cluster import TOPIC, Cluster
 from tests.damage.harm import OF_SEGMENTS, batches_in, flip, overwrite
-from tests.damage.ward import TOPIC, Ward
 from tests.log.damaged import read_files
 
 
 @pytest.fixture(scope="module")
 def backup(tmp_path_factory):
     top = tmp_path_factory.mktemp("repair")
-    with Ward(top, 1) as ward:
-        ward.write(random.Random(5))
-        ward.all[0].stop()
-        return shutil.copytree(ward.all[0].path, top / "backup")
+    with Cluster(top, 1) as cluster:
+        cluster.write(random.Random(5))
+        cluster.all[0].stop()
+        return shutil.copytree(cluster.all[0].path, top / "backup")
 
 
 @pytest.fixture
@@ -54,6 +56,21 @@ def test_header_outside_the_checksum_needs_no_backup(kstore, data, backup, posit
     assert second_segment(data).read_bytes() == second_segment(backup).read_bytes()
 
 
+def test_sound_block_that_fails_during_the_rewrite_is_not_copied_as_zeros(kstore, data, backup, monkeypatch):
+    segment, preadv = second_segment(data), os.preadv
+    flip(segment, 70)
+    damaged = segment.read_bytes()
+
+    def read(descriptor, buffers, position):
+        if any(data.glob("orders-0/*.cleaned")) and os.path.samestat(os.fstat(descriptor), segment.stat()):
+            raise OSError(errno.EIO, "the path to the disk is down")
+        return preadv(descriptor, buffers, position)
+
+    monkeypatch.setattr(os, "preadv", read)
+    assert "cannot be read now" in kstore("log", "repair", data, "--from", backup, "--execute").err
+    assert segment.read_bytes() == damaged
+
+
 def test_backup_of_another_topic_is_refused(kstore, data, backup):
     flip(second_segment(data), 70)
     (data / "orders-0/partition.metadata").write_text("version: 0\ntopic_id: 5L6g3nShT-eMCtK--X86sw")
@@ -62,9 +79,9 @@ def test_backup_of_another_topic_is_refused(kstore, data, backup):
 
 @pytest.mark.parametrize("kind", [0, 1], ids=["from an abort", "from a commit"])
 def test_readers_pass_only_records_that_were_given_up(kstore, tmp_path, kind):
-    with Ward(tmp_path, 1) as ward:
-        ward.write(random.Random(5))
-        node, before = ward.leader, [each.offset for each in ward.brokers.read(TOPIC)]
+    with Cluster(tmp_path, 1) as cluster:
+        cluster.write(random.Random(5))
+        node, before = cluster.leader, [each.offset for each in cluster.brokers.read(TOPIC)]
         assert "stop it" in kstore("log", "repair", node.path, "--execute").err
         node.stop()
         segment = second_segment(Path(node.path))
@@ -79,11 +96,11 @@ def test_readers_pass_only_records_that_were_given_up(kstore, tmp_path, kind):
         verified = kstore("log", "verify", node.path)
         assert verified.status == 0, verified.out
         segment.with_suffix(".index").unlink()  # The start derives the aborts from the batches, as a new replica does.
-        ward.nodes.start(node)
-        ward.scrub()
-        assert not node.host.app.tasks.healer.cases
+        cluster.nodes.start(node)
+        cluster.scrub()
+        assert not node.host.app.tasks.healer.repairs
         expected = [offset for offset in before if not first.base_offset <= offset < following.base_offset]
-        with closing(Consumer({"bootstrap.servers": ward.brokers.bootstrap_servers, "group.id": "g"})) as consumer:
+        with closing(Consumer({"bootstrap.servers": cluster.brokers.bootstrap_servers, "group.id": "g"})) as consumer:
             consumer.assign([TopicPartition(TOPIC, 0, 0)])
             assert [each.offset() for each in consumer.consume(len(expected), 30)] == expected
 

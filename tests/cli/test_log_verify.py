@@ -18,9 +18,9 @@ from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import HIGH_WATERMARK_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
 from kstore.model import TopicPartition
 from tests.cli.run import Kstore, Ran
 from tests.fix_kafka import StartKafka
@@ -501,7 +501,6 @@ def preallocated(data: Path) -> None:
 
 
 NOTICES: dict[str, tuple[str, Callable[[Path], object]]] = {
-    "a file that waits for its deletion": ("left-over", lambda d: touch(partition(d) / f"{0:020}.log.deleted")),
     "a rewrite that was not finished": ("left-over", lambda d: touch(partition(d) / f"{0:020}.log.cleaned")),
     "a rewrite that was not put in place": ("left-over", lambda d: touch(partition(d) / f"{0:020}.index.swap")),
     "an end that was cut off": ("damaged-end", lambda d: touch(partition(d) / f"{0:020}.77.log.damaged")),
@@ -512,7 +511,6 @@ NOTICES: dict[str, tuple[str, Callable[[Path], object]]] = {
     "a missing index": ("missing", lambda d: segments(d)[0].with_suffix(".index").unlink()),
     "missing epochs": ("missing", lambda d: (partition(d) / EPOCHS).unlink()),
     "an index without a segment": ("stray", lambda d: touch(partition(d) / f"{77:020}.timeindex")),
-    "a partition that is being deleted": ("side-directory", lambda d: (d / f"gone-0.{'a' * 32}-delete").mkdir()),
     "a partition that was set aside": ("side-directory", lambda d: (d / f"lost-0.{'a' * 32}-stray").mkdir()),
     "no owner": ("owner", lambda d: (d / "meta.properties").unlink()),
     "a checkpoint of what is not here": (
@@ -531,6 +529,14 @@ def test_harmless_findings_are_notices(kstore: Kstore, data: Path, name: str) ->
     assert (ran.status, codes(ran)) == (0, []), ran.out
     assert codes(ran, "notice") == [code]
     assert kstore("log", "verify", data, "--strict", "--quiet").status == 1
+
+
+def test_deletions_that_wait_for_their_delay_are_notices_only_after_a_crash(kstore: Kstore, data: Path) -> None:
+    (data / f"gone-0.{'a' * 32}-delete").mkdir()
+    segments(data)[0].with_suffix(".log.deleted").touch()
+    assert kstore("log", "verify", data, "--strict", "--quiet").status == 0
+    (data / ".kafka_cleanshutdown").unlink()
+    assert sorted(codes(verify(kstore, data), "notice")) == ["left-over", "side-directory"]
 
 
 def test_incomplete_end_after_a_crash_is_removed_by_the_next_start(kstore: Kstore, data: Path) -> None:

@@ -9,9 +9,9 @@ import pytest
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
+from kstore.log.file_table import LOG_START_OFFSET_CHECKPOINT
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import LOG_START_OFFSET_CHECKPOINT
 from tests.log.build import NOW, TP, append, batch, batches_of, epoch_at, fill, marker, offsets_of
 from tests.log.memory_directory import MemoryDirectory, MemoryFile
 from tests.log.memory_log import MemoryLog

@@ -8,9 +8,9 @@ import pytest
 
 from kstore.errors import DiskWaitError
 from kstore.log.config import LogConfig
+from kstore.log.file_table import TRUNCATION_MARK
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.leader_epoch import LeaderEpochCache
-from kstore.log.storage.directory import TRUNCATION_MARK
 from tests.log.build import NOW, TP, append, batch, batches_of, epoch_at
 from tests.log.memory_log import MemoryLog
 from tests.log.test_power_loss import SIZE, Moment, opened

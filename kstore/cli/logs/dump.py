@@ -31,8 +31,7 @@ from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.checks.batches import Damage, OldMessage, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
-from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
-from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, META_PROPERTIES
 from kstore.log.segment.used_bytes import ignore_zeros, may_be_mapped
 from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject

@@ -12,11 +12,17 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from kstore.cli.terminal.errors import UsageError
-from kstore.log.dirs.meta_properties import META_PROPERTIES
-from kstore.log.storage.checkpoint_file import (
+from kstore.log.file_table import (
+    BOOTSTRAP_CHECKPOINT,
+    CLEAN_SHUTDOWN_FILE,
+    CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
+    INCARNATION_FILE,
     LEADER_EPOCH_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
+    META_PROPERTIES,
+    PARTITION_METADATA,
+    QUORUM_STATE,
     RECOVERY_POINT_CHECKPOINT,
 )
 from kstore.log.storage.directory import (
@@ -25,7 +31,6 @@ from kstore.log.storage.directory import (
     DELETED_SUFFIX,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
-    PARTITION_METADATA,
     SNAPSHOT_SUFFIX,
     SWAP_SUFFIX,
     TIME_INDEX_SUFFIX,
@@ -33,13 +38,8 @@ from kstore.log.storage.directory import (
     offset_of,
     parse_partition_dir_name,
 )
-from kstore.log.storage.log_dir import INCARNATION_FILE
 from kstore.model import TopicPartition
 
-CLEANER_CHECKPOINT = "cleaner-offset-checkpoint"
-CLEAN_SHUTDOWN = ".kafka_cleanshutdown"
-BOOTSTRAP_CHECKPOINT = "bootstrap.checkpoint"
-QUORUM_STATE = "quorum-state"
 KRAFT_SNAPSHOT_SUFFIX = ".checkpoint"
 
 # Kinds of files, with the names for `--only`.
@@ -67,11 +67,11 @@ KINDS_BY_NAME = {
     RECOVERY_POINT_CHECKPOINT: OFFSETS,
     LOG_START_OFFSET_CHECKPOINT: OFFSETS,
     HIGH_WATERMARK_CHECKPOINT: OFFSETS,
-    CLEANER_CHECKPOINT: OFFSETS,
+    CLEANER_OFFSET_CHECKPOINT: OFFSETS,
     META_PROPERTIES: PROPERTIES,
     PARTITION_METADATA: PROPERTIES,
     QUORUM_STATE: PROPERTIES,
-    CLEAN_SHUTDOWN: OTHER,
+    CLEAN_SHUTDOWN_FILE: OTHER,
     INCARNATION_FILE: PROPERTIES,
     BOOTSTRAP_CHECKPOINT: KRAFT_SNAPSHOT,
 }

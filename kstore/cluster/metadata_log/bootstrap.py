@@ -12,6 +12,7 @@ from kstore.cluster.image import METADATA_VERSION
 from kstore.cluster.metadata_log.metadata_replay import KRAFT_VERSION, KRAFT_VOTERS, MAX_BATCH_BYTES
 from kstore.cluster.metadata_log.snapshot import read_batches
 from kstore.cluster.records import METADATA_VERSION_39
+from kstore.log.file_table import BOOTSTRAP_CHECKPOINT
 from kstore.protocol.messages.control_records import (
     KRaftVersionRecord,
     VotersRecord,
@@ -19,8 +20,6 @@ from kstore.protocol.messages.control_records import (
 )
 from kstore.protocol.messages.metadata_records import FeatureLevelRecord, decode_record
 from kstore.protocol.schema import Message
-
-BOOTSTRAP = "bootstrap.checkpoint"
 
 
 class QuorumVoter(NamedTuple):
@@ -53,7 +52,7 @@ def bootstrap_messages(root: str) -> list[Message]:
 
     Raises CorruptRecordError, UnsupportedVersionError.
     """
-    path = os.path.join(root, BOOTSTRAP)
+    path = os.path.join(root, BOOTSTRAP_CHECKPOINT)
     messages: list[Message] = []
     if os.path.exists(path):
         messages = [

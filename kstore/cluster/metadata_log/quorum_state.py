@@ -11,10 +11,9 @@ like Kafka (FileQuorumStateStore.java). The next leader continues with a higher 
 from typing import NamedTuple
 
 from kstore.errors import ConfigError
+from kstore.log.file_table import QUORUM_STATE
 from kstore.log.storage.checkpoint_file import read_file, replace_file
 from kstore.model import ZERO_UUID, uuid_to_text
-
-QUORUM_STATE = "quorum-state"
 
 
 class QuorumState(NamedTuple):

@@ -50,7 +50,7 @@ class CleaningStats(NamedTuple):
     elapsed_ms: int = 0
 
 
-class LogTruncatedError(Exception):
+class CleaningAbortedError(Exception):
     """The log was truncated during the cleaning."""
 
 

@@ -10,14 +10,14 @@ import logging
 from collections.abc import Mapping, Sequence
 
 from kstore.log.dirs.background_work import CheckpointWork
-from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import (
+from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
-    CorruptCheckpointError,
 )
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition
 

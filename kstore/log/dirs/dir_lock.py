@@ -21,8 +21,7 @@ from weakref import WeakValueDictionary
 
 from kstore._native.monitor import Monitor, after_fork
 from kstore.errors import DirectoryInUseError
-
-LOCK_FILE = ".lock"
+from kstore.log.file_table import LOCK_FILE
 
 # struct flock: type, whence, start, len, pid (fcntl(2); 64 bit Linux).
 FLOCK = struct.Struct("hhqqi4x")

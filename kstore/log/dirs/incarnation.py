@@ -32,10 +32,10 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
-from kstore.log.dirs.meta_properties import META_PROPERTIES, parse_properties
+from kstore.log.dirs.meta_properties import parse_properties
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
 from kstore.log.storage.checkpoint_file import read_file, replace_file
-from kstore.log.storage.log_dir import INCARNATION_FILE, TRANSIENT_ERRNOS, LogDir
+from kstore.log.storage.log_dir import TRANSIENT_ERRNOS, LogDir
 from kstore.model import random_uuid, uuid_from_text, uuid_to_text
 
 log = logging.getLogger(__name__)

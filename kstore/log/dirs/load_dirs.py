@@ -21,15 +21,16 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.strays import IsStray, Stray, read_topic_id
-from kstore.log.partition.flush import wait_for_disk
-from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import (
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
-    fsync_directory,
 )
+from kstore.log.partition.flush import wait_for_disk
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
     FUTURE_DIR_SUFFIX,
@@ -45,7 +46,6 @@ from kstore.model import METADATA_TOPIC, TopicPartition
 
 logger = logging.getLogger(__name__)
 
-CLEAN_SHUTDOWN_FILE = ".kafka_cleanshutdown"
 IGNORED_DIRECTORIES = ("remote-log-index-cache", "lost+found")
 
 
@@ -239,8 +239,8 @@ class LogDirLoader:
         if self._has_other_replicas and log.log_end_offset < (
             flushed := max(found.recovery_point, found.first_dirty_offset)
         ):
-            log.mark_cut(min(flushed, high_watermark or flushed))
-        if (mark := log.copy_mark) is not None and mark.is_cut:
+            log.require_full_copy(min(flushed, high_watermark or flushed))
+        if (mark := log.copy_mark) is not None and mark.needs_full_copy:
             log.set_copy_mark(mark._replace(leader_epoch=min(mark.leader_epoch, log.latest_epoch)))
             wait_for_disk(log, wait=True)  # before the checkpoints forget the loss
         return log

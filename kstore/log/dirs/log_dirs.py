@@ -12,7 +12,8 @@ from contextlib import suppress
 from kstore._native.storage.file import check_page_cache
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
-from kstore.log.dirs.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties, write_meta_properties
+from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
+from kstore.log.file_table import META_PROPERTIES
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import random_uuid

@@ -13,13 +13,9 @@ import os
 from typing import Protocol
 
 from kstore.errors import InvalidTopicError, KafkaError, KafkaStorageError, LogDirNotFoundError
+from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import (
-    HIGH_WATERMARK_CHECKPOINT,
-    LOG_START_OFFSET_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT,
-)
 from kstore.log.storage.directory import (
     FUTURE_DIR_SUFFIX,
     MAX_NAME,

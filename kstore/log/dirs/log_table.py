@@ -16,14 +16,14 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork, LogStartsWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
-from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE, LogDirLoader
+from kstore.log.dirs.load_dirs import LogDirLoader
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
 from kstore.log.dirs.space_check import large_loans
 from kstore.log.dirs.strays import IsStray, Stray
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import DetachedLogDir
-from kstore.log.storage.checkpoint_file import HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
 from kstore.log.storage.directory import DiskDirectory, partition_dir_name
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir

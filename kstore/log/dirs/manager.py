@@ -27,20 +27,20 @@ from kstore.log.dirs.background_work import (
 )
 from kstore.log.dirs.idle_segments import IdleSegments
 from kstore.log.dirs.incarnation import end_incarnation
-from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
 from kstore.log.dirs.log_table import LogTable
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.space_check import SpaceCheck, large_loans
 from kstore.log.dirs.strays import IsStray
-from kstore.log.mapped_appends import MappedAppends
-from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import (
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
-    replace_file,
 )
+from kstore.log.mapped_appends import MappedAppends
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.delay import Delays
 from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION
 from kstore.log.storage.log_dir import CHECKPOINTS, DeletedFiles, LogDir

@@ -11,10 +11,9 @@ A directory of another cluster or node is refused, because its partitions are di
 from typing import NamedTuple
 
 from kstore.errors import ConfigError
+from kstore.log.file_table import META_PROPERTIES
 from kstore.log.storage.checkpoint_file import read_file, replace_file
 from kstore.model import uuid_from_text, uuid_to_text
-
-META_PROPERTIES = "meta.properties"
 
 
 class MetaProperties(NamedTuple):

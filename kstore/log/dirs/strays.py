@@ -8,12 +8,8 @@ import logging
 from collections.abc import Callable
 from typing import NamedTuple
 
-from kstore.log.storage.directory import (
-    PARTITION_METADATA,
-    STRAY_DIR_SUFFIX,
-    delete_dir_name,
-    parse_partition_metadata,
-)
+from kstore.log.file_table import PARTITION_METADATA
+from kstore.log.storage.directory import STRAY_DIR_SUFFIX, delete_dir_name, parse_partition_metadata
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import TopicPartition

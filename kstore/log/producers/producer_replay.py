@@ -14,7 +14,7 @@ from kstore._native.log.replay import read_marker, replay_producers
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.producers.producer_state import ProducerState
-from kstore.log.segment.hole import sound_parts
+from kstore.log.segment.damaged_range import sound_parts
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
 from kstore.log.storage.files import Header
@@ -66,7 +66,7 @@ def _scans(segments: Segments, start_offset: int, end_offset: int) -> Iterator[t
         first_offset = max(segment.base_offset, start_offset)
         # Recovery may not have rebuilt the indexes of later segments yet.
         position = segment.offset_index.lookup(first_offset)[1] if first_offset > segment.base_offset else 0
-        parts = sound_parts(segment.holes, position, segment.size)
+        parts = sound_parts(segment.damaged_ranges, position, segment.size)
         scans = (segment.records.batch_headers(part.start, part.stop) for part in parts)
         yield segment, first_offset, chain.from_iterable(scans)
 

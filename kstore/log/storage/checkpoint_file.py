@@ -23,11 +23,6 @@ READ_SIZE = 64 * 1024
 # Size of the first read, enough for most files. A start reads thousands, and a large buffer costs more than the read.
 SMALL_FILE_SIZE = 1024
 
-RECOVERY_POINT_CHECKPOINT = "recovery-point-offset-checkpoint"
-LOG_START_OFFSET_CHECKPOINT = "log-start-offset-checkpoint"
-HIGH_WATERMARK_CHECKPOINT = "replication-offset-checkpoint"
-CLEANER_OFFSET_CHECKPOINT = "cleaner-offset-checkpoint"
-LEADER_EPOCH_CHECKPOINT = "leader-epoch-checkpoint"
 CHECKPOINT_SUFFIX = "-checkpoint"
 TXN_INDEX_SUFFIX = ".txnindex"
 

@@ -9,7 +9,7 @@ is read once.
 from contextlib import suppress
 from typing import NamedTuple
 
-from kstore.log.storage.directory import CLEANER_NOTES_FILE
+from kstore.log.file_table import CLEANER_NOTES_FILE
 from kstore.log.storage.files import Directory
 from kstore.model import LONG_MAX
 

@@ -52,17 +52,6 @@ FUTURE_DIR_SUFFIX = "-future"
 STRAY_DIR_SUFFIX = "-stray"
 DIR_SUFFIXES = (DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, STRAY_DIR_SUFFIX)
 
-PARTITION_METADATA = "partition.metadata"
-# An empty file that exists from the truncation of a segment until its fsync. It need not be durable itself: it only
-# tells the next process after a kill, and after a crash of the machine all that is visible is durable.
-TRUNCATION_MARK = ".kstore_truncated"
-# The highest offset of a tombstone that compaction has removed for its age, for cursors that have not read it.
-REMOVED_TOMBSTONE_FILE = ".kstore_removed_tombstone"
-# See `cleaner_notes`.
-CLEANER_NOTES_FILE = ".kstore_cleaner"
-CLEANER_FILES = (REMOVED_TOMBSTONE_FILE, CLEANER_NOTES_FILE)
-# See `segment.swaps`.
-REINDEX_FILE = ".kstore_reindex"
 # The cursors and queues of the library. Kafka ignores these files.
 READER_SUFFIXES = (".cursor", ".queue")
 MAX_NAME = 255
@@ -81,13 +70,13 @@ def offset_of(name: str) -> int:
 class DiskDirectory:
     """The files of one partition on disk. Methods raise OSError, and the caller decides what it means for the log."""
 
-    __slots__ = ("_is_deleted", "_path_lock", "path")
+    __slots__ = ("_path_lock", "is_deleted", "path")
 
     def __init__(self, path: str) -> None:
         self.path = path
         # Keeps `path` valid for a system call in another thread. Never held during an fsync.
         self._path_lock = Lock()
-        self._is_deleted = False
+        self.is_deleted = False
 
     @property
     def parent(self) -> str:
@@ -120,12 +109,12 @@ class DiskDirectory:
         The partition may be deleted meanwhile, and a new one of the same name may take over its path.
         """
         with self._path_lock:
-            if self._is_deleted:
+            if self.is_deleted:
                 return
             descriptor = open_temporary(f"{self.path}/{name}")
         write_and_close(descriptor, content, sync=sync)
         with self._path_lock:
-            if self._is_deleted:
+            if self.is_deleted:
                 return
             install_temporary(f"{self.path}/{name}")
         if sync:
@@ -247,7 +236,7 @@ class DiskDirectory:
         import shutil
 
         with self._path_lock:
-            self._is_deleted = True
+            self.is_deleted = True
         shutil.rmtree(self.path)
 
 

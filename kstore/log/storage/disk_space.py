@@ -14,9 +14,7 @@ from contextlib import contextmanager, suppress
 from threading import Lock
 
 from kstore._native.log.fields import DiskSpaceCore
-
-RESERVE_FILE = ".kstore_reserve"
-PROBE_FILE = ".kstore_probe"
+from kstore.log.file_table import PROBE_FILE, RESERVE_FILE
 
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 

@@ -12,14 +12,16 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.log.fields import LogDirCore
 from kstore.errors import KafkaStorageError
-from kstore.log.storage.checkpoint_file import (
+from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
+    INCARNATION_FILE,
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
-    fsync_directory,
 )
+from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.delay import Delay
+from kstore.log.storage.directory import SEGMENT_SUFFIXES, offset_of, parse_partition_dir_name
 from kstore.log.storage.disk_space import NO_SPACE, DiskSpace
 from kstore.log.storage.files import Directory
 from kstore.log.storage.lost_pages import mark_failed
@@ -32,18 +34,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# See `dirs.incarnation`.
-INCARNATION_FILE = ".kstore_incarnation"
-KEEP_FILE = ".kstore_keep"
-# See `embedded.shared.membership`.
-SHARED_FILE = ".kstore_shared"
-# See `server.backends.standalone.cuts` and `embedded.backups.target`.
-CUT_FILE = ".kstore_cut"
-BACKUP_FILE = ".kstore_backup"
-# See `server.hangs.probe`.
-PULSE_FILE = ".kstore_pulse"
-# See `server.healing.progress`.
-SCRUB_FILE = ".kstore_scrub"
 
 # The checkpoint files in the order in which they are written, because a start uses log start offsets only up to the
 # high watermark.
@@ -115,7 +105,7 @@ class LogDir(LogDirCore):
         "partition_dirs_created",
         "partition_dirs_synced",
         "path",
-        "suspects",
+        "to_check",
         "unflushed_partitions",
         "unsynced_partitions",
     )
@@ -130,7 +120,7 @@ class LogDir(LogDirCore):
         # True if other brokers may have copies that repair damage.
         self.is_in_cluster = False
         # The segments that a broker has to check, by partition and base offset.
-        self.suspects: dict[tuple[TopicPartition, int], None] = {}
+        self.to_check: dict[tuple[TopicPartition, int], None] = {}
         self.unsynced_partitions: dict[TopicPartition, None] = {}
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
@@ -151,8 +141,8 @@ class LogDir(LogDirCore):
         writeback = self.writeback
         return writeback is not None and writeback.is_congested and writeback.writers.charge(writer, size)
 
-    def suspect(self, topic_partition: TopicPartition, base_offset: int) -> None:
-        self.suspects[topic_partition, base_offset] = None
+    def request_check(self, topic_partition: TopicPartition, base_offset: int) -> None:
+        self.to_check[topic_partition, base_offset] = None
 
     def record_lost_batches(self) -> None:
         """Ends the incarnation, because whole batches are missing or about to be removed (rule complete-data).
@@ -189,7 +179,21 @@ class LogDir(LogDirCore):
                 self.space.was_refused = True
             self._rarely.log(error.errno, logging.WARNING, "%s: %s", doing, error)
             return KafkaStorageError(f"{self.path} failed {doing}: {error.strerror}")
+        if (segment := self._removed_segment(error)) is not None:
+            self.request_check(*segment)
+            self._rarely.log(segment, logging.WARNING, "%s: %s", doing, error)
+            return KafkaStorageError(f"{self.path} failed {doing}: {error}")
         return self.fail(doing, error)
+
+    def _removed_segment(self, error: OSError) -> tuple[TopicPartition, int] | None:
+        """A file that is missing in an existing partition is damage of its segment, and says nothing of the disk."""
+        if error.errno != errno.ENOENT or not isinstance(error.filename, str):
+            return None
+        directory, name = os.path.split(error.filename)
+        partition = parse_partition_dir_name(os.path.basename(directory))
+        if partition is None or not name.endswith(SEGMENT_SUFFIXES) or not os.path.isdir(directory):
+            return None
+        return partition, offset_of(name)
 
     def postpone_deletion(self, doing: str, error: OSError) -> bool:
         """True if a failed deletion can be retried. False if the disk is broken: the directory is then offline.

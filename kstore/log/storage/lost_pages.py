@@ -9,15 +9,17 @@ import logging
 import os
 from contextlib import suppress
 
+from kstore.log.file_table import FAILED_FILE
+
 logger = logging.getLogger(__name__)
 
-FAILED_FILE = ".kstore_failed"
 # A multiple of the largest folio, because the kernel drops only whole ones.
 CHUNK_BYTES = 4 << 20
 
 
 def mark_failed(log_dir: str) -> None:
-    """A file system that refuses this usually has to be mounted again, which empties its cache."""
+    """Creates `.kstore_failed`, and ignores errors. A file system that refuses this usually has to be mounted again,
+    which empties its cache."""
     with suppress(OSError):
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
         os.close(os.open(os.path.join(log_dir, FAILED_FILE), flags, 0o644))

@@ -4,7 +4,7 @@ import pytest
 
 from kstore.log.cleaner.cleaner import LogCleaner
 from kstore.log.cleaner.config import CleanerConfig
-from kstore.log.storage.directory import CLEANER_NOTES_FILE
+from kstore.log.file_table import CLEANER_NOTES_FILE
 from tests.log.build import NOW, TP, batches_of
 from tests.log.cleaner.compacted import COMPACT, clean, cleaner_of, items_of, roll, write
 from tests.log.cleaner.test_cleaner import DAY, transaction

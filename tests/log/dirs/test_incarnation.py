@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore.log.dirs.incarnation import INCARNATION_FILE, Incarnation, end_incarnation
-from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
+from kstore.log.dirs.incarnation import Incarnation, end_incarnation
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE
 from kstore.log.storage.log_dir import LogDir
 
 

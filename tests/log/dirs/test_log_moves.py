@@ -11,10 +11,11 @@ from kstore.errors import InvalidProducerEpochError, InvalidTopicError, KafkaSto
 from kstore.log.config import LogConfig
 from kstore.log.dirs import log_moves
 from kstore.log.dirs.manager import LogManager
+from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers import producer_state
 from kstore.log.storage import offset_checkpoint
-from kstore.log.storage.checkpoint_file import CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, write_offsets
+from kstore.log.storage.checkpoint_file import write_offsets
 from kstore.log.storage.directory import DiskDirectory
 from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.model import TopicPartition

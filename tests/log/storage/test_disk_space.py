@@ -4,7 +4,8 @@ import os
 from pathlib import Path
 from unittest.mock import ANY, patch
 
-from kstore.log.storage.disk_space import BLOCK_BYTES, MIB, RESERVE_FILE, DiskSpace
+from kstore.log.file_table import RESERVE_FILE
+from kstore.log.storage.disk_space import BLOCK_BYTES, MIB, DiskSpace
 
 
 def test_growing_reserve_allocates_only_its_new_part(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 import kstore
-from kstore.log.storage.lost_pages import FAILED_FILE
+from kstore.log.file_table import FAILED_FILE
 from tests.chaos.disk import fill, small_disk, why_no_ext4
 
 

@@ -8,64 +8,34 @@ from kstore.cli.logs.checks.lock_owner import process_using
 from kstore.cli.logs.checks.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
 from kstore.cli.logs.checks.partition_check import PartitionCheck, check_partition
 from kstore.cli.logs.checks.segment_check import Situation
-from kstore.cli.logs.files import (
-    BOOTSTRAP_CHECKPOINT,
-    CLEAN_SHUTDOWN,
-    CLEANER_CHECKPOINT,
-    OFFSETS,
-    describe_file,
-    directory_names,
-    file_names,
-)
+from kstore.cli.logs.files import OFFSETS, describe_file, directory_names, file_names
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import ClusterImage
 from kstore.errors import ConfigError, CorruptRecordError
-from kstore.log.dirs.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties
-from kstore.log.storage.checkpoint_file import (
+from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
+    CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
+    META_PROPERTIES,
     RECOVERY_POINT_CHECKPOINT,
-    read_offsets,
+    Location,
+    names_in,
 )
+from kstore.log.storage.checkpoint_file import read_offsets
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
     FUTURE_DIR_SUFFIX,
     STRAY_DIR_SUFFIX,
     parse_partition_dir_name,
 )
-from kstore.log.storage.disk_space import PROBE_FILE, RESERVE_FILE
-from kstore.log.storage.log_dir import (
-    BACKUP_FILE,
-    CUT_FILE,
-    INCARNATION_FILE,
-    KEEP_FILE,
-    PULSE_FILE,
-    SCRUB_FILE,
-    SHARED_FILE,
-)
-from kstore.log.storage.lost_pages import FAILED_FILE
 from kstore.model import TopicPartition, uuid_to_text
 
 SIDE_DIRS = {
     DELETE_DIR_SUFFIX: "a partition that is being deleted",
     FUTURE_DIR_SUFFIX: "a copy of a partition that is being moved into this directory",
     STRAY_DIR_SUFFIX: "a partition without a topic at the last start; not checked",
-}
-KNOWN_ROOT_FILES = {
-    ".lock",
-    "cleaner-offset-checkpoint",
-    ".kafka_cleanshutdown",
-    INCARNATION_FILE,
-    KEEP_FILE,
-    RESERVE_FILE,
-    SHARED_FILE,
-    CUT_FILE,
-    BACKUP_FILE,
-    PULSE_FILE,
-    SCRUB_FILE,
-    FAILED_FILE,
-    PROBE_FILE,
-    BOOTSTRAP_CHECKPOINT,
 }
 
 
@@ -98,7 +68,7 @@ class DirectoriesCheck:
         self._findings.checked["directories"] += 1
         self._check_owner(path)
         is_live = process_using(path) is not None
-        is_clean = not is_live and os.path.exists(os.path.join(path, CLEAN_SHUTDOWN))
+        is_clean = not is_live and os.path.exists(os.path.join(path, CLEAN_SHUTDOWN_FILE))
         starts = self.read_offsets(path, LOG_START_OFFSET_CHECKPOINT)
         flushed = _recovery_points(path, self._progress)
         checks: dict[TopicPartition, PartitionCheck] = {}
@@ -108,7 +78,8 @@ class DirectoriesCheck:
             label = os.path.join(path, name)
             side = next((suffix for suffix in SIDE_DIRS if name.endswith(suffix)), None)
             if side is not None:
-                self._findings.note(label, "side-directory", SIDE_DIRS[side])
+                if not (side == DELETE_DIR_SUFFIX and (is_live or is_clean)):  # That takes file.delete.delay.ms.
+                    self._findings.note(label, "side-directory", SIDE_DIRS[side])
                 continue
             known = self.is_compacted(path, partition)
             situation = Situation(is_live, is_clean, known, starts.get(partition, 0), flushed.get(partition, 0))
@@ -131,7 +102,7 @@ class DirectoriesCheck:
         was compacted only in the past may be missed.
         """
         if path not in self._cleaned:
-            self._cleaned[path] = set(self.read_offsets(path, CLEANER_CHECKPOINT))
+            self._cleaned[path] = set(self.read_offsets(path, CLEANER_OFFSET_CHECKPOINT))
         if partition in self._cleaned[path]:
             return True
         return is_compacted(self.image, partition.topic)
@@ -239,7 +210,7 @@ class DirectoriesCheck:
             file = describe_file(os.path.join(path, name), os.path.join(path, name))
             if name.endswith((".tmp", ".part")):
                 self._findings.note(file.label, "left-over", "is an unfinished file without effect")
-            elif file.kind not in (OFFSETS, "properties") and name not in KNOWN_ROOT_FILES:
+            elif file.kind not in (OFFSETS, "properties") and name not in names_in(Location.LOG_DIR):
                 self._findings.note(file.label, "unknown", "not a file of a broker")
         with os.scandir(path) as entries:
             unknown = [e.name for e in entries if e.is_dir() and parse_partition_dir_name(e.name) is None]
@@ -258,7 +229,7 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     above = DirectoriesCheck(discarded, progress)
     above.read_metadata(root)
     is_live = process_using(root) is not None
-    is_clean = not is_live and os.path.exists(os.path.join(root, CLEAN_SHUTDOWN))
+    is_clean = not is_live and os.path.exists(os.path.join(root, CLEAN_SHUTDOWN_FILE))
     known = above.is_compacted(root, partition)
     start = above.read_offsets(root, LOG_START_OFFSET_CHECKPOINT).get(partition, 0)
     situation = Situation(is_live, is_clean, known, start, _recovery_points(root, progress).get(partition, 0))

@@ -7,7 +7,8 @@ The lock is only queried and never taken, so a broker can start at the same time
 import fcntl
 import os
 
-from kstore.log.dirs.dir_lock import LOCK_FILE, lock_on
+from kstore.log.dirs.dir_lock import lock_on
+from kstore.log.file_table import LOCK_FILE
 
 
 def process_using(log_dir: str) -> int | None:

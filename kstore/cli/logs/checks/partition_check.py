@@ -29,6 +29,7 @@ from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.aborts import index_faults
 from kstore.log.checks.epochs import epoch_at
+from kstore.log.file_table import PARTITION_METADATA, Location, names_in
 from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot
@@ -36,14 +37,11 @@ from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
-    CLEANER_FILES,
     DAMAGED_SUFFIX,
     DELETED_SUFFIX,
     LOG_SUFFIX,
-    PARTITION_METADATA,
     READER_SUFFIXES,
     SWAP_SUFFIX,
-    TRUNCATION_MARK,
     file_name,
     parse_partition_metadata,
 )
@@ -87,20 +85,23 @@ class PartitionCheck:
             self._classify(file)
         segments = sorted(self._files.get(SEGMENT, {}).values(), key=lambda file: file.base_offset)
         for file, following in zip(segments, [*segments[1:], None], strict=True):
-            self._existing(file, partial(self._segment, file, following))
+            if not self._existing(file, partial(self._segment, file, following)) and following is not None:
+                self.log.end_offset, self.log.producers.has_gaps = following.base_offset, True
         self._check_stray_files(segments)
         for snapshot in self._files.get(PRODUCER_SNAPSHOT, {}).values():
             self._existing(snapshot, partial(self._late_snapshot, snapshot))
         self._check_epochs()
         self._check_topic_id()
 
-    def _existing(self, file: LogFile, check: Callable[[], None]) -> None:
-        """Runs the check of a file. Ignores a missing file if a broker runs, which may delete or rename it."""
+    def _existing(self, file: LogFile, check: Callable[[], None]) -> bool:
+        """Runs the check of a file. False for a missing file if a broker runs, which may delete or rename it."""
         try:
             check()
         except FileNotFoundError:
             if not self.is_live:
                 raise
+            return False
+        return True
 
     def _classify(self, file: LogFile) -> None:
         name = os.path.basename(file.path)
@@ -110,13 +111,15 @@ class PartitionCheck:
             return
         if self.is_live and (file.state or name.endswith((".tmp", ".part"))):
             return  # the broker is still working on it
+        if file.state == DELETED_SUFFIX and self.situation.is_clean:
+            return  # a stop does not wait for file.delete.delay.ms
         if file.state:
             self.findings.note(file.label, "left-over", LEFT_OVERS[file.state])
             return
         if name.endswith((".tmp", ".part")):
             self.findings.note(file.label, "left-over", "is an unfinished file without effect")
             return
-        if name.endswith(READER_SUFFIXES) or name in (TRUNCATION_MARK, *CLEANER_FILES):
+        if name.endswith(READER_SUFFIXES) or (file.kind == OTHER and name in names_in(Location.PARTITION)):
             return
         if file.kind == OTHER:
             self.findings.note(file.label, "unknown", "not a file of a broker")
@@ -140,7 +143,7 @@ class PartitionCheck:
         if self.first_base_offset < 0:
             self.first_base_offset = log.end_offset = base_offset
         elif base_offset > log.end_offset:
-            self._report_hole(file)
+            self._report_gap(file)
         log.end_offset = max(log.end_offset, base_offset)
         snapshot = self._files.get(PRODUCER_SNAPSHOT, {}).pop(base_offset, None)
         if snapshot is not None:
@@ -150,16 +153,16 @@ class PartitionCheck:
         paths = {kind: found.path for kind in INDEXES if (found := self._files.get(kind, {}).get(base_offset))}
         check.run(paths)
         for kind in (OFFSET_INDEX, TIME_INDEX):
-            if kind not in paths:
+            if kind not in paths and not self.is_live:  # A listing may come between two files of a segment.
                 name = file.label.removesuffix(LOG_SUFFIX) + f".{kind}"
                 self.findings.note(name, "missing", "is not there; the next start rebuilds it")
         self._check_aborted(file, check)
 
-    def _report_hole(self, file: LogFile) -> None:
+    def _report_gap(self, file: LogFile) -> None:
         """Reports missing offsets between two segments."""
         log = self.log
         text = f"offsets {log.end_offset} to {file.base_offset - 1} before this segment are missing"
-        log.report_hole(file.label, text, is_lost=True)
+        log.report_gap(file.label, text)
         log.producers.has_gaps = True
 
     def _check_aborted(self, file: LogFile, check: SegmentCheck) -> None:
@@ -178,7 +181,8 @@ class PartitionCheck:
         for text in index_faults(
             (AbortedTxn._make(entry[name] for name in AbortedTxn._fields) for entry in entries),
             check.batches.aborts,
-            complete_offset=LONG_MAX if log.has_holes or log.producers.has_gaps else max(log.first_offset, 0),
+            complete_offset=LONG_MAX if log.has_inner_gaps or log.producers.has_gaps else max(log.first_offset, 0),
+            log_start_offset=self.situation.log_start_offset,
             end_offset=log.end_offset if self.is_live else LONG_MAX,
         ):
             self.findings.damaged(label, "txnindex", text)
@@ -197,7 +201,7 @@ class PartitionCheck:
                 self.findings.damaged(
                     file.label, "snapshot", f"producer {entry.producer_id} is beyond the snapshot's own offset"
                 )
-        self.log.producers.check_snapshot(file.label, file.base_offset, entries, is_compacted=self.log.has_holes)
+        self.log.producers.check_snapshot(file.label, file.base_offset, entries, is_compacted=self.log.has_inner_gaps)
 
     def _read_snapshot(self, file: LogFile) -> list[ProducerEntry] | None:
         try:

@@ -21,6 +21,7 @@ from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
 from kstore.log.checks.batches import UNFINISHED_COPY, ZEROS, Damage, Found, OldMessage, count_bytes, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
+from kstore.log.segment.gap_verdict import may_be_compacted
 from kstore.log.segment.used_bytes import ignore_zeros
 from kstore.model import LONG_MAX
 
@@ -61,15 +62,19 @@ class LogCheck:
         self.open_txns: dict[int, int] = {}
         self.first_offset = -1
         self.end_offset = -1
-        self.has_holes = False
+        self.has_inner_gaps = False
 
-    def report_hole(self, label: str, text: str, *, is_lost: bool = False) -> None:
-        """Reports missing offsets. They may be the result of compaction, or of a loss of records if `is_lost`."""
-        if self.situation.is_compacted is False:
-            self.findings.damaged(label, "hole", f"{text}, and this log is not compacted")
-        elif self.situation.is_compacted is None and is_lost and not self.has_holes:
-            self.findings.damaged(label, "hole", f"{text}; compaction would also have left smaller holes")
-        elif self.situation.is_compacted is None:
+    def report_gap(self, label: str, text: str) -> None:
+        """Reports missing offsets. They may be the result of compaction, or of a loss of records."""
+        is_compacted = self.situation.is_compacted
+        if not may_be_compacted(is_compacted=is_compacted, has_inner_gaps=self.has_inner_gaps):
+            reason = (
+                ", and this log is not compacted"
+                if is_compacted is False
+                else "; compaction would also have left smaller holes"
+            )
+            self.findings.damaged(label, "hole", text + reason)
+        elif is_compacted is None and not self.situation.is_live:  # The cleaner's checkpoint follows its work.
             self.findings.note(label, "hole", f"{text}, as after compaction")
 
 
@@ -275,6 +280,6 @@ class SegmentCheck:
                 f"{self._old_messages} messages of format 0 or 1: neither kstore nor Kafka 4 can read them",
             )
         if (gaps := self.batches.gaps - self._deleted_gaps) > 0:
-            self.log.has_holes = True
-            self.log.report_hole(self.label, f"offsets are missing at {count_text(gaps, 'place')} inside the segment")
+            self.log.has_inner_gaps = True
+            self.log.report_gap(self.label, f"offsets are missing at {count_text(gaps, 'place')} inside the segment")
         self.findings.end_of_file(self.label)

@@ -80,8 +80,10 @@ def _plan(
 
 def _show(plan: SegmentPlan) -> None:
     place = f"{plan.log.name}, segment {plan.segment.base_offset}"
-    for hole, action, _ in plan.steps:
-        offsets = f"{hole} " if hole.first_offset < hole.end_offset else ""
-        print(f"{place}: {offsets}({size_text(hole.size)} at position {hole.position}): {action.value}", flush=True)
+    for damaged, action, _ in plan.steps:
+        offsets = f"{damaged} " if damaged.first_offset < damaged.end_offset else ""
+        print(
+            f"{place}: {offsets}({size_text(damaged.size)} at position {damaged.position}): {action.value}", flush=True
+        )
     if not plan.steps:
         print(f"{place}: an index is damaged: rebuild it", flush=True)

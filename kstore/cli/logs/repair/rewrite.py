@@ -1,22 +1,22 @@
 """Carries out the plan of one segment. After a crash the segment is the old or the new one, with indexes that fit it.
 
-The old bytes of each hole stay beside it as `<base offset>.<position>.log.damaged`.
+The old bytes of each damaged range stay beside it as `<base offset>.<position>.log.damaged`.
 """
 
+import errno
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 
-from kstore.cli.logs.repair.plan import SegmentPlan
-from kstore.log.checks.direct_file import PIECE, DirectFile
-from kstore.log.checks.survey import Subject
+from kstore.cli.logs.repair.plan import Action, SegmentPlan
+from kstore.log.checks.direct_file import PIECE, DirectFile, is_any_readable
+from kstore.log.checks.scan import SegmentInfo
 from kstore.log.config import LogConfig
 from kstore.log.producers.producer_replay import apply_batch
 from kstore.log.producers.producer_state import ProducerState
-from kstore.log.repair.new_indexes import sound_headers
+from kstore.log.repair.new_indexes import create_indexes, sound_headers
 from kstore.log.segment.damaged_end import free_name
-from kstore.log.segment.hole import Hole
-from kstore.log.segment.segment import Segment
+from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.transaction_index import ENTRY, VERSION
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
@@ -37,10 +37,12 @@ def carry_out(plan: SegmentPlan) -> None:
     name, status = file_name(base_offset, LOG_SUFFIX), os.stat(plan.segment.path())
     indexes = [file_name(base_offset, suffix) for suffix in (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX)]
     try:
+        if plan.unreadable and is_any_readable(sorted(plan.unreadable)):
+            raise OSError(errno.EAGAIN, "a block can be read again, so repeat the command", plan.segment.path())
         with closing(DirectFile(plan.segment.path(), lambda _: None)) as old:
-            for hole in [step.hole for step in plan.changes if step.hole.size]:
-                kept = free_name(directory, f"{file_name(base_offset, '')}.{hole.position}")
-                _write(directory, kept, _pieces(old, hole.position, hole.end), status)
+            for damaged in [step.damaged for step in plan.changes if step.damaged.size]:
+                kept = free_name(directory, f"{file_name(base_offset, '')}.{damaged.position}")
+                _write(directory, kept, _pieces(old, damaged.position, damaged.end), status)
             _write(directory, name + CLEANED_SUFFIX, _new_content(plan, old), status)
         # An empty index fits each segment. A missing one would make a start rebuild the transaction index too.
         for index in indexes:
@@ -48,9 +50,9 @@ def carry_out(plan: SegmentPlan) -> None:
         directory.sync()
         directory.rename(name + CLEANED_SUFFIX, name)
         directory.sync()
-        subject = plan.segment._replace(size=os.path.getsize(plan.segment.path()))
-        found = plan.log.survey(subject, lambda _: None)
-        _write_indexes(directory, subject, found.holes)
+        info = plan.segment._replace(size=os.path.getsize(plan.segment.path()))
+        found = plan.log.scan(info, lambda _: None)
+        _write_indexes(directory, info, found.damaged_ranges)
         if TXN_INDEX_SUFFIX in found.index_faults and plan.knows_transactions:
             indexes.append(file_name(base_offset, TXN_INDEX_SUFFIX))
             _write(directory, indexes[-1] + CLEANED_SUFFIX, _aborted_entries(plan), status)
@@ -72,11 +74,19 @@ def _pieces(file: DirectFile, position: int, end: int) -> Iterator[bytes]:
 
 def _new_content(plan: SegmentPlan, old: DirectFile) -> Iterator[bytes]:
     position = 0
-    for step in plan.changes:
-        yield from _pieces(old, position, step.hole.position)
-        yield from step.content
-        position = step.hole.end
-    yield from _pieces(old, position, old.size_in_bytes)
+    for step in plan.steps:
+        yield from _sound_pieces(plan, old, position, step.damaged.position)
+        yield from _pieces(old, step.damaged.position, step.damaged.end) if step.action is Action.NONE else step.content
+        position = step.damaged.end
+    yield from _sound_pieces(plan, old, position, old.size_in_bytes)
+
+
+def _sound_pieces(plan: SegmentPlan, file: DirectFile, position: int, end: int) -> Iterator[bytes]:
+    """Raises OSError rather than copy zeros for bytes that the plan has found sound."""
+    file.unreadable.clear()
+    yield from _pieces(file, position, end)
+    if not plan.unreadable.issuperset(file.unreadable):
+        raise OSError(errno.EIO, "a block that was sound cannot be read now", plan.segment.path())
 
 
 def _write(directory: DiskDirectory, name: str, pieces: Iterable[bytes], like: os.stat_result) -> None:
@@ -103,18 +113,12 @@ def _aborted_entries(plan: SegmentPlan) -> Iterator[bytes]:
             state.complete(ended)
 
 
-def _write_indexes(directory: DiskDirectory, subject: Subject, holes: list[Hole]) -> None:
+def _write_indexes(directory: DiskDirectory, info: SegmentInfo, damaged_ranges: list[DamagedRange]) -> None:
     config = LogConfig()
-    new = Segment.create(
+    create_indexes(
         directory,
-        subject.base_offset,
+        info.base_offset,
+        sound_headers(directory, info.base_offset, info.size, damaged_ranges),
         index_interval_bytes=config.index_interval_bytes,
         max_index_bytes=config.segment_index_bytes,
-        now_ms=0,
-        suffix=CLEANED_SUFFIX,
     )
-    new.reset_indexes()
-    for header in sound_headers(directory, subject.base_offset, subject.size, holes):
-        new.index_batch_header(header.position, header.size_in_bytes, header.last_offset, header.max_timestamp)
-    new.seal()
-    new.close_handles()

@@ -9,23 +9,25 @@ from contextlib import closing, suppress
 from kstore._native.batches.batch import RecordBatch
 from kstore.cli.logs.checks.directory_check import DirectoriesCheck
 from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.files import CLEAN_SHUTDOWN, directory_names, is_partition_dir
+from kstore.cli.logs.files import directory_names, is_partition_dir
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptIndexError
 from kstore.log.checks.batches import walk
 from kstore.log.checks.direct_file import Pace
-from kstore.log.checks.survey import Subject, Survey, survey
+from kstore.log.checks.scan import SegmentInfo, scan
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
+    LOG_START_OFFSET_CHECKPOINT,
+    PARTITION_METADATA,
+    RECOVERY_POINT_CHECKPOINT,
+)
 from kstore.log.partition.gaps import removed_segments
 from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.segment.health import ScanResult
 from kstore.log.segment.transaction_index import parse_aborted
-from kstore.log.storage.checkpoint_file import (
-    LOG_START_OFFSET_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT,
-    CorruptCheckpointError,
-)
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
-    PARTITION_METADATA,
     TXN_INDEX_SUFFIX,
     DiskDirectory,
     file_name,
@@ -56,21 +58,22 @@ class StoredLog:
         bases = [base for base in bases if base <= LONG_MAX]
         end_offset = flushed_offset if is_clean and flushed_offset >= max([1, *bases]) else LONG_MAX
         self.segments = [
-            Subject(
+            SegmentInfo(
                 path, base, end, self.directory.size_of(file_name(base, LOG_SUFFIX)), end < LONG_MAX, epochs.entries
             )
             for base, end in zip(bases, [*bases[1:], end_offset], strict=False)
         ]
 
-    def survey(self, segment: Subject, pace: Pace) -> Survey:
+    def scan(self, segment: SegmentInfo, pace: Pace) -> ScanResult:
         """It also judges the transaction index of a sealed segment."""
+        segment = segment._replace(log_start_offset=self.start_offset)
         name = file_name(segment.base_offset, TXN_INDEX_SUFFIX)
         try:
             aborted = parse_aborted(self.directory.read_file(name) or b"", name) if segment.is_sealed else None
         except CorruptIndexError as error:
-            (found := survey(segment, pace)).index_faults[TXN_INDEX_SUFFIX] = str(error)
+            (found := scan(segment, pace)).index_faults[TXN_INDEX_SUFFIX] = str(error)
             return found
-        return survey(segment._replace(aborted=aborted), pace)
+        return scan(segment._replace(aborted=aborted), pace)
 
     def lost_segments(self) -> list[int]:
         """The base offsets of the segments that have left their offset or time index behind."""
@@ -116,7 +119,7 @@ def stored_logs(path: str) -> dict[str, StoredLog]:
     facts = DirectoriesCheck(Findings(io.StringIO()), Progress("", 0, enabled=False))
     facts.read_metadata(root)
     starts = facts.read_offsets(root, LOG_START_OFFSET_CHECKPOINT)
-    is_clean = os.path.exists(os.path.join(root, CLEAN_SHUTDOWN))
+    is_clean = os.path.exists(os.path.join(root, CLEAN_SHUTDOWN_FILE))
     flushed = facts.read_offsets(root, RECOVERY_POINT_CHECKPOINT)
     for name in directory_names(root) if root == path else [os.path.basename(os.path.realpath(path))]:
         if (key := parse_partition_dir_name(name)) is not None and name == partition_dir_name(key):

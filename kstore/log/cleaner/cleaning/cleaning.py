@@ -18,15 +18,10 @@ from kstore.log.cleaner.cleaning.rewrite import Rewrite
 from kstore.log.cleaner.cleaning.sources import Rules, Source, SourceReader
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.steps import CleaningStats, Slices
+from kstore.log.file_table import REMOVED_TOMBSTONE_FILE
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.transaction_index import LAST_OFFSET, AbortedTxn
-from kstore.log.storage.directory import (
-    LOG_SUFFIX,
-    OFFSET_INDEX_SUFFIX,
-    REMOVED_TOMBSTONE_FILE,
-    TIME_INDEX_SUFFIX,
-    file_name,
-)
+from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 from kstore.model import LONG_MAX
 
 

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from kstore._native.batches.batch import RecordBatch
-from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, LogTruncatedError, SyncFailedError
+from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, CleaningAbortedError, SyncFailedError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.swaps import withdraw_swaps
@@ -91,7 +91,7 @@ class Rewrite:
         for segment in reversed(self.new):
             with self._log.rewrite_lock:
                 if self._log.truncations != self._truncations:
-                    raise LogTruncatedError
+                    raise CleaningAbortedError
                 segment.change_suffix(SWAP_SUFFIX)
             # The fsync is outside the lock, because a truncation on the event loop would wait for it.
             self.sync_names()

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Sequence
 
 from kstore.errors import ConfigError
 from kstore.extras import START_SCRIPT
-from kstore.log.dirs.meta_properties import META_PROPERTIES, read_meta_properties
+from kstore.log.dirs.meta_properties import read_meta_properties
+from kstore.log.file_table import META_PROPERTIES
 from kstore.server.config.properties_file import Property
 
 VOLUME = "/var/lib/kafka/data"
