@@ -1,2 +1,2 @@
-"""Kafka's protocol messages and their framing. In dependency order: api_keys, schema, messages, headers, framing,
-error_responses."""
+"""Kafka's protocol messages and their framing. In dependency order: api_keys, problem_kinds, schema, messages, headers,
+framing, error_responses."""

@@ -49,6 +49,8 @@ class DiskState:
 
     def __init__(self) -> None:
         self.is_hung = self.is_stalled = False
+        # The time since the requests of the last stall began to wait.
+        self.stalled_ms = 0
         # The time that requests or the loop have waited since the last probe has ended.
         self._waited_ms = 0
         # The age of the running probe.
@@ -88,6 +90,8 @@ class DiskState:
         self.is_hung = self._waited_ms >= HANG_MS or loop.asleep_ms >= ASLEEP_MS
         if self.is_hung and not self.is_stalled:
             self._begin_stall()
+        else:
+            self.stalled_ms += TICK_MS
         self._calm_ms += TICK_MS
         if self.is_stalled and (self.is_slow or loop.is_stuck):
             self._calm_ms = 0
@@ -97,7 +101,7 @@ class DiskState:
     def _begin_stall(self) -> None:
         is_relapse = self._calm_ms < RELAPSE_MS
         self._probation_ms = min(2 * self._probation_ms, MAX_PROBATION_MS) if is_relapse else FIRST_PROBATION_MS
-        self.is_stalled = True
+        self.is_stalled, self.stalled_ms = True, HANG_MS
 
 
 class Standing(NamedTuple):

@@ -146,11 +146,12 @@ class Tasks:
         if self._stopping:
             return
         for path, topic_partitions in replicas.logs.take_failed_dirs().items():
+            self._context.damage.failed_ms[path] = self._context.clock.now_ms()
             self._context.effects.deliver(replicas.take_offline(topic_partitions, f"log directory {path} has failed"))
             self._context.backend.on_log_dir_failure()
         for log_dir in replicas.logs.live_dirs:
-            if log_dir.suspects:
-                self.healer.check_suspects(log_dir)
+            if log_dir.to_check:
+                self.healer.check_requested(log_dir)
         self._context.log_dir_moves.resume()
         self._context.effects.end_turn()
         if not replicas.logs.live_dirs:
@@ -163,6 +164,8 @@ class Tasks:
         for check in space_checks(context):
             await context.loop.run_in_executor(None, check.run)
             has_space_again |= check.complete()
+        full = [each.path for each in context.replicas.logs.dirs if each.space.is_full]
+        context.damage.full_ms = {path: context.damage.full_ms.get(path, context.clock.now_ms()) for path in full}
         await context.backend.on_space_checked(has_space_again=has_space_again)
 
     async def run_work(self, work: list[Work]) -> None:

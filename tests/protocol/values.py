@@ -21,6 +21,8 @@ RANGES = {
     "uint32": (0, (1 << 32) - 1),
     "int64": (-(1 << 63), (1 << 63) - 1),
 }
+# Kafka does not have the fields from this tag on.
+FIRST_OWN_TAG = 10_000
 TEXTS = ("", "a", "orders-eu.v2", "Grüße", "日本語", "\U0001f980", "x" * 130, "\0", 'q"\\')
 
 
@@ -28,7 +30,8 @@ def fields_of(message: type[Message], version: int, struct: str = "") -> list[Fi
     """The fields that `version` of a message, or of a struct of it, has."""
     _ = message._layout
     top, structs = message._table
-    return [field for field in (structs[struct] if struct else top) if within(version, field.versions)]
+    fields = [field for field in (structs[struct] if struct else top) if within(version, field.versions)]
+    return [field for field in fields if (field.tag or 0) < FIRST_OWN_TAG]
 
 
 def random_message(message: type[Message], version: int, rng: random.Random) -> Any:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kstore.clock import ManualClock
 from kstore.log.dirs.background_work import RetentionWork
-from kstore.log.dirs.incarnation import INCARNATION_FILE
+from kstore.log.file_table import INCARNATION_FILE
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 import kstore
-from kstore.log.storage.disk_space import RESERVE_FILE
+from kstore.log.file_table import RESERVE_FILE
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest

@@ -57,4 +57,6 @@ def no_broker_text(bootstrap: str, reason: str | None, *, has_security: bool) ->
     if not has_security and (hint := security_hint(bootstrap)):
         return hint
     detail = f" ({reason})" if reason else ""
-    return f"no broker answers at {bootstrap}{detail}: start one there, or give another address with --bootstrap-server"
+    is_absent = reason is not None and "refused" in reason.lower()
+    advice = "start one there" if is_absent else "if one runs there, its disk may hang, so look before a restart"
+    return f"no broker answers at {bootstrap}{detail}: {advice}, or give another address with --bootstrap-server"

@@ -103,14 +103,20 @@ class Survey:
 
 
 @contextmanager
+def short_survey(options: argparse.Namespace, topics: Sequence[str] | None = None) -> Iterator[Survey]:
+    """A survey that does not wait long for a silent broker. Raises CommandError."""
+    with Pool.from_options(options) as pool:
+        if pool.timeout is DEFAULT_TIMEOUT:  # by identity, because --timeout 10 is equal to it
+            pool.timeout = OPTIONAL_TIMEOUT_S
+        yield Survey(pool, topics)
+
+
+@contextmanager
 def optional_survey(options: argparse.Namespace, what: str) -> Iterator[Survey | None]:
     """For columns that a list can do without. The reasons for missing values go to standard error."""
     with ExitStack() as stack:
         try:
-            pool = stack.enter_context(Pool.from_options(options))
-            if pool.timeout is DEFAULT_TIMEOUT:  # by identity, because --timeout 10 is equal to it
-                pool.timeout = OPTIONAL_TIMEOUT_S
-            survey = Survey(pool)
+            survey: Survey | None = stack.enter_context(short_survey(options))
         except CommandError as error:
             warn(f"{what} are unknown: {error}")
             survey = None

@@ -1,5 +1,6 @@
 """The sizes of replicas, and the space on the disks of the brokers (DescribeLogDirs)."""
 
+from collections.abc import Set
 from typing import NamedTuple
 
 from kstore.cli.clients.survey import Survey
@@ -21,9 +22,10 @@ class Disks(NamedTuple):
     future_paths: dict[Key, str]
 
 
-def read_disks(survey: Survey) -> dict[int, Disks]:
-    found = {}
-    for broker, response in survey.ask_all(DescribeLogDirsRequest(topics=None), VERSIONS).items():
+def read_disks(survey: Survey, *, skipped: Set[int] = frozenset()) -> dict[int, Disks]:
+    """A broker with a hung disk is to be `skipped`, because its response waits for that disk."""
+    found, requests = {}, dict.fromkeys(sorted(survey.brokers.keys() - skipped), DescribeLogDirsRequest(topics=None))
+    for broker, response in survey.ask_each(requests, VERSIONS).items():
         if response.error_code or not response.results:
             survey.notices.add("sizes are unknown without the right Describe on the cluster")
             continue

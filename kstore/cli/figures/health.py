@@ -1,15 +1,16 @@
 """The health of a cluster: its brokers, and the partitions without a leader or with replicas out of sync."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.clients.partition import OFFLINE, SHORT, UNDER_MIN_ISR, Partition
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
+    from kstore.cli.figures.problems import Problems
     from kstore.cli.figures.quorum import Quorum
 
-UNDER_REPLICATED, UNAVAILABLE = 3, 4
+UNDER_REPLICATED, UNAVAILABLE, UNREADABLE = 3, 4, 5
 # Broker id -> its address and rack.
 Nodes = Mapping[int, tuple[str, str | None]]
 
@@ -23,12 +24,19 @@ class Status(NamedTuple):
     failing: list[JsonObject]
     not_preferred: int
     quorum: "Quorum | None" = None
+    problems: "Problems | None" = None
 
     def count_failing(self, state: str) -> int:
         return sum(row["state"] == state for row in self.failing)
 
     @property
     def exit_status(self) -> int:
+        has_unreadable_records = self.problems is not None and self.problems.has_unreadable_records
+        return self.sync_status or (UNREADABLE if has_unreadable_records else 0)
+
+    @property
+    def sync_status(self) -> int:
+        """The exit status by leaders and replicas alone. Rolling restarts wait for it to be 0."""
         if not self.failing:
             return UNDER_REPLICATED if self.quorum is not None and self.quorum.leader is None else 0
         return UNAVAILABLE if any(row["state"] != SHORT for row in self.failing) else UNDER_REPLICATED
@@ -55,6 +63,14 @@ def with_quorum(status: Status, quorum: "Quorum | None") -> Status:
         return status
     brokers = [row | {"controls": row["broker"] == quorum.leader} for row in status.brokers]
     return status._replace(controller=quorum.leader, brokers=brokers, quorum=quorum)
+
+
+def with_problems(
+    status: Status, problems: "Problems", silent: Collection[int] = (), seen_ms: Mapping[int, int] | None = None
+) -> Status:
+    """`seen_ms` is the time of each broker's last response, as far as it is known."""
+    absent = [row["broker"] for row in status.brokers if not row["alive"] or row["broker"] in silent]
+    return status._replace(problems=problems.with_silent({each: (seen_ms or {}).get(each, -1) for each in absent}))
 
 
 def worst_first(failing: Sequence[JsonObject]) -> list[JsonObject]:
@@ -113,4 +129,5 @@ def as_json(status: Status) -> JsonObject:
         "brokers": status.brokers,
         **summary(status),
         "partitions": status.failing,
+        **({} if status.problems is None else status.problems.as_json()),
     }

@@ -15,12 +15,14 @@ from kstore.cli.figures.health import Status
 from kstore.cli.figures.history import KEPT_S, History, Series
 from kstore.cli.figures.moves import read_moves
 from kstore.cli.figures.offsets import read_bounds
+from kstore.cli.figures.problems import Problems, read_problems
 from kstore.cli.figures.quorum import read_quorum
 from kstore.cli.figures.topics import is_internal, topic_row, total
 from kstore.cli.figures.transactions import read_open_transactions
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
 from kstore.model import JsonObject
+from kstore.protocol.problem_kinds import ProblemKind
 
 MIN_PAUSE_S = 2.0
 # A large cluster is looked at less often, so that the brokers and this process are busy for at most this share.
@@ -63,6 +65,7 @@ class Monitor:
         # The last known end offset of each partition, and its monotonic time.
         self._ends: dict[Key, tuple[int, float]] = {}
         self._last_seen_s: dict[int, float] = {}
+        self._answered_ms: dict[int, int] = {}
 
     def refresh(self) -> float:
         """Returns the seconds until the next call is due."""
@@ -84,11 +87,12 @@ class Monitor:
         return min(MAX_PAUSE_S, max(MIN_PAUSE_S, busy_s / BUSY_SHARE - busy_s))
 
     def _look(self, survey: Survey) -> Figures:
+        problems = read_problems(survey)
         # The commits come first, so that none lies behind the end of its partition.
         groups = read_groups(survey)
         bounds = read_bounds(survey, survey.partitions)
         rates = self._rates(survey, bounds)
-        disks = read_disks(survey)
+        disks = read_disks(survey, skipped=problems.brokers_with(ProblemKind.HUNG_DISK))
         sizes = partition_sizes(disks)
         topics = {
             name: topic_row(name, partitions, bounds, sizes)
@@ -101,7 +105,7 @@ class Monitor:
         }
         rows = {name: group.row(bounds) for name, group in groups.items()}
         transactions, moves = read_open_transactions(survey, bounds), read_moves(survey, disks)
-        status = self._status(survey, disks)
+        status = self._status(survey, disks, problems)
         has_rate = self.figures is not None and not survey.silent
         return Figures(
             time.time(),
@@ -130,7 +134,7 @@ class Monitor:
         self._ends = kept | {key: (each.end_offset, now_s) for key, each in bounds.items()}
         return rates
 
-    def _status(self, survey: Survey, disks: Mapping[int, Disks]) -> Status:
+    def _status(self, survey: Survey, disks: Mapping[int, Disks], problems: Problems) -> Status:
         """A broker without replicas stays for some minutes after it has left, because it may have failed."""
         partitions = list(survey.partitions.values())
         configs = read_topic_configs(
@@ -141,11 +145,15 @@ class Monitor:
         status = health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr)
         rows = {row["broker"]: row for row in status.brokers}
         self._last_seen_s |= dict.fromkeys(survey.brokers, now_s := time.monotonic())
+        hung = problems.brokers_with(ProblemKind.HUNG_DISK)
         for id, address in self._pool.known.copy().items():
             if id not in rows and now_s - self._last_seen_s.get(id, now_s) > KEPT_S:
                 continue
             row = rows.setdefault(id, health.broker_row(id, {}, None))
-            row |= {"address": str(address), "alive": row["alive"] and id not in survey.silent}
+            row |= {"address": str(address), "alive": row["alive"] and (id not in survey.silent or id in hung)}
         for id, each in disks.items():
             rows[id] |= {"size": sum(each.replicas.values()), "disk": each.total, "free": each.free}
-        return health.with_quorum(status._replace(brokers=[rows[id] for id in sorted(rows)]), read_quorum(self._pool))
+        self._answered_ms |= {id: int(1000 * time.time()) for id, row in rows.items() if row["alive"]}
+        status = status._replace(brokers=[rows[id] for id in sorted(rows)])
+        status = health.with_problems(status, problems, seen_ms=self._answered_ms)
+        return health.with_quorum(status, read_quorum(self._pool))

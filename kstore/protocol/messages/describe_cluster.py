@@ -1,5 +1,9 @@
 """DescribeCluster (60): brokers, controller and cluster id (KIP-700; endpoint types KIP-919; fenced brokers
-KIP-1073)."""
+KIP-1073).
+
+The tags from 10000 on are kstore's own, and Kafka ignores them. A broker lists its problems only for a client that asks
+(`server/responses/problems.py`). `problems_status` is an error code, or -1 if it does not know the question.
+"""
 
 from kstore.protocol.api_keys import Api
 from kstore.protocol.schema import Message
@@ -10,6 +14,7 @@ class DescribeClusterRequest(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0-
         include_cluster_authorized_operations  bool  0+
         endpoint_type                          int8  1+  = 1
         include_fenced_brokers                 bool  2+
+        include_problems                       bool  0+  tag 10000 0+
     """
 
 
@@ -28,4 +33,16 @@ class DescribeClusterResponse(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0
             rack                       string                   0+  null 0+ = null
             is_fenced                  bool                     2+
         cluster_authorized_operations  int32                    0+  = -2147483648
+        problems_status                int16                    0+  tag 10000 0+ = -1
+        problems                       []BrokerProblem          0+  tag 10001 0+
+            kind                       string                   0+
+            since_ms                   int64                    0+
+            log_dir                    string                   0+
+            topic                      string                   0+
+            partition                  int32                    0+  = -1
+            first_offset               int64                    0+  = -1
+            end_offset                 int64                    0+  = -1
+            is_unreadable              bool                     0+
+            detail                     string                   0+
+            left_out                   int32                    0+
     """

@@ -6,11 +6,13 @@ Kafka: KafkaApis.handleDescribeCluster, AuthHelper.computeDescribeClusterRespons
 """
 
 from kstore._native.network.connection import Request
-from kstore.errors import MismatchedEndpointTypeError, UnsupportedEndpointTypeError
+from kstore.errors import NONE, ClusterAuthorizationError, MismatchedEndpointTypeError, UnsupportedEndpointTypeError
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
+from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
 from kstore.server.responses.live_brokers import brokers
-from kstore.server.responses.respond import respond
+from kstore.server.responses.problems import find_problems
+from kstore.server.responses.respond import ResponseSteps, respond, respond_in_slices
 
 BROKERS = 1
 CONTROLLERS = 2
@@ -40,4 +42,14 @@ def handle(context: Context, request: Request) -> object:
                 request, is_asked=asked.include_cluster_authorized_operations
             ),
         )
+        if asked.include_problems:
+            return respond_in_slices(context, request, _with_problems(context, request, answer))
     return respond(request, answer)
+
+
+def _with_problems(context: Context, request: Request, answer: DescribeClusterResponse) -> ResponseSteps:
+    if context.authorizer.allows(request, DESCRIBE_CLUSTER):
+        answer.problems_status, answer.problems = NONE, (yield from find_problems(context))
+    else:
+        answer.problems_status = ClusterAuthorizationError.code
+    return answer

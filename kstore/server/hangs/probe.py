@@ -7,7 +7,7 @@ other files. Kafka ignores the file.
 import os
 from contextlib import suppress
 
-from kstore.log.storage.log_dir import PULSE_FILE
+from kstore.log.file_table import PULSE_FILE
 
 BLOCK = bytes(4096)
 

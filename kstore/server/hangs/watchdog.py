@@ -26,6 +26,7 @@ from kstore.server.hangs.probe import probe
 from kstore.server.hangs.watchdog_thread import WatchdogThread
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.network.listener import Listeners
+from kstore.server.replication.peers import client_to
 from kstore.server.requests.hung_disks import WATCHDOG_CLIENT
 
 log = logging.getLogger(__name__)
@@ -46,7 +47,7 @@ class Watchdog:
         self._hung.disks = {log_dir.path: DiskState() for log_dir in context.replicas.logs.live_dirs}
         self._duties = LoopDuties(context, self._backend, listeners)
         self._probes = LazyThreads("probe", len(self._hung.disks))
-        self._clients: dict[BrokerEndpoint, BrokerClient] = {}
+        self._clients: dict[tuple[int, BrokerEndpoint], BrokerClient] = {}
         self._questions = 0
         # The number of replicas that wait for their handover, and the time for which it has not fallen.
         self._waiting_replicas = self._handover_ms = 0
@@ -130,11 +131,11 @@ class Watchdog:
     async def _is_responsive(self, broker_id: int) -> bool:
         """A kstore broker responds with an error unless its own disks have worked lately."""
         try:
-            endpoint, security = self._backend.endpoint_of(broker_id), self._context.client_security
-            if endpoint not in self._clients:
-                self._clients[endpoint] = BrokerClient.to(endpoint, security, client_id=WATCHDOG_CLIENT)
+            peer = broker_id, self._backend.endpoint_of(broker_id)
+            if peer not in self._clients:
+                self._clients[peer] = client_to(self._context, *peer, WATCHDOG_CLIENT)
             async with asyncio.timeout(PEER_TIMEOUT_MS / 1000):
-                response = await self._clients[endpoint].ask(ApiVersionsRequest(), 0, timeout_ms=PEER_TIMEOUT_MS)
+                response = await self._clients[peer].ask(ApiVersionsRequest(), 0, timeout_ms=PEER_TIMEOUT_MS)
         except (BrokerUnreachableError, InvalidRequestError, TimeoutError):
             return False
         return response.error_code == NONE

@@ -26,6 +26,7 @@ from kstore.server.metrics.share_metrics import share_metrics
 from kstore.server.metrics.stall_metrics import stall_metrics
 from kstore.server.metrics.transaction_metrics import partition_transactions, transaction_metrics
 from kstore.server.network.listener import Listeners
+from kstore.server.responses.problems import deletion_grace_ms
 from kstore.server.topic_stats import TopicTraffic
 
 TRAFFIC: tuple[tuple[str, str, Callable[[TopicTraffic], int]], ...] = (
@@ -195,9 +196,7 @@ def cleaner(context: Context) -> Iterator[Metric]:
 
 def late_logs(context: Context) -> Metrics:
     """The logs that still have data after its deadline, and the intervals of the checks (guarantees, section 7)."""
-    manager, config = context.replicas.logs, context.config
-    now_ms = context.clock.now_ms()
-    grace_ms = config.log_retention_check_interval_ms + config.log_cleaner_backoff_ms
+    manager, now_ms, grace_ms = context.replicas.logs, context.clock.now_ms(), deletion_grace_ms(context)
     text = "Time since a partition should have removed data; only for late partitions"
     delays = Series("kstore_deletion_delay_seconds", text)
     late, compaction_ms = 0, now_ms

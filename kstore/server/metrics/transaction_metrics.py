@@ -7,23 +7,21 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 
 from kstore.server.context import Context
 from kstore.server.metrics.page import Metrics, Series, partition_labels
+from kstore.server.responses.problems import hanging_transactions
 
 # Listed here, because a broker without transactions does not import their modules.
 OPEN_STATES = ("Ongoing", "PrepareCommit", "PrepareAbort")
 STATES = ("Empty", *OPEN_STATES, "CompleteCommit", "CompleteAbort")
-# A transaction is late this long after transaction.max.timeout.ms (KIP-664).
-LATE_AFTER_MS = 5 * 60 * 1000
 
 
 def partition_transactions(context: Context) -> Metrics:
     lags = Series("kafka_cluster_partition_laststableoffsetlag", "Offsets that open transactions hold back")
-    late, latest_ms = 0, context.clock.now_ms() - context.config.transaction_max_timeout_ms - LATE_AFTER_MS
+    late = 0
     for partition in context.replicas.visit():
         log, state = partition.log, partition.log.producer_state
         lags.add(partition_labels(*partition.topic_partition), log.high_watermark - log.last_stable_offset)
         if state.ongoing:
-            producers = (state.producers[txn.producer_id] for txn in state.ongoing.values())
-            late += any(0 < producer.last_timestamp < latest_ms for producer in producers)
+            late += bool(list(hanging_transactions(context, log)))
         yield None
     yield lags
     yield GaugeMetricFamily(

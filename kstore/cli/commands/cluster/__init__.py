@@ -1,4 +1,4 @@
 """`kstore cluster`: the state of a cluster, and its ZooKeeper.
 
-In dependency order: after_restore, command.
+In dependency order: after_restore, problems, command.
 """

@@ -1,7 +1,7 @@
 """`kstore cluster`: the brokers of a cluster, and partitions without a leader or with missing replicas.
 
 Exit status: 0 all replicas are in sync; 3 some partitions are under-replicated; 4 some partitions refuse producers with
-acks=all, or all clients; 1 no broker responds.
+acks=all, or all clients; 5 all replicas are in sync, but some records cannot be read; 1 no broker responds.
 """
 
 import argparse
@@ -15,7 +15,8 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.commands.access.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.after_restore import add_after_restore
-from kstore.cli.figures.health import Status, as_json, status_of, summary, with_quorum, worst_first
+from kstore.cli.commands.cluster.problems import print_problems
+from kstore.cli.figures.health import Status, as_json, status_of, summary, with_problems, with_quorum, worst_first
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text
@@ -71,16 +72,15 @@ def add_commands(commands: Commands) -> None:
         group,
         "status",
         run_status,
-        summary="brokers, controller, and partitions without a leader or with replicas out of sync",
+        summary="brokers, partitions out of sync, and problems such as damage and full or hung disks",
         description=(
             "Exit status: 0 every partition has a leader and all its replicas are in sync; 3 some are under-replicated;"
-            "\n4 some are offline or under min.insync.replicas; 1 no broker responds."
+            "\n4 some are offline or under min.insync.replicas; 1 no broker responds;"
+            "\n5 in place of 0 if some records cannot be read, except with --wait."
         ),
         examples=EXAMPLES,
     )
-    status.add_argument(
-        "--wait", type=float, default=0, metavar="S", help="wait up to S seconds until all replicas are in sync"
-    )
+    status.add_argument("--wait", type=float, metavar="S", help="wait up to S seconds until all replicas are in sync")
     status.add_argument(
         "--watch", action="store_true", help="repeat until Ctrl-C, with records per second, lag and disk use"
     )
@@ -98,12 +98,13 @@ def run_status(options: argparse.Namespace) -> int:
         return watch(options)
     connection = Connection(options)
     admin = connection.admin()
-    deadline = time.monotonic() + options.wait
+    deadline = time.monotonic() + (options.wait or 0)
     while True:
         status = with_quorum(read_status(connection, admin), quorum_of(options))
-        if status.exit_status == 0 or time.monotonic() >= deadline:
+        if status.sync_status == 0 or time.monotonic() >= deadline:
             break
         time.sleep(POLL_S)
+    status = add_problems(status, options)
     epochs = None if options.zookeeper is None else broker_epochs(options.zookeeper, options.timeout)
     if epochs is not None:
         for row in status.brokers:
@@ -112,7 +113,19 @@ def run_status(options: argparse.Namespace) -> int:
         print_json(as_json(status))
     else:
         print_status(status, () if epochs is None else (EPOCH_COLUMN,))
-    return status.exit_status
+    return status.exit_status if options.wait is None else status.sync_status
+
+
+def add_problems(status: Status, options: argparse.Namespace) -> Status:
+    from kstore.cli.clients.survey import short_survey
+    from kstore.cli.figures.problems import Problems, read_problems
+
+    try:
+        with short_survey(options, topics=[]) as survey:
+            return with_problems(status, read_problems(survey), survey.silent)
+    except CommandError as error:  # -X may have settings that only librdkafka can use
+        unknown = {row["broker"]: str(error) for row in status.brokers if row["alive"]}
+        return with_problems(status, Problems([], unknown=unknown))
 
 
 def quorum_of(options: argparse.Namespace) -> "Quorum | None":
@@ -191,6 +204,8 @@ def print_status(status: Status, more_columns: Sequence[Column], most: int | Non
         print_table(PARTITION_COLUMNS, status.failing if most is None else worst_first(status.failing)[:most])
     if most is not None and len(status.failing) > most:
         print(f"and {len(status.failing) - most} more")
+    if status.problems is not None:
+        print_problems(status.problems, most)
 
 
 def watch(options: argparse.Namespace) -> NoReturn:

@@ -8,7 +8,7 @@ import { Tile } from "./widgets.js";
 export const Broker = ({ data }) => html`
   <h1><a href="#/overview">Overview</a> / Broker ${data.broker}</h1>
   <dl class="tiles">
-    <${Tile} label="State" value=${data.alive ? "up" : "down"} tone=${data.alive ? "good" : "bad"} detail=${data.address} />
+    <${Tile} label="State" value=${data.alive ? "up" : "down or hung"} tone=${data.alive ? "good" : "bad"} detail=${data.address} />
     <${Tile} label="Leads" value=${number(data.leads)} detail="preferred for ${number(data.preferred)}" />
     <${Tile} label="Replicas" value=${number(data.replicas)} detail="${number(data.out_of_sync)} out of sync" />
     <${Tile} label="Logs" value=${size(data.size)} detail="${size(data.free)} free" />

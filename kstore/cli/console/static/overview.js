@@ -1,6 +1,6 @@
 // Is the cluster well, how fast does it run, and how much do its groups lag?
 
-import { count, link, number, rate, size, text } from "./format.js";
+import { count, link, number, rate, size, text, time } from "./format.js";
 import { html } from "./lib.js";
 import { Plot } from "./plot.js";
 import { Badge, Card, Meter, Table, Tile, numeric } from "./widgets.js";
@@ -24,7 +24,7 @@ const BROKERS = [
     title: "State",
     key: "alive",
     cell: (row) => html`
-      <${Badge} tone=${row.alive ? "good" : "bad"}>${row.alive ? "up" : "down"}<//>
+      <${Badge} tone=${row.alive ? "good" : "bad"}>${row.alive ? "up" : "down or hung"}<//>
       ${row.alive && row.controls && html`<${Badge} tone="accent">controller<//>`}`,
   },
   { title: "Address", key: "address" },
@@ -64,14 +64,51 @@ const MOVES = [
   { title: "Copied", key: "copied", cell: (row) => html`<${Meter} value=${row.copied} max=${row.total} label="${size(row.copied)} of ${size(row.total)}" />` },
 ];
 
+const brokerNames = (ids) => `${ids.length > 1 ? "brokers" : "broker"} ${ids.join(", ")}`;
+
+/** Text between backticks is a command. */
+const withCode = (words) => words.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
+
+function Problem({ row }) {
+  const place = row.topic ? html`<a href=${link("topics", row.topic)}>${row.place}</a>` : row.place;
+  const facts = [
+    row.since != null && `since ${time(row.since).slice(0, -4)} UTC`,
+    row.unreadable && "cannot be read",
+    row.detail,
+    row.left_out > 0 && `and ${number(row.left_out)} more`,
+  ];
+  return html`
+    <p><${Badge} tone=${row.tone}>${row.title}<//> ${place}${row.place && " on "}${brokerNames(row.brokers)}
+      ${" "}<small>${facts.filter(Boolean).join(" · ")}</small></p>`;
+}
+
+function Problems({ rows, unknown }) {
+  const reasons = [...new Set(unknown.map((each) => each.reason))];
+  const unknownFor = (reason) => brokerNames(unknown.filter((each) => each.reason === reason).map((each) => each.broker));
+  return html`
+    <${Card} title="Problems">
+      <div class="problems">
+        ${rows.map((row, at) => html`
+          <${Problem} row=${row} />
+          ${row.advice !== rows[at + 1]?.advice && html`<p class="advice">${withCode(row.advice)}</p>`}`)}
+        ${reasons.map((reason) => html`
+          <p><${Badge}>Unknown<//> Damage and disks of ${unknownFor(reason)} <small>${reason}</small></p>`)}
+      </div>
+    <//>`;
+}
+
 /** The worst fault, and its tone. */
 function verdict(data, down) {
+  const worst = (tone) => data.problems.find((each) => each.tone === tone);
   if (down === data.brokers.length) return ["Unreachable", "bad"];
   if (data.offline) return ["Partitions offline", "bad"];
   if (data.under_min_isr) return ["Writes refused", "bad"];
   if (data.controller == null) return ["No controller", "bad"];
-  if (down) return [`${count(down, "broker")} down`, "warn"];
-  return data.under_replicated ? ["Out of sync", "warn"] : ["Healthy", "good"];
+  if (worst("bad")) return [worst("bad").unreadable ? "Records unreadable" : worst("bad").title, "bad"];
+  if (down) return [`${count(down, "broker")} down or hung`, "warn"];
+  if (data.under_replicated) return ["Out of sync", "warn"];
+  if (worst("warn")) return [worst("warn").title, "warn"];
+  return data.problems_unknown.length ? ["In sync, rest unknown", ""] : ["Healthy", "good"];
 }
 
 export function Overview({ data }) {
@@ -90,6 +127,7 @@ export function Overview({ data }) {
       <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
       <${Tile} label="Lag" value=${number(data.lag)} detail="in ${count(data.group_count, "group")}" />
     </dl>
+    ${data.problems.length + data.problems_unknown.length > 0 && html`<${Problems} rows=${data.problems} unknown=${data.problems_unknown} />`}
     ${data.offline > 0 && failing}
     <div class="columns">
       <${Plot} label="Records per second" history=${data.rate_history} />

@@ -1,0 +1,160 @@
+"""The problems that brokers report of themselves: where, since when, and the next step."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from kstore.cli.clients.survey import Survey
+from kstore.errors import NONE, ClusterAuthorizationError
+from kstore.model import JsonObject
+from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
+from kstore.protocol.problem_kinds import ProblemKind
+
+VERSIONS = range(3)
+SILENT_BROKER = "silent-broker"
+
+# The reasons why the problems of a broker are unknown.
+DENIED = "this client lacks Describe on the cluster"
+NOT_REPORTED = "it is Kafka or an older kstore"
+
+
+class Wording(NamedTuple):
+    title: str
+    tone: str
+    advice: str
+
+
+# The worst first. `{topic}`, `{partition}` and `{log_dir}` are those of the problem.
+WORDINGS: Mapping[str, Wording] = {
+    ProblemKind.LOST_RECORDS: Wording(
+        "Records lost",
+        "bad",
+        "No replica has a sound copy. Stop the broker, and run `kstore log repair {log_dir} --from BACKUP --execute`."
+        " Without a backup, `--give-up` lets readers pass (docs/damage.md).",
+    ),
+    ProblemKind.HUNG_DISK: Wording(
+        "Disk hangs",
+        "bad",
+        "Do not restart the broker: it returns by itself when the disk responds. Look at the volume and at `dmesg`."
+        " If the disk does not return, switch the machine off and replace it (docs/hung-disk.md).",
+    ),
+    ProblemKind.FAILED_DISK: Wording(
+        "Disk failed",
+        "bad",
+        "The directory is offline. Repair or replace its disk, and then restart the broker (docs/troubleshooting.md).",
+    ),
+    ProblemKind.FULL_DISK: Wording(
+        "Disk full",
+        "bad",
+        "Enlarge the disk, lower the retention, or delete a topic. Remove no file by hand. The broker goes on by itself"
+        " (docs/full-disk.md).",
+    ),
+    SILENT_BROKER: Wording(
+        "Broker silent",
+        "warn",
+        "It is down, or its disk hangs. Before a restart, look at its machine. If the process still runs, and `/readyz`"
+        " says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it (docs/hung-disk.md).",
+    ),
+    ProblemKind.NO_ZOOKEEPER: Wording(
+        "No ZooKeeper",
+        "warn",
+        "No leader can be elected. Look at ZooKeeper's machines, and for `ZooKeeper is not used` in the broker's log."
+        " The broker returns by itself (docs/cluster-operations.md).",
+    ),
+    ProblemKind.DAMAGED_RECORDS: Wording(
+        "Repair running",
+        "warn",
+        "The broker fetches these records from other replicas. If it waits for one of them, start that broker"
+        " (docs/damage.md).",
+    ),
+    ProblemKind.HANGING_TRANSACTION: Wording(
+        "Transaction hangs",
+        "warn",
+        "Consumers with read_committed wait there. Run `kstore transactions hanging {topic}`, and then add `--abort`.",
+    ),
+    ProblemKind.LATE_DELETION: Wording(
+        "Deletion late",
+        "warn",
+        "Data stays beyond its time. Look for an open transaction, an absent replica or damage in this partition, and"
+        " for `{topic}-{partition}` in the broker's log (docs/guarantees.md, section 7).",
+    ),
+    ProblemKind.REPAIRED_RECORDS: Wording(
+        "Records repaired", "good", "No record was lost. Look at the disk with `dmesg` and SMART (docs/damage.md)."
+    ),
+}
+NEWER_KIND = Wording("Other problem", "warn", "A newer release of this command explains it.")
+
+
+class Problems(NamedTuple):
+    rows: list[JsonObject]
+    # The reason for each broker whose state is unknown.
+    unknown: Mapping[int, str] = {}
+
+    @property
+    def has_unreadable_records(self) -> bool:
+        return any(row["unreadable"] for row in self.rows)
+
+    def brokers_with(self, kind: str) -> set[int]:
+        return {broker for row in self.rows if row["kind"] == kind for broker in row["brokers"]}
+
+    def with_silent(self, since_ms: Mapping[int, int]) -> "Problems":
+        """Adds the brokers that are not in the cluster, or have not responded. A time of -1 is unknown."""
+        kind = DescribeClusterResponse.BrokerProblem
+        silent = [_row(kind(kind=SILENT_BROKER, since_ms=each), broker) for broker, each in since_ms.items()]
+        return self._replace(rows=_merged([*self.rows, *silent]))
+
+    def as_json(self) -> JsonObject:
+        unknown = [{"broker": broker, "reason": reason} for broker, reason in sorted(self.unknown.items())]
+        return {"problems": self.rows, "problems_unknown": unknown}
+
+
+def read_problems(survey: Survey) -> Problems:
+    responses = survey.ask_all(DescribeClusterRequest(include_problems=True), VERSIONS)
+    reported = frozenset(broker for broker, each in responses.items() if each.problems_status == NONE)
+    unknown = {}
+    for broker in survey.brokers.keys() - reported - survey.silent.keys():
+        if broker not in responses:
+            unknown[broker] = min(survey.notices, default=NOT_REPORTED)
+        else:
+            is_denied = responses[broker].problems_status == ClusterAuthorizationError.code
+            unknown[broker] = DENIED if is_denied else NOT_REPORTED
+    rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
+    return Problems(_merged(rows), unknown)
+
+
+def _row(problem: "DescribeClusterResponse.BrokerProblem", broker: int) -> JsonObject:
+    wording = WORDINGS.get(problem.kind, NEWER_KIND)
+    has_offsets = 0 <= problem.first_offset < problem.end_offset
+    place = f"{problem.topic}-{problem.partition}" if problem.topic else problem.log_dir
+    if has_offsets:
+        first, last = problem.first_offset, problem.end_offset - 1
+        place += f", offsets {first} to {last}" if first < last else f", offset {first}"
+    return {
+        "kind": str(problem.kind),
+        "title": wording.title,
+        "tone": "bad" if problem.is_unreadable else wording.tone,
+        "brokers": [broker],
+        "place": place,
+        "log_dir": problem.log_dir or None,
+        "topic": problem.topic or None,
+        "partition": problem.partition if problem.topic else None,
+        "first_offset": problem.first_offset if has_offsets else None,
+        "end_offset": problem.end_offset if has_offsets else None,
+        "since": problem.since_ms if problem.since_ms >= 0 else None,
+        "unreadable": problem.is_unreadable,
+        "detail": problem.detail or None,
+        "left_out": problem.left_out,
+        "advice": wording.advice.format(topic=problem.topic, partition=problem.partition, log_dir=problem.log_dir),
+    }
+
+
+def _merged(rows: list[JsonObject]) -> list[JsonObject]:
+    """One row for the same problem of a partition on several brokers, the worst first."""
+    merged: dict[object, JsonObject] = {}
+    for row in rows:
+        same = merged.setdefault((row["kind"], row["place"], row["detail"], row["topic"] or row["brokers"][0]), row)
+        if same is not row:
+            same["brokers"] = sorted({*same["brokers"], *row["brokers"]})
+            same["since"], same["left_out"] = min(same["since"], row["since"]), max(same["left_out"], row["left_out"])
+            same |= {"unreadable": True, "tone": "bad"} if row["unreadable"] else {}
+    order = {kind: number for number, kind in enumerate(WORDINGS)}
+    return sorted(merged.values(), key=lambda row: (not row["unreadable"], order.get(row["kind"], len(order))))

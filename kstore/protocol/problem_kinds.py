@@ -1,0 +1,17 @@
+"""The values of `kind` in the problems of a DescribeCluster response. Later releases may add more."""
+
+from enum import StrEnum
+
+
+class ProblemKind(StrEnum):
+    """The problems that a broker reports to `kstore cluster status` and to the console, the worst first."""
+
+    LOST_RECORDS = "lost-records"
+    HUNG_DISK = "hung-disk"
+    FAILED_DISK = "failed-disk"
+    FULL_DISK = "full-disk"
+    NO_ZOOKEEPER = "no-zookeeper"
+    DAMAGED_RECORDS = "damaged-records"
+    HANGING_TRANSACTION = "hanging-transaction"
+    LATE_DELETION = "late-deletion"
+    REPAIRED_RECORDS = "repaired-records"

@@ -1,0 +1,121 @@
+"""The problems of this broker that need an operator's eye. They come from memory, so a hung disk does not delay
+them."""
+
+from collections.abc import Iterator
+
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.health import State
+from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
+from kstore.protocol.problem_kinds import ProblemKind
+from kstore.server.context import Context
+from kstore.steps import Steps
+
+Problem = DescribeClusterResponse.BrokerProblem
+
+MAX_OF_A_KIND = 20
+# A transaction is late this long after transaction.max.timeout.ms (KIP-664).
+LATE_AFTER_MS = 5 * 60 * 1000
+# A repair is listed for this long.
+REPAIRS_SHOWN_MS = 24 * 3_600_000
+
+
+def find_problems(context: Context) -> Steps[list[Problem]]:
+    """The first of each kind. The last of them has the number of further ones."""
+    found: dict[str, list[Problem]] = {}
+
+    def add(problems: Iterator[Problem]) -> None:
+        for problem in problems:
+            found.setdefault(problem.kind, []).append(problem)
+
+    add(_of_disks(context))
+    if (session := context.backend.status().zookeeper_session) is not None and not session.is_connected:
+        found[ProblemKind.NO_ZOOKEEPER] = [Problem(kind=ProblemKind.NO_ZOOKEEPER, since_ms=-1)]
+    for log in list(context.replicas.logs.cleaner.in_repair):
+        add(_of_damage(context, log))
+        yield
+    add(_of_repairs(context))
+    for partition in context.replicas.visit():
+        if partition.leader is not None and partition.log.producer_state.ongoing:
+            add(hanging_transactions(context, partition.log))
+        add(_late_deletions(context, partition.log))
+        yield
+    for problems in found.values():
+        problems.sort(key=lambda each: (not each.is_unreadable, each.since_ms, each.topic, each.partition))
+        problems[:MAX_OF_A_KIND][-1].left_out = max(0, len(problems) - MAX_OF_A_KIND)
+    return [each for problems in found.values() for each in problems[:MAX_OF_A_KIND]]
+
+
+def _in_log(kind: ProblemKind, log: PartitionLog, since_ms: int, detail: str = "") -> Problem:
+    topic, index = log.topic_partition
+    return Problem(kind=kind, since_ms=since_ms, log_dir=log.log_dir.path, topic=topic, partition=index, detail=detail)
+
+
+def _of_disks(context: Context) -> Iterator[Problem]:
+    now_ms, damage = context.clock.now_ms(), context.damage
+    for log_dir in context.replicas.logs.dirs:
+        path, disk = log_dir.path, context.hung_disks.disks.get(log_dir.path)
+        if log_dir.failure is not None:
+            since_ms = damage.failed_ms.get(path, now_ms)
+            yield Problem(kind=ProblemKind.FAILED_DISK, since_ms=since_ms, log_dir=path, detail=log_dir.failure[:500])
+            continue
+        if disk is not None and disk.is_stalled:
+            detail = "" if disk.is_slow else "it responds again, and is on probation"
+            yield Problem(kind=ProblemKind.HUNG_DISK, since_ms=now_ms - disk.stalled_ms, log_dir=path, detail=detail)
+        if log_dir.space.is_full:
+            yield Problem(kind=ProblemKind.FULL_DISK, since_ms=damage.full_ms.get(path, now_ms), log_dir=path)
+
+
+def _of_damage(context: Context, log: PartitionLog) -> Iterator[Problem]:
+    """Consumers read from the leader, so the damage of a follower hides nothing unless the leader has it too."""
+    partition = context.replicas.partitions.get(log.topic_partition)
+    is_leader = partition is not None and partition.leader is not None
+    delay = context.damage.delays.get(log.topic_partition, "")[:500]
+    for segment in log.segments:
+        health = segment.health
+        if health.findings is None:
+            continue
+        ranges = health.open_ranges(log.log_start_offset)
+        if delay and health.state(log.log_start_offset) is State.IN_DOUBT and health.findings.missing_end is not None:
+            ranges.append(health.findings.missing_end)
+        for damaged in ranges:
+            if damaged.is_final:
+                problem = _in_log(ProblemKind.LOST_RECORDS, log, health.found_ms)
+            else:
+                problem = _in_log(ProblemKind.DAMAGED_RECORDS, log, health.found_ms, delay)
+            problem.first_offset, problem.end_offset = (
+                max(damaged.first_offset, log.log_start_offset),
+                damaged.end_offset,
+            )
+            problem.is_unreadable = damaged.is_final or is_leader
+            yield problem
+
+
+def _of_repairs(context: Context) -> Iterator[Problem]:
+    for each in context.damage.last_repairs:
+        log = context.replicas.logs.logs.get(each.topic_partition)
+        if log is not None and each.time_ms > context.clock.now_ms() - REPAIRS_SHOWN_MS:
+            problem = _in_log(ProblemKind.REPAIRED_RECORDS, log, each.time_ms)
+            problem.first_offset, problem.end_offset = each.first_offset, each.end_offset
+            yield problem
+
+
+def hanging_transactions(context: Context, log: PartitionLog) -> Iterator[Problem]:
+    state = log.producer_state
+    latest_ms = context.clock.now_ms() - context.config.transaction_max_timeout_ms - LATE_AFTER_MS
+    for txn in state.ongoing.values():
+        if 0 < (written_ms := state.producers[txn.producer_id].last_timestamp) < latest_ms:
+            problem = _in_log(ProblemKind.HANGING_TRANSACTION, log, written_ms, f"producer {txn.producer_id}")
+            problem.first_offset, problem.end_offset = log.last_stable_offset, log.high_watermark
+            yield problem
+
+
+def deletion_grace_ms(context: Context) -> int:
+    """The intervals of the checks, which section 7 of the guarantees adds to each deadline."""
+    return context.config.log_retention_check_interval_ms + context.config.log_cleaner_backoff_ms
+
+
+def _late_deletions(context: Context, log: PartitionLog) -> Iterator[Problem]:
+    deadlines = context.replicas.logs.cleaner.deadlines(log)
+    if (due_ms := min(deadlines) + deletion_grace_ms(context)) < context.clock.now_ms():
+        name = deadlines._fields[deadlines.index(min(deadlines))]
+        yield _in_log(ProblemKind.LATE_DELETION, log, due_ms, name.replace("_", " "))
