@@ -1,0 +1,51 @@
+"""Runs each test of this directory in a network of its own, with its own names. No packet leaves it."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.chaos.machines.site import Site
+
+INSIDE = "KSTORE_TEST_OWN_NETWORK"
+UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem):
+    if INSIDE in os.environ:
+        return None
+    as_root = () if os.geteuid() == 0 else ("--map-root-user",)
+    scratch = pyfuncitem.funcargs["tmp_path"] / "inside"
+    command = [
+        sys.executable,
+        "-m",
+        "pytest",
+        "-q",
+        "-p",
+        "no:cacheprovider",
+        f"--basetemp={scratch}",
+        pyfuncitem.nodeid,
+    ]
+    done = subprocess.run(
+        [*UNSHARE, *as_root, *command],
+        cwd=pyfuncitem.config.rootpath,
+        env=os.environ | {INSIDE: os.readlink("/proc/self/ns/net")},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if done.returncode:
+        pytest.fail(done.stdout + done.stderr, pytrace=False)
+    return True
+
+
+@pytest.fixture
+def site(tmp_path):
+    if INSIDE not in os.environ:
+        yield None
+        return
+    assert os.readlink("/proc/self/ns/net") != os.environ[INSIDE]
+    with Site(tmp_path) as made:
+        yield made
