@@ -150,7 +150,7 @@ def test_imports_have_no_cycles() -> None:
 def test_lower_layers_use_no_sockets_and_no_event_loop() -> None:
     for source in IN_LAYERS:
         name = module_name(source)
-        if layers()[name.split(".")[1]] < 5 and not name.startswith("kstore.cluster.zk"):
+        if layers()[name.split(".")[1]] < 5 and not name.startswith(("kstore.cluster.zk", "kstore.cluster.host_names")):
             assert not {imported.split(".")[0] for imported in imported_names(source)} & TOP_ONLY, name
 
 

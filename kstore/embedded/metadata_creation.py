@@ -11,8 +11,8 @@ from kstore.cluster.metadata_log.bootstrap import QuorumVoter
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.cluster.topic_changes import PartitionBudget, Placement, config_records, partition_record
 from kstore.log.dirs.manager import LogManager
-from kstore.log.dirs.meta_properties import META_PROPERTIES
-from kstore.log.storage.directory import PARTITION_METADATA, parse_partition_dir_name, parse_partition_metadata
+from kstore.log.file_table import META_PROPERTIES, PARTITION_METADATA
+from kstore.log.storage.directory import parse_partition_dir_name, parse_partition_metadata
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.protocol.messages.metadata_records import TopicRecord
 from kstore.protocol.schema import Message

@@ -23,7 +23,7 @@ from kstore.embedded.process.closing import take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
 from kstore.log.dirs.manager import LogManager
-from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.log.file_table import META_PROPERTIES
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,

@@ -8,7 +8,7 @@ import pytest
 
 import kstore
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
-from kstore.log.storage.directory import TRUNCATION_MARK
+from kstore.log.file_table import TRUNCATION_MARK
 from tests.fix_broker import Client, batch, records_in
 from tests.fix_kafka import StartKafka
 from tests.judge.home import KAFKA_4

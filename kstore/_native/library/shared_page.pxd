@@ -23,7 +23,7 @@ cpdef enum:
     NAMED_OFFSET
     # 1 after a failure of the disk.
     HAS_FAILED
-    # The marks of the last keeper, which sets them freely: its time, and the end and the start that it has seen.
+    # The marks of the last maintainer, which sets them freely: its time, and the end and the start that it has seen.
     KEPT_MS
     KEPT_BASE_OFFSET
     KEPT_SIZE

@@ -23,7 +23,7 @@ cdef struct Status:
     # How often the record was acquired.
     int32_t count
     # Why it was archived: GAP, REJECT, or RELEASE for the end of its last delivery. 0 in other states,
-    # except for the mark of `embedded/queues/suspects.py`.
+    # except for the mark of `embedded/queues/poison_jobs.py`.
     int32_t cause
     int64_t owner
     # The end of the lock if it is acquired, and that of the delay if it is available.

@@ -3,7 +3,7 @@ right (KIP-932, KIP-1206, KIP-1222; SharePartition.java). `deliveries.pyx` has t
 
 Records that were first acquired together are a *unit*. A unit returns as a whole, until it has failed often. Then it
 returns in halves, quarters, and for the last delivery record by record, so that one bad record archives no others.
-Such a part is a *suspect*, and has its response to itself.
+Such a part is *poison*, and has its response to itself.
 
 A record that fails is ARCHIVING, until `settle` decides on it with the settings of that moment.
 
@@ -153,7 +153,7 @@ cdef class Demand:
     cdef int64_t batch_size
     cdef bint is_exact
     cdef bint has_records
-    cdef readonly bint has_suspect
+    cdef readonly bint has_poison
 
     def __init__(self, int64_t owner, int32_t max_records, int32_t batch_size, bint is_exact):
         self.owner, self.max_records, self.batch_size, self.is_exact = owner, max_records, max(batch_size, 1), is_exact
@@ -248,7 +248,7 @@ cdef class ShareWindow:
         """Acquires records of a slice that was read at `next_offset`. Returns their ranges and their batches.
 
         Offsets before the slice and the batches of `aborted` transactions are archived, so there may be no ranges.
-        The ranges are None if a suspect is next, and the response has other records.
+        The ranges are None if a poison part is next, and the response has other records.
         After NotCachedError or CorruptRecordError nothing is acquired.
         """
         cdef Change change
@@ -265,10 +265,10 @@ cdef class ShareWindow:
             new_units = self.choose_new(acquired, batches, demand, wanted, now_ms)
         if not acquired:
             return acquired, b""
-        cdef bint is_suspect = False
+        cdef bint is_poison = False
         for change in acquired:
-            is_suspect |= change.status.count > self.suspicious_count()
-        if is_suspect and demand.has_records:
+            is_poison |= change.status.count > self.suspicious_count()
+        if is_poison and demand.has_records:
             return None, b""
         cdef bytes data = batches.read_up_to((<Change>acquired[len(acquired) - 1]).last_offset)
         if batches.end_before_damage(data):
@@ -287,7 +287,7 @@ cdef class ShareWindow:
             demand.max_records -= change.last_offset + 1 - change.first_offset
             if change.status.count >= self.deliveries.max_deliveries:
                 self.note_last_delivery(change)
-        demand.has_records, demand.has_suspect = True, is_suspect
+        demand.has_records, demand.has_poison = True, is_poison
         return acquired, data
 
     cdef int note_last_delivery(self, Change change) except -1:

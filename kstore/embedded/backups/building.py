@@ -18,8 +18,8 @@ from kstore.embedded.paths.rights import set_rights
 from kstore.errors import BackupError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
+from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
 from kstore.log.storage.directory import (
     INDEX_SUFFIXES,
     LOG_SUFFIX,

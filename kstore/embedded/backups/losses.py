@@ -9,8 +9,9 @@ from kstore.embedded.backups.source import SourceLog
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
 from kstore.errors import BackupError
+from kstore.log.file_table import PARTITION_METADATA
 from kstore.log.storage.checkpoint_file import read_file
-from kstore.log.storage.directory import PARTITION_METADATA, offset_of
+from kstore.log.storage.directory import offset_of
 
 
 def check_continued(root: str, target: str) -> None:

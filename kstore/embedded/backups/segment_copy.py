@@ -1,24 +1,24 @@
 """Copies one pinned segment, and checks each batch of the copy."""
 
-import mmap
 import os
-import re
 from collections.abc import Callable
 from contextlib import suppress
 
-from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
+from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.storage.file_records import FileRecords
 from kstore.embedded.backups.pins import ChangedError, Pin
 from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
-from kstore.log.segment.used_bytes import LENGTH
-from kstore.log.storage.directory import offset_of
+from kstore.log.checks.batches import feed_sound_batches, is_torn_end
+from kstore.log.segment.gap_verdict import may_be_compacted
+from kstore.log.segment.segment_reader import BatchPosition
+from kstore.log.storage.cleaner_notes import read_notes
+from kstore.log.storage.directory import DiskDirectory, offset_of
+from kstore.model import LONG_MAX
 
 CHUNK_BYTES = 1024 * 1024
 # A larger fsync would delay those of a broker on the same disk (rule even-writeback).
 SYNC_BYTES = 8 * CHUNK_BYTES
-# Its position in the header of a batch.
-LAST_OFFSET_DELTA = slice(23, 27)
 
 
 def damage(pin: Pin, reason: object) -> ChangedError:
@@ -46,53 +46,54 @@ def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, adv
 
 def is_whole(path: str) -> bool:
     """True if the segment consists of valid batches in order. Raises OSError."""
-    records, next_offset, size = FileRecords(path, writable=False), offset_of(os.path.basename(path)), 0
+    records, problems = FileRecords(path, writable=False), list[str]()
+    check = BatchCheck(offset_of(os.path.basename(path)), LONG_MAX, lambda text, _: problems.append(text))
     with suppress(KafkaError):
-        for batch in records.check():
-            if batch.base_offset < next_offset:
-                break
-            next_offset, size = batch.next_offset, size + batch.size_in_bytes
-    return size == records.size_in_bytes
+        return feed_sound_batches(records, check, records.size_in_bytes) == records.size_in_bytes and not problems
+    return False
 
 
 def _check(log: SourceLog, pin: Pin, following: Pin | None, records: FileRecords) -> int:
     """Returns the size of the batches that belong into the backup."""
-    next_offset, size = pin.base_offset, 0
 
-    def check_seam(offset: int) -> None:
-        if offset < next_offset or (offset > max(log.start_offset, log.clean_offset) and not _may_be_compacted(pin)):
-            raise damage(pin, f"offset {offset} follows offset {next_offset - 1}, at position {size}")
+    def report(text: str, position: int) -> None:
+        raise damage(pin, f"{text}, at position {position}")
 
-    for batch in records.check():
-        if next_offset == log.end_offset:
-            break
-        if batch.base_offset != next_offset:
-            check_seam(batch.base_offset)
-        next_offset, size = batch.next_offset, size + batch.size_in_bytes
-    may_be_torn = following is None and not log.is_closed
-    if size < records.size_in_bytes and next_offset != log.end_offset and not (may_be_torn and _is_torn(records, size)):
+    check = BatchCheck(pin.base_offset, LONG_MAX if following is None else following.base_offset, report)
+    size = feed_sound_batches(records, check, _size_below(records, pin.base_offset, log.end_offset))
+    next_offset, may_be_torn = check.next_offset, following is None and not log.is_closed
+    has_rest = size < records.size_in_bytes and next_offset != log.end_offset
+    if has_rest and not (may_be_torn and is_torn_end(records, size, next_offset)):
         raise damage(pin, f"there is no valid batch at position {size}")
-    if following is not None and following.base_offset != next_offset:
-        check_seam(following.base_offset)
+    if check.runs and check.runs[0].first_offset > pin.base_offset:
+        _check_gap(log, pin, check.runs[0].first_offset - 1)
+    if check.gaps:
+        _check_gap(log, pin, check.last_gap_offset)
+    if following is not None and following.base_offset > next_offset:
+        _check_gap(log, pin, following.base_offset - 1)
     if following is None and (next_offset < log.least_end_offset or log.end_offset not in (None, next_offset)):
         raise damage(pin, f"it ends at offset {next_offset}, not at {log.least_end_offset}")
     return size
 
 
-def _may_be_compacted(pin: Pin) -> bool:
-    """The cleaner's checkpoint lags, but kstore and Kafka set the mtime of a new segment in whole milliseconds."""
-    return pin.status.st_mtime_ns % 1_000_000 == 0
+def _size_below(records: FileRecords, base_offset: int, end_offset: int | None) -> int:
+    """The position behind the last batch that belongs into the backup. The check reports any damage."""
+    if end_offset == base_offset:
+        return 0
+    with suppress(KafkaError):
+        if end_offset is not None and (found := records.search_for_offset(end_offset - 1)) is not None:
+            last = BatchPosition(*found)
+            return last.position + last.size
+    return records.size_in_bytes
 
 
-def _is_torn(records: FileRecords, position: int) -> bool:
-    """True for preallocated space and for the start of a batch. A damaged length would hide acknowledged records."""
-    with mmap.mmap(records.fileno(), 0, access=mmap.ACCESS_READ) as data:
-        header, size = bytearray(data[position : position + HEADER_SIZE]), len(data) - position
-        if size < HEADER_SIZE or not re.compile(rb"[^\0]").search(data, position):
-            return True
-        next_offset = (int.from_bytes(header[:8]) + int.from_bytes(header[LAST_OFFSET_DELTA]) + 1) % 2**64
-        next_header = re.compile(re.escape(next_offset.to_bytes(8)) + rb".{8}\x02", re.DOTALL)
-        if LOG_OVERHEAD + int.from_bytes(header[LENGTH]) <= size or next_header.search(data, position + HEADER_SIZE):
-            return False
-        header[LENGTH] = (size - LOG_OVERHEAD).to_bytes(4)
-        return not RecordBatch(header + data[position + HEADER_SIZE :]).is_crc_valid()
+def _check_gap(log: SourceLog, pin: Pin, missing_offset: int) -> None:
+    # The cleaner's checkpoint lags behind its notes, and those behind the files. kstore and Kafka set the time of a
+    # cleaned segment in whole milliseconds, and `tar` in whole seconds.
+    clean_offset = max(log.clean_offset, read_notes(DiskDirectory(log.path)).clean_offset)
+    nanoseconds = pin.status.st_mtime_ns % 10**9
+    was_rewritten = nanoseconds > 0 and nanoseconds % 10**6 == 0
+    if missing_offset >= log.start_offset and not may_be_compacted(
+        is_compacted=was_rewritten or None, first_offset=missing_offset, clean_offset=clean_offset
+    ):
+        raise damage(pin, f"offset {missing_offset} is missing")

@@ -5,7 +5,8 @@
 3. the other logs, which therefore end at or above those places
 4. the metadata log, which therefore knows all their producers and epochs
 
-No order keeps transactions whole. That needs a cut of the broker, or a transaction log that has not changed meanwhile.
+No order keeps transactions whole. That needs the broker's snapshot offsets, or a transaction log that has not changed
+meanwhile.
 """
 
 import os
@@ -14,9 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
-from kstore.cluster.metadata_log.quorum_state import QUORUM_STATE
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
-from kstore.embedded.backups.broker_cut import CutClient, broker_of
+from kstore.embedded.backups.broker_offsets import SnapshotClient, broker_of
 from kstore.embedded.backups.pins import ChangedError, Pin, Pins, list_segments
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.finished import first_words, readers_in
@@ -25,33 +25,30 @@ from kstore.embedded.reading.cursor_file import parse_place
 from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
 from kstore.errors import BackupError, CursorError, QueueError
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
-from kstore.log.dirs.load_dirs import CLEAN_SHUTDOWN_FILE
-from kstore.log.dirs.meta_properties import META_PROPERTIES, read_meta_properties
-from kstore.log.partition.gaps import lost_segments
-from kstore.log.storage.checkpoint_file import (
+from kstore.log.dirs.meta_properties import read_meta_properties
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
     CLEANER_OFFSET_CHECKPOINT,
-    LEADER_EPOCH_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT,
-    CorruptCheckpointError,
-    read_file,
-    read_offsets,
-)
-from kstore.log.storage.directory import (
     PARTITION_METADATA,
+    RECOVERY_POINT_CHECKPOINT,
+    Location,
+    names_in_backup,
+)
+from kstore.log.partition.gaps import lost_segments
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_file, read_offsets
+from kstore.log.storage.directory import (
     READER_SUFFIXES,
-    REMOVED_TOMBSTONE_FILE,
     SNAPSHOT_SUFFIX,
     DiskDirectory,
     file_name,
     offset_of,
     parse_partition_dir_name,
 )
-from kstore.log.storage.log_dir import KEEP_FILE
 from kstore.model import TopicPartition
 
-ROOT_FILES = (META_PROPERTIES, "bootstrap.checkpoint", KEEP_FILE)
-PARTITION_FILES = (PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT, REMOVED_TOMBSTONE_FILE, QUORUM_STATE)
+ROOT_FILES = names_in_backup(Location.LOG_DIR)
+PARTITION_FILES = names_in_backup(Location.PARTITION)
 METADATA_SNAPSHOT_SUFFIX = ".checkpoint"
 
 
@@ -109,7 +106,7 @@ class Source:
         if len({name for _, name in topic_ids}) < len(topic_ids):
             raise ChangedError("a partition lies in two directories", patience_s=1)
         with broker_of(self._metadata_root) as broker:
-            content = self._pin_alone(pins) if broker is None else self._pin_cut(pins, broker)
+            content = self._pin_alone(pins) if broker is None else self._pin_snapshot(pins, broker)
         if (root := self._metadata_root) is not None:
             content.logs[:0] = _pin_logs(_find_logs(root, [METADATA_PARTITION]), pins)
             content.small_files |= _read_files(root, ROOT_FILES)
@@ -130,18 +127,18 @@ class Source:
             log.small_files = _read_readers(log.path)
         return content
 
-    def _pin_cut(self, pins: Pins, broker: CutClient) -> Content:
+    def _pin_snapshot(self, pins: Pins, broker: SnapshotClient) -> Content:
         first = broker.take()
         content = self._find_readers()
-        # The readers may have passed the ends of the first cut.
-        cut = broker.take() if content.small_files or any(log.small_files for log in content.logs) else first
+        # The readers may have passed the ends of the first snapshot.
+        offsets = broker.take() if content.small_files or any(log.small_files for log in content.logs) else first
         for log in content.logs:
-            if (name := str(log.name)) not in first.start_offsets or name not in cut.end_offsets:
+            if (name := str(log.name)) not in first.start_offsets or name not in offsets.end_offsets:
                 raise ChangedError(f"the partition {name} is offline", patience_s=3)
             log.start_offset = first.start_offsets[name]
-            log.end_offset = log.least_end_offset = cut.end_offsets[name]
+            log.end_offset = log.least_end_offset = offsets.end_offsets[name]
         _pin_logs(content.logs, pins)
-        broker.confirm(cut)
+        broker.confirm(offsets)
         return content
 
     def _pin_alone(self, pins: Pins) -> Content:
@@ -159,7 +156,7 @@ class Source:
             if has_moved and log.first_segment not in list_segments(log.path):
                 raise ChangedError(f"the first records of {log.path} keep being deleted")
         if self._transaction_log_ends() != ends:
-            text = f"the broker on {self.roots[0]} writes transactions and gives no cut: upgrade it, or stop it"
+            text = f"the broker on {self.roots[0]} writes transactions and gives no offsets: upgrade it, or stop it"
             raise ChangedError(text, patience_s=1)
         return content
 

@@ -19,9 +19,9 @@ from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.locks import try_flock
 from kstore.embedded.readonly.log import partitions_in
 from kstore.errors import BackupError
-from kstore.log.dirs.dir_lock import LOCK_FILE, is_locked
+from kstore.log.dirs.dir_lock import is_locked
+from kstore.log.file_table import BACKUP_FILE, LOCK_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
-from kstore.log.storage.log_dir import BACKUP_FILE
 
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 

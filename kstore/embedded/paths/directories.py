@@ -4,7 +4,7 @@ import os
 import re
 
 from kstore.errors import ConfigError
-from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.log.file_table import META_PROPERTIES
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of, parse_partition_dir_name
 
 # The beginnings of the names that only the files of a partition have, and the name of a cursor or queue.

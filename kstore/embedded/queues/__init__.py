@@ -1,2 +1,2 @@
 """Queues over a log. In dependency order: settings, stored_queue, error_file, queue_file, job_reader, counting,
-suspects, dispenser, queue, queue_source, finished."""
+poison_jobs, dispenser, queue, queue_source, finished."""

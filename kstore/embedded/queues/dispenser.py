@@ -15,9 +15,9 @@ from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
 from kstore.embedded.queues.counting import State, not_before_ms, offsets_of
 from kstore.embedded.queues.job_reader import JobReader
+from kstore.embedded.queues.poison_jobs import crashed, is_poison, poison_jobs_of
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings
-from kstore.embedded.queues.suspects import crashed, is_suspect, suspects_of
 from kstore.embedded.reading.cursor_file import place_after
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.seams import check_seam
@@ -46,7 +46,7 @@ class Dispenser:
         self._reader = JobReader(log, file, settings)
         self._skips_gaps = settings.skip_gaps
         self._max_deliveries = settings.max_deliveries
-        self._suspects = suspects_of(file.path, file.worker)
+        self._poison_jobs = poison_jobs_of(file.path, file.worker)
         self._next_sweep_s = 0.0
 
     # --- workers ---
@@ -64,15 +64,15 @@ class Dispenser:
             raise self._lost_place(error) from None
 
     def _deliver(self, now_ms: int) -> Delivery | None:
-        deliveries, suspects, least = self._file.deliveries, self._suspects, 0
-        if suspects.running is not None and suspects.is_running_alone(deliveries):
+        deliveries, poison_jobs, least = self._file.deliveries, self._poison_jobs, 0
+        if poison_jobs.running is not None and poison_jobs.is_running_alone(deliveries):
             return None
         while (offset := deliveries.next_offset(now_ms, least)) >= 0:
             if offset == deliveries.end_offset:
                 return self._deliver_new(now_ms)
-            runs_alone = is_suspect(deliveries.status_of(offset), self._max_deliveries)
-            if runs_alone and suspects.is_process_busy(deliveries):
-                if not least and suspects.should_wait_for(offset):
+            runs_alone = is_poison(deliveries.status_of(offset), self._max_deliveries)
+            if runs_alone and poison_jobs.is_process_busy(deliveries):
+                if not least and poison_jobs.should_wait_for(offset):
                     break
                 least = offset + 1
             elif (record := self._read_again(offset)) is None:
@@ -82,7 +82,7 @@ class Dispenser:
                 [change] = deliveries.acquire(offset, offset, lease.owner, now_ms)
                 self._file.store([change])
                 if runs_alone:
-                    suspects.on_delivery(change)
+                    poison_jobs.on_delivery(change)
                 return record, change.count, lease
         return None
 
@@ -132,8 +132,8 @@ class Dispenser:
     def take_back(self, offset: int, count: int, owner: int) -> None:
         """Undoes a delivery that no worker has seen."""
         if self.acknowledge(offset, RENEW, owner, 0, None):
-            change, suspect = Change(offset, offset, AVAILABLE, count - 1), self._suspects.running
-            self._file.apply([crashed(change) if suspect is not None and suspect.owner == owner else change])
+            change, poison = Change(offset, offset, AVAILABLE, count - 1), self._poison_jobs.running
+            self._file.apply([crashed(change) if poison is not None and poison.owner == owner else change])
 
     def _sweep(self, now_ms: int) -> bool:
         """Releases dropped jobs, and the jobs of workers that have ended. True if there are any."""

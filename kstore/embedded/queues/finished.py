@@ -14,9 +14,8 @@ from kstore.embedded.reading.places import check_place
 from kstore.embedded.reading.readable import READER_NAME, is_reader_file
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KafkaError, QueueError
-from kstore.log.dirs.dir_lock import LOCK_FILE
-from kstore.log.storage.checkpoint_file import LEADER_EPOCH_CHECKPOINT
-from kstore.log.storage.directory import PARTITION_METADATA, READER_SUFFIXES, DiskDirectory, offset_of
+from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, LOCK_FILE, PARTITION_METADATA
+from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, offset_of
 from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.rate_limited_logger import RateLimitedLogger
 

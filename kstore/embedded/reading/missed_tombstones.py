@@ -12,8 +12,8 @@ from contextlib import suppress
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.source import Source
 from kstore.errors import NotCachedError
+from kstore.log.file_table import REMOVED_TOMBSTONE_FILE
 from kstore.log.storage.checkpoint_file import replace_file
-from kstore.log.storage.directory import REMOVED_TOMBSTONE_FILE
 
 logger = logging.getLogger(__name__)
 

@@ -30,13 +30,9 @@ from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
+from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
 from kstore.log.segment.used_bytes import may_be_mapped
-from kstore.log.storage.checkpoint_file import (
-    CLEANER_OFFSET_CHECKPOINT,
-    LOG_START_OFFSET_CHECKPOINT,
-    CorruptCheckpointError,
-    read_offsets,
-)
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_offsets
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
     LOG_SUFFIX,

@@ -2,7 +2,9 @@
 
 Each process is an *appender*: it writes batches at the end of the last `.log` file under a lock, and writes no index or
 checkpoint. So the directory always looks as after a kill, which recovery and read-only readers understand. From time to
-time one process is the *keeper*: it loads the log with the usual engine, does the background work, and drops it again.
+time one process is the *maintainer*: it loads the log with the usual engine, does the background work, and drops it
+again.
 
-Locks are taken in the order turn, keeper, appender. In dependency order: membership, keeper, appender, host, log.
+Locks are taken in the order turn, maintainer, appender. In dependency order: membership, maintainer, appender, host,
+log.
 """

@@ -44,7 +44,7 @@ from kstore.model import LONG_MAX, TopicPartition
 
 
 class SharedSegment(Segment):
-    """The active segment without its indexes, which belong to the keeper."""
+    """The active segment without its indexes, which belong to the maintainer."""
 
     def __init__(self, directory: DiskDirectory, base_offset: int, config: LogConfig, now_ms: int) -> None:
         super().__init__(
@@ -212,7 +212,7 @@ class Appender(Guard, AppenderCore):
             self._syncing.run_step(self._sync, end_offset)
 
     def check_not_in_step(self) -> None:
-        """An fsync counts too, because the writer of a batch and the keeper wait for it."""
+        """An fsync counts too, because the writer of a batch and the maintainer wait for it."""
         super().check_not_in_step()
         self._syncing.check_not_in_step()
 

@@ -1,4 +1,4 @@
-"""One process's part in a shared log: it joins, takes its turns as the keeper, and leaves.
+"""One process's part in a shared log: it joins, takes its turns as the maintainer, and leaves.
 
 The first member recovers the log like an exclusive owner and fills the page. The last one closes the directory cleanly.
 A forked child is no member, and joins at its first use of the log.
@@ -29,7 +29,7 @@ from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.late_logging import log_after_steps
 from kstore.embedded.process.waiting_line import RETRY_S
 from kstore.embedded.shared.appender import Appender
-from kstore.embedded.shared.keeper import Keeper, KeptLogs
+from kstore.embedded.shared.maintainer import KeptLogs, Maintainer
 from kstore.embedded.shared.membership import KEEPER, MEMBER, TURN, Membership
 from kstore.embedded.single import check_is_single, lead_single
 from kstore.embedded.tending import MaintenanceThread
@@ -38,13 +38,13 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.model import LONG_MAX, TopicPartition
 
-# A keeper is due after a roll, after so long, and after so many bytes without an index.
+# A maintainer is due after a roll, after so long, and after so many bytes without an index.
 KEEPING_MS = 60_000
 COMPACTED_KEEPING_MS = 15_000
 IDLE_KEEPING_MS = 300_000
 UNINDEXED_BYTES = 16 * 1024 * 1024
 
-Work = Callable[[Keeper], object]
+Work = Callable[[Maintainer], object]
 
 
 class SharedHost(Appender):
@@ -147,7 +147,7 @@ class SharedHost(Appender):
 
     def tend(self, *, is_background: bool = False) -> None:
         if not is_background:
-            self.keep(Keeper.tend)
+            self.keep(Maintainer.tend)
         elif self._page is not None and not self._page[HAS_FAILED]:
             self._check_in_place()
             self.before_background_work()
@@ -158,18 +158,18 @@ class SharedHost(Appender):
 
     def compact(self) -> None:
         check_policy(self.topic_partition, self.config)
-        self.keep(Keeper.compact_now, rolls=True)
+        self.keep(Maintainer.compact_now, rolls=True)
 
     def delete_before(self, offset: int, *, wait: bool = True) -> None:
-        """Without `wait` the files and the checkpoint are left to the next keeper."""
+        """Without `wait` the files and the checkpoint are left to the next maintainer."""
         if offset > (end_offset := self.settled_end().offset):
             raise OffsetOutOfRangeError(f"{self.topic_partition}: offset {offset} is above the end, {end_offset}")
         self.page.raise_to(START_OFFSET, max(0, offset))
         if wait:
-            self.keep(Keeper.retain)
+            self.keep(Maintainer.retain)
 
     def keep(self, work: Work, *, rolls: bool = False) -> None:
-        """Waits for the keeper of another process, and then does the work."""
+        """Waits for the maintainer of another process, and then does the work."""
 
         def attempt() -> bool:
             self.check()
@@ -188,7 +188,7 @@ class SharedHost(Appender):
         page, end = self.page, self.page.end
         has_grown = end.base_offset != page[KEPT_BASE_OFFSET] or end.size - page[KEPT_SIZE] >= UNINDEXED_BYTES
         if has_grown or page[START_OFFSET] > page[KEPT_START_OFFSET] or self._is_overdue():
-            self._try_to_keep(Keeper.tend)
+            self._try_to_keep(Maintainer.tend)
 
     def _try_to_keep(self, work: Work, *, rolls: bool = False) -> bool:
         try:
@@ -217,10 +217,12 @@ class SharedHost(Appender):
             except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
                 # The next recovery ends the log at the damage, so later appends would be lost.
                 raise self._shared(self._log_dir.fail("checking new records", OSError(str(error)))) from error
-            keeper = take(undo, lambda: Keeper(self.name, logs, log, page[LEADER_EPOCH], self.clock), Keeper.abandon)
-            keeper.index()
-            work(keeper)
-            keeper.checkpoint()
+            maintainer = take(
+                undo, lambda: Maintainer(self.name, logs, log, page[LEADER_EPOCH], self.clock), Maintainer.abandon
+            )
+            maintainer.index()
+            work(maintainer)
+            maintainer.checkpoint()
         return log.wants_roll
 
     # --- leaving ---
@@ -251,12 +253,12 @@ class SharedHost(Appender):
     def _do_last_work(self) -> None:
         with suppress(KafkaStorageError):  # It is logged, and the records are durable without this work.
             if self._background and self._is_overdue():
-                self._try_to_keep(Keeper.tend)
+                self._try_to_keep(Maintainer.tend)
             while not self._membership.take(TURN):
                 sleep(RETRY_S)
             self._membership.release(MEMBER)
             if self._membership.is_alone:
-                work = Keeper.retain if self._background else Keeper.index
+                work = Maintainer.retain if self._background else Maintainer.index
                 if self._keep_once(work, rolls=False, is_last=True):
                     self._keep_once(work, rolls=True, is_last=True)
 

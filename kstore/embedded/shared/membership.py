@@ -22,10 +22,10 @@ from kstore._native.library.shared_page import PAGE_BYTES, SharedPage
 from kstore._native.monitor import Monitor, after_fork
 from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.errors import ConfigError, InvalidConfigError
-from kstore.log.dirs.dir_lock import LOCK_FILE, holder_of, in_use, locked_range, try_lock
+from kstore.log.dirs.dir_lock import holder_of, in_use, locked_range, try_lock
+from kstore.log.file_table import LOCK_FILE, SHARED_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file
 from kstore.log.storage.directory import file_system_of
-from kstore.log.storage.log_dir import SHARED_FILE
 
 TURN, KEEPER, MEMBER = range(3)
 # It rises when a release changes the page or the locks.

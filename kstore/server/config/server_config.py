@@ -16,6 +16,7 @@ from kstore.cluster.zk.security import NO_SECURITY, Security
 from kstore.config_def import ConfigKey, ConfigValue, KeyValue
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.config import LogConfig
+from kstore.log.file_table import META_PROPERTIES
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
@@ -58,7 +59,6 @@ DURATIONS = (("segment.ms", 1), ("segment.jitter.ms", 0))
 
 MIB = 1024 * 1024
 
-META_PROPERTIES = "meta.properties"
 PORT_ARGUMENT = "--port"
 IPV4_LOOPBACK = "127.0.0.1"
 

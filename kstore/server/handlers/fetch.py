@@ -21,7 +21,7 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     UnknownTopicIdError,
 )
-from kstore.log.segment.hole import AwaitsRepairError, MayBeCutError
+from kstore.log.segment.damaged_range import AwaitsRepairError, UnjudgedGapError
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.replica.copy_reads import CHECK_RACK, READ_RACK
 from kstore.replica.partition import BEYOND_LOG_END, Partition
@@ -202,15 +202,16 @@ class CopyReads:
             return
         log, offset = partition.log, wanted.fetch_offset
         wait, self._has_tried = self._has_tried, True  # A thread has read the pages before the second attempt.
-        if log.hole_at(offset) is not None:
+        if log.damage_at(offset) is not None:
             raise CorruptRecordError(f"offset {offset} of {log.topic_partition} is damaged")
         try:
             segment = log.segments.starting_from(log.read(offset, 1, wait=wait).segment_base_offset)[0]
-        except MayBeCutError as error:
+        except UnjudgedGapError as error:
             raise CorruptRecordError(str(error)) from None  # Otherwise two replicas could wait for each other.
         oldest_ms = self._context.clock.monotonic_ms() - FRESH_CHECK_MS - self._context.config.replica_fetch_backoff_ms
-        if self._wants_check and (segment.checked_ms is None or segment.checked_ms < oldest_ms or segment.has_doubts):
-            log.suspect(segment.base_offset)
+        health = segment.health
+        if self._wants_check and (health.checked_ms is None or health.checked_ms < oldest_ms or health.is_in_doubt):
+            log.request_check(segment.base_offset)
             raise AwaitsRepairError(f"offset {offset} of {log.topic_partition} is being checked")
 
 

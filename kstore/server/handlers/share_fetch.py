@@ -177,7 +177,7 @@ class Fetch(ShareRequest):
         demand = Demand(self.session.owner, asked.max_records, asked.batch_size, is_exact)
         for share in ready:
             room = self._max_bytes - self._size
-            if demand.max_records <= 0 or demand.has_suspect or (room <= 0 and self._size):
+            if demand.max_records <= 0 or demand.has_poison or (room <= 0 and self._size):
                 break
             try:
                 topic = self.readable_topic(share.partition_id)  # ACLs may have changed during a wait.
@@ -189,7 +189,7 @@ class Fetch(ShareRequest):
                 self._report_error(share.partition_id, error)
                 continue
             if acquired is None:
-                self.session.on_suspect_left_out(share.partition_id)
+                self.session.on_poison_left_out(share.partition_id)
             elif acquired:
                 result = self.report(share.partition_id)
                 result.records = batches

@@ -29,6 +29,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.config.endpoints import Endpoint, canonical_address
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import is_kept
+from kstore.server.lazy_threads import LazyThreads
 from kstore.server.network.binding import LOCALHOST, listening_sockets
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
 from kstore.server.network.event_loop import BrokerLoop
@@ -285,7 +286,7 @@ class Listeners:
             if names is self._limited_hosts and not limits.cancelled():
                 self._limits.of_hosts = limits.result()
 
-        self._loop.run_in_executor(None, limits_of_hosts, names).add_done_callback(found)
+        self._loop.run_in_executor(LazyThreads("host-name", 1), limits_of_hosts, names).add_done_callback(found)
 
     def _resume(self, listening: socket.socket, endpoint: Endpoint) -> None:
         if (listening, endpoint) in self._sockets:

@@ -47,7 +47,7 @@ class Session:
         self.connection = connection
         self.next_epoch = 1
         self._turns = 0
-        self._suspect: PartitionId | None = None
+        self._poison: PartitionId | None = None
         self._is_extra_turn = False
         self.is_closed = False
         # Partition -> True if the next response has to name it, because it is new or had an error.
@@ -55,18 +55,18 @@ class Session:
 
     def next_order(self) -> list[PartitionId]:
         """The partitions for one fetch. They take turns at the front, so that none has to wait for the others."""
-        keys, suspect, self._suspect = list(self.partitions), self._suspect, None
-        if suspect is not None and suspect in self.partitions:
-            first, self._is_extra_turn = keys.index(suspect), True
+        keys, poison, self._poison = list(self.partitions), self._poison, None
+        if poison is not None and poison in self.partitions:
+            first, self._is_extra_turn = keys.index(poison), True
         else:
             first, self._is_extra_turn = self._turns % len(keys), False
             self._turns += 1
         return keys[first:] + keys[:first]
 
-    def on_suspect_left_out(self, key: PartitionId) -> None:
+    def on_poison_left_out(self, key: PartitionId) -> None:
         """Its records need a response to themselves, so it gets an extra turn at the front."""
-        if self._suspect is None and not self._is_extra_turn:
-            self._suspect = key
+        if self._poison is None and not self._is_extra_turn:
+            self._poison = key
 
     def end_wait(self) -> None:
         if fetch := self.group.waiting.get(self):

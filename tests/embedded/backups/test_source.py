@@ -53,7 +53,7 @@ def test_compaction_between_cut_and_pin_waits(tmp_path, broker, monkeypatch):
         wait_for(lambda: waits.is_set() or running[0].done())
 
     monkeypatch.setattr(Rewrite, "install", watched_install)
-    after_first_call(monkeypatch, source.CutClient, "take", compact)
+    after_first_call(monkeypatch, source.SnapshotClient, "take", compact)
     with ThreadPoolExecutor() as threads:
         kstore.backup(tmp_path / "source", tmp_path / "backup")
         running[0].result()
@@ -70,7 +70,7 @@ def test_deletion_between_cut_and_pin_waits(tmp_path, broker, monkeypatch):
         log.delete_before(8)
         log._host.do(lambda: log._partition.log.delete_old_segments(now_ms=log._host.clock.now_ms()))
 
-    after_first_call(monkeypatch, source.CutClient, "take", delete)
+    after_first_call(monkeypatch, source.SnapshotClient, "take", delete)
     kstore.backup(tmp_path / "source", tmp_path / "backup")
     with kstore.Log.open(tmp_path / "backup" / "recent-0", readonly=True) as copy:
         assert offsets(copy) == list(range(9))

@@ -1,4 +1,4 @@
-"""Delayed jobs, counts, errors, stops, suspects, and the deletion of finished records."""
+"""Delayed jobs, counts, errors, stops, poison_jobs, and the deletion of finished records."""
 
 import errno
 import fcntl
@@ -12,7 +12,7 @@ import pytest
 import kstore
 from kstore.embedded import tending
 from kstore.embedded.process import locks
-from kstore.embedded.queues import suspects
+from kstore.embedded.queues import poison_jobs
 from tests.embedded.logs import NOW, fill, flip, open_log, wait_for
 from tests.embedded.queues.jobs import drain
 
@@ -111,7 +111,7 @@ def test_last_delivery_after_a_crash_runs_alone_in_its_process(writer, monkeypat
     one, other = (writer.queue("jobs", max_deliveries=2) for _ in range(2))
     with one.take() as job:
         assert (job.offset, other.take(timeout_s=0)) == (held[0].offset, None)
-    monkeypatch.setattr(suspects, "PATIENCE_S", 0)
+    monkeypatch.setattr(poison_jobs, "PATIENCE_S", 0)
     with one.take():
         assert drain(other) == [2, 3]
 

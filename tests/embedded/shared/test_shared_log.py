@@ -13,7 +13,7 @@ import kstore
 from kstore.cli.logs.verify import verify
 from kstore.embedded import tending
 from kstore.embedded.process import locks
-from kstore.embedded.shared.keeper import Keeper
+from kstore.embedded.shared.maintainer import Maintainer
 from tests.embedded.logs import fill, first_segment, flip, offsets, open_log, wait_for
 from tests.embedded.programs import run_program
 from tests.embedded.queues.jobs import drain
@@ -132,7 +132,7 @@ def test_keeper_leaves_the_records_behind_its_end(tmp_path, monkeypatch):
         for each in (log, other):
             each._host.clock.advance(hours=1)
         with monkeypatch.context() as patch:
-            patch.setattr(Keeper, "index", lambda keeper: fill(other, 20))
+            patch.setattr(Maintainer, "index", lambda maintainer: fill(other, 20))
             log.tend()
         assert 0 < log.start_offset <= 20
         assert offsets(other.read(20)) == list(range(20, other.end_offset))

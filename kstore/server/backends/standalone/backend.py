@@ -24,11 +24,11 @@ from kstore.protocol.messages.metadata_records import FeatureLevelRecord, Produc
 from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
-from kstore.server.backends.standalone.cuts import CutService
 from kstore.server.backends.standalone.keep_mark import set_keep_mark
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.quota_store import MetadataQuotas
+from kstore.server.backends.standalone.snapshot_offsets import SnapshotService
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.context import Context
 from kstore.server.metadata.backend import (
@@ -69,8 +69,8 @@ class StandaloneBackend(MetadataBackend):
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
         self.metadata = open_metadata(self._context.config, logs, now_ms=self._context.clock.now_ms())
         undo.callback(self.metadata.close_handles)
-        self._cuts = CutService(logs, self.metadata.log_dir)
-        undo.callback(self._cuts.close)
+        self._snapshots = SnapshotService(logs, self.metadata.log_dir)
+        undo.callback(self._snapshots.close)
         return self.metadata.image
 
     def stray_check(self) -> IsStray:
@@ -105,7 +105,7 @@ class StandaloneBackend(MetadataBackend):
         accept_connections()
 
     def close(self) -> list[str]:
-        self._cuts.close()
+        self._snapshots.close()
         try:
             self.metadata.close(now_ms=self._context.clock.now_ms())
         except (KstoreError, OSError) as error:
@@ -119,11 +119,11 @@ class StandaloneBackend(MetadataBackend):
         return [(METADATA_CHECK_MS, self.tend_metadata), (CUT_CHECK_MS, self.answer_backups)]
 
     async def answer_backups(self) -> None:
-        if self._cuts.poll(self._context.clock.monotonic_ms()):
+        if self._snapshots.poll(self._context.clock.monotonic_ms()):
             try:
-                await self._context.loop.run_in_executor(None, self._cuts.write)
+                await self._context.loop.run_in_executor(None, self._snapshots.write)
             finally:
-                self._cuts.on_written()
+                self._snapshots.on_written()
 
     async def tend_metadata(self) -> None:
         """Reports a failed metadata log, and writes a snapshot if enough has been written since the last one."""

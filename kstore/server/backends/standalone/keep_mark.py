@@ -6,8 +6,8 @@ A store does not see the broker's properties, and would apply a `retention.ms` t
 import logging
 import os
 
+from kstore.log.file_table import KEEP_FILE
 from kstore.log.storage.checkpoint_file import replace_file
-from kstore.log.storage.log_dir import KEEP_FILE
 
 log = logging.getLogger(__name__)
 

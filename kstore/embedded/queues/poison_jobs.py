@@ -1,8 +1,8 @@
 """Keeps a job that kills its process from failing the other jobs of that process.
 
 The jobs of a worker that has ended return with the mark CRASHED, which earlier releases ignore. Such a job is a
-*suspect* before its last delivery. It then runs alone: its process finishes its other jobs first, and gets no new one
-meanwhile. Other processes go on.
+*poison job* before its last delivery. It then runs alone: its process finishes its other jobs first, and gets no new
+one meanwhile. Other processes go on.
 """
 
 import os
@@ -18,7 +18,7 @@ PATIENCE_S = 30.0
 # It waits again, twice as long, after so many times its last wait. Its jobs may be long.
 REST_FACTOR = 4
 
-_by_queue: "WeakValueDictionary[str, Suspects]" = WeakValueDictionary()
+_by_queue: "WeakValueDictionary[str, PoisonJobs]" = WeakValueDictionary()
 os.register_at_fork(after_in_child=_by_queue.clear)
 
 
@@ -28,24 +28,24 @@ def crashed(change: Change) -> Change:
     return Change(change.first_offset, change.last_offset, AVAILABLE, change.count, CRASHED, until_ms=change.until_ms)
 
 
-def is_suspect(status: Change | None, max_deliveries: int) -> bool:
+def is_poison(status: Change | None, max_deliveries: int) -> bool:
     return status is not None and status.cause == CRASHED and status.count + 1 >= max_deliveries
 
 
-def suspects_of(path: str, worker: Worker) -> "Suspects":
-    suspects = _by_queue.setdefault(path, Suspects())
-    suspects.workers[worker.number] = worker
-    return suspects
+def poison_jobs_of(path: str, worker: Worker) -> "PoisonJobs":
+    poison_jobs = _by_queue.setdefault(path, PoisonJobs())
+    poison_jobs.workers[worker.number] = worker
+    return poison_jobs
 
 
-class Suspects:
+class PoisonJobs:
     """All objects of one queue in this process share it, under the lock of the file."""
 
     def __init__(self) -> None:
         self.workers: WeakValueDictionary[int, Worker] = WeakValueDictionary()
-        # The delivery of the suspect that may be running.
+        # The delivery of the poison job that may be running.
         self.running: Change | None = None
-        # The suspect for which other jobs are held back, and the end of that.
+        # The poison job for which other jobs are held back, and the end of that.
         self._offset, self._deadline = -1, 0.0
         self._wait_s = PATIENCE_S
 
@@ -60,7 +60,7 @@ class Suspects:
         return any(worker_of(owner) in self.workers for owner in deliveries.owners())
 
     def should_wait_for(self, offset: int) -> bool:
-        """True if the process gets no other job, so that it becomes free for this suspect."""
+        """True if the process gets no other job, so that it becomes free for this poison job."""
         if self.running is not None:
             return False
         if offset != self._offset or monotonic() > self._deadline + REST_FACTOR * self._wait_s:

@@ -56,7 +56,7 @@ class Hold(NamedTuple):
     offset: int
 
 
-class AllHaveIt:
+class TombstoneGuard:
     def __init__(self, context: "CoreContext", send: Send, has_controller: Callable[[], bool]) -> None:
         self._context = context
         self._send = send

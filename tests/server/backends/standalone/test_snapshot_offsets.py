@@ -5,10 +5,11 @@ from contextlib import ExitStack, closing
 
 import pytest
 
-from kstore.embedded.backups import broker_cut
+from kstore.embedded.backups import broker_offsets
 from kstore.embedded.backups.pins import ChangedError
 from kstore.log.dirs.dir_lock import try_lock
-from kstore.server.backends.standalone.cuts import CUT_FILE, LONGEST_HOLD_MS, CutService, read_cut
+from kstore.log.file_table import SNAPSHOT_OFFSETS_FILE
+from kstore.server.backends.standalone.snapshot_offsets import LONGEST_HOLD_MS, SnapshotService, read_snapshot_offsets
 from tests.embedded.logs import fill, open_log
 
 
@@ -21,7 +22,7 @@ def log(tmp_path):
 @pytest.fixture
 def service(tmp_path, log):
     (tmp_path / "meta.properties").touch()
-    with closing(CutService(log._host.logs, log._partition.log.log_dir)) as service:
+    with closing(SnapshotService(log._host.logs, log._partition.log.log_dir)) as service:
         yield service
 
 
@@ -54,29 +55,29 @@ def test_stopped_backups_lose_their_cuts_and_hide_no_other(tmp_path, log, servic
         deadline_ms = (number + 1) * LONGEST_HOLD_MS
         for now_ms in (deadline_ms - LONGEST_HOLD_MS, deadline_ms - 1):
             answer(service, now_ms)
-            assert (read_cut(tmp_path).request, is_held(log)) == ((start, 1), True)
+            assert (read_snapshot_offsets(tmp_path).request, is_held(log)) == ((start, 1), True)
         for _ in range(2):
             answer(service, deadline_ms)
-            assert (read_cut(tmp_path), is_held(log)) == (None, False)
+            assert (read_snapshot_offsets(tmp_path), is_held(log)) == (None, False)
 
 
 def test_failed_write_ends_the_hold_and_is_repeated(tmp_path, log, service, ask):
-    (obstacle := tmp_path / f"{CUT_FILE}.tmp").mkdir()
+    (obstacle := tmp_path / f"{SNAPSHOT_OFFSETS_FILE}.tmp").mkdir()
     ask(5)
     with pytest.raises(IsADirectoryError):
         answer(service)
     assert not is_held(log)
     obstacle.rmdir()
     answer(service)
-    assert (read_cut(tmp_path).request, is_held(log)) == ((5, 1), True)
+    assert (read_snapshot_offsets(tmp_path).request, is_held(log)) == ((5, 1), True)
 
 
 def test_backup_distrusts_a_file_that_outlasts_the_deadline(tmp_path, service, monkeypatch):
-    monkeypatch.setattr(broker_cut, "sleep", lambda _: answer(service))
-    monkeypatch.setattr(broker_cut, "monotonic", lambda: 7)
-    with broker_cut.broker_of(str(tmp_path)) as client:
+    monkeypatch.setattr(broker_offsets, "sleep", lambda _: answer(service))
+    monkeypatch.setattr(broker_offsets, "monotonic", lambda: 7)
+    with broker_offsets.broker_of(str(tmp_path)) as client:
         client.confirm(cut := client.take())
-        monkeypatch.setattr(broker_cut, "monotonic", lambda: 7 + LONGEST_HOLD_MS / 1000)
+        monkeypatch.setattr(broker_offsets, "monotonic", lambda: 7 + LONGEST_HOLD_MS / 1000)
         with pytest.raises(ChangedError, match="withdrawn"):
             client.confirm(cut)
 

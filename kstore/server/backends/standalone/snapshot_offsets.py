@@ -1,12 +1,13 @@
-"""A *cut* has the offsets of all logs of a standalone broker at one moment, so that a backup has whole transactions.
+"""*Snapshot offsets* are those of all logs of a standalone broker at one moment, so that a backup has whole
+transactions.
 
 A backup writes nothing into its source. It talks by shared locks on the `meta.properties` beside the metadata log:
 
     byte 0          the broker answers requests
-    other bytes     a request. The backup chooses its start, and makes it a byte longer for each further cut
+    other bytes     a request. The backup chooses its start, and makes it a byte longer for each further snapshot
 
 The broker answers in `.kstore_cut`. It replaces and deletes no segment until the lock ends, because a compaction could
-remove records of the cut in favour of later ones. A restore then equals a kill at the moment of the cut.
+remove records of the snapshot in favour of later ones. A restore then equals a kill at the moment of the snapshot.
 """
 
 import fcntl
@@ -17,43 +18,43 @@ from typing import NamedTuple
 
 from kstore.log.dirs.dir_lock import locked_range, try_lock
 from kstore.log.dirs.manager import LogManager
-from kstore.log.dirs.meta_properties import META_PROPERTIES
+from kstore.log.file_table import META_PROPERTIES, SNAPSHOT_OFFSETS_FILE
 from kstore.log.storage.checkpoint_file import read_file, replace_file
-from kstore.log.storage.log_dir import CUT_FILE, LogDir
+from kstore.log.storage.log_dir import LogDir
 
 ANSWERING_BYTE = 0
-# A backup that is stopped holds the segments for so long. Its cut is withdrawn then.
+# A backup that is stopped holds the segments for so long. Its snapshot is withdrawn then.
 LONGEST_HOLD_MS = 120_000
 
 Request = tuple[int, int]
 
 
-class Cut(NamedTuple):
+class SnapshotOffsets(NamedTuple):
     request: Request
     # By the names of the partitions.
     start_offsets: dict[str, int]
     end_offsets: dict[str, int]
 
 
-def read_cut(directory: str) -> Cut | None:
+def read_snapshot_offsets(directory: str) -> SnapshotOffsets | None:
     import json
 
     with suppress(ValueError, TypeError):
-        (start, length), *offsets = json.loads(read_file(os.path.join(directory, CUT_FILE)) or b"")
-        return Cut((start, length), *offsets)
+        (start, length), *offsets = json.loads(read_file(os.path.join(directory, SNAPSHOT_OFFSETS_FILE)) or b"")
+        return SnapshotOffsets((start, length), *offsets)
     return None
 
 
-class CutService:
+class SnapshotService:
     """The broker's side. The owner of the logs calls `poll`, any thread then `write`, and the owner `on_written`."""
 
     def __init__(self, logs: LogManager, metadata_dir: LogDir) -> None:
         """Raises OSError."""
         self._logs = logs
         self._metadata_dir = metadata_dir
-        self._path = os.path.join(metadata_dir.path, CUT_FILE)
+        self._path = os.path.join(metadata_dir.path, SNAPSHOT_OFFSETS_FILE)
         self._request: Request | None = None
-        self._cut: Cut | None = None
+        self._offsets: SnapshotOffsets | None = None
         self._deadline_ms = 0
         self._expired: list[Request] = []
         self._is_written = False
@@ -64,7 +65,7 @@ class CutService:
             self._has_locks = try_lock(self._file.fileno(), fcntl.F_RDLCK, ANSWERING_BYTE, 1)
 
     def poll(self, monotonic_ms: int) -> bool:
-        """Takes or withdraws a cut. True if its file has to change."""
+        """Takes or withdraws a snapshot. True if its file has to change."""
         if not self._has_locks:
             return False
         if self._request is not None and monotonic_ms >= self._deadline_ms:
@@ -76,10 +77,13 @@ class CutService:
             self._keep_segments(True)
             starts = {str(name): log.log_start_offset for name, log in self._logs.logs.items()}
             ends = {str(name): log.log_end_offset for name, log in self._logs.logs.items()}
-            self._cut, self._deadline_ms = Cut(self._request, starts, ends), monotonic_ms + LONGEST_HOLD_MS
+            self._offsets, self._deadline_ms = (
+                SnapshotOffsets(self._request, starts, ends),
+                monotonic_ms + LONGEST_HOLD_MS,
+            )
             return True
-        if self._cut is not None and self._request is None:
-            self._cut = None
+        if self._offsets is not None and self._request is None:
+            self._offsets = None
             return True
         return False
 
@@ -98,27 +102,27 @@ class CutService:
     def write(self) -> None:
         """Raises OSError."""
         self._is_written = False
-        if self._cut is not None:
+        if self._offsets is not None:
             import json  # not needed at the start
 
             with self._metadata_dir.space.loan():
-                replace_file(self._path, json.dumps(self._cut).encode(), sync=False)
+                replace_file(self._path, json.dumps(self._offsets).encode(), sync=False)
         elif os.path.exists(self._path):
             os.unlink(self._path)
         self._is_written = True
 
     def on_written(self) -> None:
-        """The hold outlasts the file, so a backup that still finds its cut knows that no segment has changed."""
+        """The hold outlasts the file, so a backup that still finds its snapshot knows that no segment has changed."""
         if not self._is_written:  # Retention may free a full disk before the next poll tries again.
-            self._request = self._cut = None
-        self._keep_segments(self._cut is not None)
+            self._request = self._offsets = None
+        self._keep_segments(self._offsets is not None)
 
     def _keep_segments(self, keeps: bool) -> None:
         for log_dir in self._logs.dirs:
             log_dir.keeps_segments = keeps
 
     def close(self) -> None:
-        self._cut = None
+        self._offsets = None
         with suppress(OSError, ValueError), self._file:
             try_lock(self._file.fileno(), fcntl.F_UNLCK)  # A forked child may have the file too.
             self.write()

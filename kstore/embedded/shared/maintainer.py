@@ -18,13 +18,9 @@ from kstore.errors import CorruptRecordError, KafkaStorageError
 from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
-from kstore.log.storage.checkpoint_file import (
-    CLEANER_OFFSET_CHECKPOINT,
-    LOG_START_OFFSET_CHECKPOINT,
-    RECOVERY_POINT_CHECKPOINT,
-)
 from kstore.log.storage.directory import LOG_SUFFIX, SEGMENT_SUFFIXES, DiskDirectory, file_name, offset_of
 from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
 from kstore.model import TopicPartition
@@ -129,7 +125,7 @@ class KeptLogs(LogManager):
         super()._close_dir(log_dir, is_clean=is_clean and is_done)
 
 
-class Keeper(LocalHost):
+class Maintainer(LocalHost):
     """The records of its log are durable already, so a full disk may refuse their indexes."""
 
     def __init__(self, name: str, logs: KeptLogs, log: KeptLog, leader_epoch: int, clock: Clock) -> None:

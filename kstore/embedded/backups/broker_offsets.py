@@ -1,4 +1,4 @@
-"""Asks a running broker for cuts. `server/backends/standalone/cuts.py` has the protocol."""
+"""Asks a running broker for snapshot offsets. `server/backends/standalone/snapshot_offsets.py` has the protocol."""
 
 import fcntl
 import os
@@ -9,11 +9,16 @@ from time import monotonic, sleep
 from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError
 from kstore.errors import BackupError
 from kstore.log.dirs.dir_lock import is_locked, locked_range, try_lock
-from kstore.log.dirs.meta_properties import META_PROPERTIES
-from kstore.server.backends.standalone.cuts import ANSWERING_BYTE, LONGEST_HOLD_MS, Cut, read_cut
+from kstore.log.file_table import META_PROPERTIES
+from kstore.server.backends.standalone.snapshot_offsets import (
+    ANSWERING_BYTE,
+    LONGEST_HOLD_MS,
+    SnapshotOffsets,
+    read_snapshot_offsets,
+)
 
 
-class CutClient:
+class SnapshotClient:
     def __init__(self, directory: str, descriptor: int) -> None:
         self._directory = directory
         self._descriptor = descriptor
@@ -24,35 +29,35 @@ class CutClient:
     def has_broker(self) -> bool:
         return is_locked(self._directory) and locked_range(self._descriptor, ANSWERING_BYTE, 1) is not None
 
-    def take(self) -> Cut:
+    def take(self) -> SnapshotOffsets:
         self._length += 1
         self._asked_s = monotonic()
         request, deadline = (self._start, self._length), self._asked_s + PATIENCE_S
         try_lock(self._descriptor, fcntl.F_RDLCK, *request)
-        while (cut := read_cut(self._directory)) is None or cut.request != request:
+        while (offsets := read_snapshot_offsets(self._directory)) is None or offsets.request != request:
             if not self.has_broker:
                 raise ChangedError(f"the broker on {self._directory} has stopped")
             if monotonic() > deadline:
                 raise BackupError(f"the broker on {self._directory} has not answered for {PATIENCE_S:.0f} s")
             sleep(PAUSE_S)
-        return cut
+        return offsets
 
-    def confirm(self, cut: Cut) -> None:
-        """Raises ChangedError unless the broker has kept the segments since the cut."""
+    def confirm(self, offsets: SnapshotOffsets) -> None:
+        """Raises ChangedError unless the broker has kept the segments since it took the offsets."""
         # The file stays after the deadline if the broker cannot delete it.
         is_expired = (monotonic() - self._asked_s) * 1000 >= LONGEST_HOLD_MS
-        if is_expired or not self.has_broker or read_cut(self._directory) != cut:
-            raise ChangedError(f"the broker on {self._directory} has withdrawn its cut")
+        if is_expired or not self.has_broker or read_snapshot_offsets(self._directory) != offsets:
+            raise ChangedError(f"the broker on {self._directory} has withdrawn its snapshot offsets")
 
 
 @contextmanager
-def broker_of(directory: str | None) -> Iterator[CutClient | None]:
+def broker_of(directory: str | None) -> Iterator[SnapshotClient | None]:
     """None if no broker answers in the directory of the metadata log. The end of the block ends its hold."""
     if directory is None:
         yield None
         return
     with open(os.path.join(directory, META_PROPERTIES), "rb") as file:
-        client = CutClient(directory, file.fileno())
+        client = SnapshotClient(directory, file.fileno())
         try:
             yield client if client.has_broker else None
         finally:
