@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -113,14 +114,18 @@ def grouped(bootstrap: str, group: str, topic: str, **settings: Any) -> KafkaCon
 
 
 def poll_until(consumers: list[KafkaConsumer], holds: Callable[[list[list[Any]]], bool]) -> list[list[Any]]:
-    """Polls all in turn until `holds` for what each has read."""
+    """Polls each in a thread, because the client repeats a join that ends between two of its polls."""
     read: list[list[Any]] = [[] for _ in consumers]
     deadline = time.monotonic() + 40
-    while not holds(read):
-        assert time.monotonic() < deadline, [len(each) for each in read]
-        for found, consumer in zip(read, consumers, strict=True):
-            for records in consumer.poll(timeout_ms=100).values():
+
+    def poll(consumer: KafkaConsumer, found: list[Any]) -> None:
+        while not holds(read):
+            assert time.monotonic() < deadline, [len(each) for each in read]
+            for records in consumer.poll(timeout_ms=500).values():
                 found += records
+
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(poll, consumers, read))
     return read
 
 
