@@ -8,6 +8,7 @@ import os
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int64_t, uint8_t
+from posix.fcntl cimport O_CREAT
 from posix.unistd cimport close
 
 from kstore._native.libkstore cimport (
@@ -16,6 +17,8 @@ from kstore._native.libkstore cimport (
     ks_file_read,
 )
 from kstore._native.status cimport raise_status
+
+from kstore._native.storage.new_files import open_file
 
 cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 
@@ -42,13 +45,18 @@ cdef class FileHandle:
                 close(self.fd)
 
 
+def open_to_write(str path not None):
+    """Opens a regular file that exists. It is closed with the last reference to the result. Raises OSError."""
+    return open_handle(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+
+
 cdef FileHandle open_handle(str path, int flags, bint wait=True):
     """Opens a file. Raises OSError, and without `wait` NotCachedError if looking up the path needs the disk."""
     cdef FileHandle handle = FileHandle.__new__(FileHandle)
     cdef const char *name
     cdef int64_t fd
     if wait or (uncached_directories and path.startswith(uncached_directories)):
-        handle.fd = os.open(path, flags, 0o644)
+        handle.fd = open_file(path, flags) if flags & O_CREAT else os.open(path, flags)
         return handle
     encoded = os.fsencode(path)
     name = encoded

@@ -14,6 +14,7 @@ import os
 from collections.abc import Sequence
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.storage.new_files import make_directory
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.bootstrap import QuorumVoter, bootstrap_messages, voter_records
 from kstore.cluster.metadata_log.metadata_load import check_for_damage, load
@@ -180,7 +181,7 @@ class MetadataLog:
         """
         directory = os.path.join(root, str(METADATA_PARTITION))
         if not os.path.isdir(directory):
-            os.mkdir(directory)
+            make_directory(directory)
             fsync_directory(root)
         remove_unfinished(directory)
         check_for_damage(directory)

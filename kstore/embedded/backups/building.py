@@ -8,13 +8,13 @@ from contextlib import suppress
 from itertools import dropwhile, pairwise, takewhile
 from pathlib import Path
 
+from kstore._native.storage.new_files import Rights, set_rights
 from kstore._native.system_clock import SystemClock
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.backups.pins import Pin
 from kstore.embedded.backups.segment_copy import copy_segment, is_whole
 from kstore.embedded.backups.source import Content, SourceLog
 from kstore.embedded.backups.target import Target
-from kstore.embedded.paths.rights import set_rights
 from kstore.errors import BackupError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
@@ -175,7 +175,17 @@ def _complete(path: str, sources: Sequence[str], of_segment: os.stat_result) -> 
             for source in sources:
                 with suppress(FileNotFoundError):
                     original = os.stat(f"{source}/{name}")
-            set_rights(f"{path}/{name}", original, least_mode=stat.S_IRUSR | stat.S_IWUSR)
+            _hand_over(f"{path}/{name}", original, least_mode=stat.S_IRUSR | stat.S_IWUSR)
             directory.sync_file(name)
-    set_rights(path, os.stat(sources[0]), least_mode=stat.S_IRWXU)  # The next run has to remove it.
+    _hand_over(path, os.stat(sources[0]), least_mode=stat.S_IRWXU)  # The next run has to remove it.
     directory.sync()
+
+
+def _hand_over(path: str, original: os.stat_result, *, least_mode: int) -> None:
+    """The file lies in the private directory of this run."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+    try:
+        mode = stat.S_IMODE(original.st_mode) | least_mode
+        set_rights(descriptor, Rights(original.st_uid, original.st_gid, mode, is_exact=True))
+    finally:
+        os.close(descriptor)

@@ -3,6 +3,7 @@
 import os
 import re
 
+from kstore._native.storage.new_files import check_link
 from kstore.errors import ConfigError
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of, parse_partition_dir_name
@@ -36,7 +37,8 @@ def refuse_partition(directory: str) -> None:
 def refuse_foreign_folders(directory: str) -> None:
     """Raises ConfigError for a folder such as `report-2024`, which has the name of a partition and none of its files.
 
-    Loading it would rename the folder, delete some of its files, or create the partitions before it.
+    Loading it would rename the folder, delete some of its files, or create the partitions before it. Root gets
+    a PermissionError for a partition that is a link of another user.
     """
     try:
         with os.scandir(directory) as entries:
@@ -45,7 +47,7 @@ def refuse_foreign_folders(directory: str) -> None:
         return  # The directory is new, or opening it reports the error.
     has_topics = os.path.exists(os.path.join(directory, META_PROPERTIES))
     for name in folders:
-        path = os.path.join(directory, name)
+        check_link(path := os.path.join(directory, name))
         if not RENAMED.search(name) and _is_foreign(path, may_be_empty=has_topics or name in FIRST_PARTITIONS):
             raise ConfigError(
                 f"{path} has the name of a partition, but not its files: give kstore a directory of its own, or move"

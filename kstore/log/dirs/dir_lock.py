@@ -20,6 +20,7 @@ from contextlib import suppress
 from weakref import WeakValueDictionary
 
 from kstore._native.monitor import Monitor, after_fork
+from kstore._native.storage.new_files import note_log_directory, open_file
 from kstore.errors import DirectoryInUseError
 from kstore.log.file_table import LOCK_FILE
 
@@ -50,6 +51,16 @@ def _pid_namespace() -> int:
         return os.stat("/proc/self/ns/pid").st_ino % 2**32
     except OSError:
         return 0
+
+
+def process_number() -> int:
+    """A number below 2**54 that names this process, also to other pid namespaces."""
+    return _pid_namespace() * PIDS + os.getpid()
+
+
+def pid_in(number: int) -> int | None:
+    """The process with a `process_number`. None if it is in another pid namespace."""
+    return number % PIDS if number // PIDS == _pid_namespace() else None
 
 
 def _flock(kind: int, start: int, length: int) -> bytes:
@@ -88,8 +99,8 @@ def lock_on(descriptor: int) -> tuple[int, int]:
         kind, _, start, length, pid = FLOCK.unpack(found)
         if kind != fcntl.F_UNLCK:
             break
-    if kind != fcntl.F_UNLCK and start == 1 and length // PIDS == _pid_namespace():
-        pid = length % PIDS
+    if kind != fcntl.F_UNLCK and start == 1:
+        pid = pid_in(length) or pid
     return kind, pid
 
 
@@ -127,15 +138,15 @@ def locks_of_this_thread() -> "set[DirLock]":
 
 def in_use(path: str, pid: int | None) -> DirectoryInUseError:
     """The error for a lock file that process `pid` has locked."""
-    if pid == os.getpid():
-        owner = "this process"
-    elif pid is None:
-        owner = "another process"
-    else:
-        owner = f"process {pid}{_name_of(pid)}"
-    error = DirectoryInUseError(f"failed to acquire the lock {path}: {owner} uses this directory")
+    error = DirectoryInUseError(f"failed to acquire the lock {path}: {describe_process(pid)} uses this directory")
     error.pid = pid
     return error
+
+
+def describe_process(pid: int | None) -> str:
+    if pid == os.getpid():
+        return "this process"
+    return "another process" if pid is None else f"process {pid}{_name_of(pid)}"
 
 
 def _name_of(pid: int) -> str:
@@ -155,6 +166,7 @@ class DirLock:
         self._descriptor = -1
         self._pid, self.thread = os.getpid(), threading.get_ident()
         self.path = os.path.join(os.path.realpath(directory), LOCK_FILE)
+        note_log_directory(directory)
         try:
             _registry.run_locked(self._take)
         except BaseException:
@@ -164,7 +176,7 @@ class DirLock:
     def _take(self) -> None:
         if _held.setdefault(self.path, self) is not self:
             raise in_use(self.path, self._pid)
-        self._descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        self._descriptor = open_file(self.path, os.O_RDWR | os.O_CREAT)
         try:
             fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1)
             self._lock_open_file()
@@ -172,7 +184,7 @@ class DirLock:
             raise in_use(self.path, holder_of(self._descriptor)) from None
 
     def _lock_open_file(self) -> None:
-        length = _pid_namespace() * PIDS + self._pid
+        length = process_number()
         try:
             fcntl.fcntl(self._descriptor, fcntl.F_OFD_SETLK, _flock(fcntl.F_WRLCK, 1, length))
         except OSError as error:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from kstore._native.storage.file import check_page_cache
+from kstore._native.storage.new_files import make_log_directory
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
@@ -73,7 +74,7 @@ class LogDirs:
 
     def _create_directory(self, path: str) -> None:
         if not os.path.isdir(path):
-            os.makedirs(path, exist_ok=True)
+            make_log_directory(path)
             fsync_directory(os.path.dirname(path))
         if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
             raise PermissionError(13, "not a readable and writable directory", path)

@@ -14,6 +14,7 @@ from contextlib import closing, suppress
 from tempfile import SpooledTemporaryFile
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.new_files import open_file
 from kstore.log.checks.direct_file import BLOCK, PIECE, DirectFile
 from kstore.log.checks.epochs import agrees
 from kstore.log.checks.scan import SegmentInfo
@@ -119,9 +120,7 @@ class SegmentWriter:
 
     def __init__(self, path: str, *, create: bool = False) -> None:
         self.path = path
-        self._descriptor = os.open(
-            path, os.O_WRONLY | os.O_CLOEXEC | os.O_NOFOLLOW | (os.O_CREAT | os.O_TRUNC) * create, 0o666
-        )
+        self._descriptor = open_file(path, os.O_WRONLY | os.O_NOFOLLOW | (os.O_CREAT | os.O_TRUNC) * create)
         self._status = os.fstat(self._descriptor)
 
     def write(self, piece: bytes, position: int) -> None:

@@ -11,6 +11,7 @@ import logging
 from contextlib import suppress
 from itertools import count
 
+from kstore._native.storage.new_files import open_file
 from kstore.errors import KafkaStorageError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import DAMAGED_SUFFIX, LOG_SUFFIX, file_name
@@ -73,7 +74,7 @@ def restore_last_offset(directory: Directory, segment: Segment, end_offset: int)
             is_last = header.position + header.size_in_bytes == segment.size
             if is_last and header.base_offset - next_offset == header.last_offset + 1 - end_offset:
                 name = file_name(segment.base_offset, LOG_SUFFIX)
-                with open(f"{directory.path}/{name}", "r+b") as file:
+                with open(f"{directory.path}/{name}", "r+b", opener=open_file) as file:
                     file.seek(header.position)
                     file.write(next_offset.to_bytes(8))
                 directory.sync_file(name)

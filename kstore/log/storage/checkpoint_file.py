@@ -13,6 +13,7 @@ import errno
 import os
 from collections.abc import Iterable, Mapping, Sequence
 
+from kstore._native.storage.new_files import open_file
 from kstore.errors import CorruptIndexError, CorruptRecordError
 from kstore.log.storage.file_checksum import Checksum, read_checksum, write_checksum
 from kstore.model import LONG_MAX, TopicPartition
@@ -95,9 +96,9 @@ def replace_file(path: str, content: bytes, *, sync: bool = True) -> None:
         fsync_directory(os.path.dirname(path))
 
 
-def open_temporary(path: str) -> int:
+def open_temporary(path: str, like: os.stat_result | None = None) -> int:
     """The descriptor of an empty file that will replace `path`."""
-    return os.open(path + ".tmp", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o644)
+    return open_file(path + ".tmp", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, like)
 
 
 def install_temporary(path: str) -> None:

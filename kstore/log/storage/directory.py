@@ -24,6 +24,7 @@ from threading import Lock
 from kstore._native.storage.file import modified_ns
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
+from kstore._native.storage.new_files import check_link, make_directory, open_file
 from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX as TXN_INDEX_SUFFIX
 from kstore.log.storage.checkpoint_file import (
     fsync_directory,
@@ -84,6 +85,7 @@ class DiskDirectory:
 
     def names(self) -> list[str]:
         """The names of all regular files, sorted."""
+        check_link(self.path)
         with os.scandir(self.path) as entries:
             return sorted([entry.name for entry in entries if entry.is_file()])
 
@@ -98,7 +100,7 @@ class DiskDirectory:
         # Ignore that some network file systems refuse to set the time. Retention then keeps records without timestamps
         # longer.
         with suppress(PermissionError):
-            os.utime(f"{self.path}/{name}", ns=(modified_ms * 1_000_000, modified_ms * 1_000_000))
+            os.utime(f"{self.path}/{name}", ns=(modified_ms * 1_000_000,) * 2, follow_symlinks=False)
 
     def read_file(self, name: str) -> bytes | None:
         return read_file(f"{self.path}/{name}")
@@ -124,7 +126,7 @@ class DiskDirectory:
         """Writes a file without fsync. A partly written file is deleted."""
         path = f"{self.path}/{name}"
         try:
-            with open(path, "wb") as file:
+            with open(path, "wb", opener=open_file) as file:
                 file.write(content)
         except OSError:
             self.delete(name)
@@ -132,7 +134,7 @@ class DiskDirectory:
 
     def append_file(self, name: str, content: bytes, position: int) -> None:
         """Appends `content` to a file that ends at `position`. If that fails, a written part is removed again."""
-        descriptor = os.open(f"{self.path}/{name}", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        descriptor = open_file(f"{self.path}/{name}", os.O_RDWR | os.O_CREAT)
         try:
             written = 0
             try:
@@ -147,8 +149,9 @@ class DiskDirectory:
             os.close(descriptor)
 
     def truncate_file(self, name: str, size: int) -> None:
-        write_checksum(f"{self.path}/{name}", Checksum())
-        os.truncate(f"{self.path}/{name}", size)
+        with open(f"{self.path}/{name}", "r+b", buffering=0, opener=open_file) as file:
+            write_checksum(file.fileno(), Checksum())
+            os.ftruncate(file.fileno(), size)
 
     def sync_file(self, name: str) -> None:
         """fsyncs a file. A file that was deleted meanwhile is ignored."""
@@ -185,7 +188,7 @@ class DiskDirectory:
     def create(self) -> bool:
         """Creates the directory. False if it exists."""
         try:
-            os.mkdir(self.path)
+            make_directory(self.path)
         except FileExistsError:
             return False
         return True

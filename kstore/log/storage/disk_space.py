@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from threading import Lock
 
 from kstore._native.log.fields import DiskSpaceCore
+from kstore._native.storage.new_files import open_file
 from kstore.log.file_table import PROBE_FILE, RESERVE_FILE
 
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
@@ -115,7 +116,8 @@ class DiskSpace(DiskSpaceCore):
         with self._lock:
             reserved = self._reserved()
             try:
-                os.truncate(os.path.join(self._path, RESERVE_FILE), max(0, reserved - size))
+                with self._opened(RESERVE_FILE) as descriptor:
+                    os.ftruncate(descriptor, max(0, reserved - size))
             except OSError:
                 return 0
             self.loans += bool(reserved)
@@ -159,8 +161,7 @@ class DiskSpace(DiskSpaceCore):
 
     @contextmanager
     def _opened(self, name: str) -> Iterator[int]:
-        flags = os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
-        descriptor = os.open(os.path.join(self._path, name), flags, 0o644)
+        descriptor = open_file(os.path.join(self._path, name), os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW)
         try:
             yield descriptor
         finally:

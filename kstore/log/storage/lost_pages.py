@@ -9,6 +9,7 @@ import logging
 import os
 from contextlib import suppress
 
+from kstore._native.storage.new_files import open_file
 from kstore.log.file_table import FAILED_FILE
 
 logger = logging.getLogger(__name__)
@@ -21,8 +22,7 @@ def mark_failed(log_dir: str) -> None:
     """Creates `.kstore_failed`, and ignores errors. A file system that refuses this usually has to be mounted again,
     which empties its cache."""
     with suppress(OSError):
-        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
-        os.close(os.open(os.path.join(log_dir, FAILED_FILE), flags, 0o644))
+        os.close(open_file(os.path.join(log_dir, FAILED_FILE), os.O_WRONLY | os.O_CREAT | os.O_EXCL))
 
 
 def has_failed(log_dir: str) -> bool:
@@ -38,7 +38,7 @@ def unmark_failed(log_dir: str) -> None:
 
 def restore_lost_pages(path: str, position: int) -> None:
     """Writes the bytes from `position` on again where the disk differs from the cache. Raises OSError."""
-    with open(path, "r+b") as file:
+    with open(path, "r+b", opener=open_file) as file:
         descriptor, restored = file.fileno(), 0
         # Dirty pages cannot be dropped. The comparison finds what an error of this call has lost.
         with suppress(OSError):

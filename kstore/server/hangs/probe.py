@@ -7,6 +7,7 @@ other files. Kafka ignores the file.
 import os
 from contextlib import suppress
 
+from kstore._native.storage.new_files import open_file
 from kstore.log.file_table import PULSE_FILE
 
 BLOCK = bytes(4096)
@@ -16,7 +17,7 @@ def probe(directory: str) -> None:
     """Returns when the disk has responded. An error is a response too, and is left to the logs."""
     with suppress(OSError):
         flags = os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK
-        descriptor = os.open(os.path.join(directory, PULSE_FILE), flags, 0o644)
+        descriptor = open_file(os.path.join(directory, PULSE_FILE), flags)
         try:
             os.pwrite(descriptor, BLOCK, 0)
             os.fdatasync(descriptor)

@@ -7,7 +7,9 @@ import errno
 import os
 from collections.abc import Iterable, Iterator
 from contextlib import closing
+from functools import partial
 
+from kstore._native.storage.new_files import open_file
 from kstore.cli.logs.repair.plan import Action, SegmentPlan
 from kstore.log.checks.direct_file import PIECE, DirectFile, is_any_readable
 from kstore.log.checks.scan import SegmentInfo
@@ -46,7 +48,9 @@ def carry_out(plan: SegmentPlan) -> None:
             _write(directory, name + CLEANED_SUFFIX, _new_content(plan, old), status)
         # An empty index fits each segment. A missing one would make a start rebuild the transaction index too.
         for index in indexes:
-            _write(directory, index, (), status)
+            directory.append_file(index, b"", 0)
+            directory.truncate_file(index, 0)
+            _finish(directory, index, status)
         directory.sync()
         directory.rename(name + CLEANED_SUFFIX, name)
         directory.sync()
@@ -90,16 +94,13 @@ def _sound_pieces(plan: SegmentPlan, file: DirectFile, position: int, end: int) 
 
 
 def _write(directory: DiskDirectory, name: str, pieces: Iterable[bytes], like: os.stat_result) -> None:
-    with open(f"{directory.path}/{name}", "wb") as file:
+    with open(f"{directory.path}/{name}", "wb", opener=partial(open_file, like=like)) as file:
         file.writelines(pieces)
     _finish(directory, name, like)
 
 
 def _finish(directory: DiskDirectory, name: str, like: os.stat_result) -> None:
-    """The file keeps the segment's time for retention, and its owner in case root runs the command."""
-    if os.geteuid() == 0:
-        os.chown(f"{directory.path}/{name}", like.st_uid, like.st_gid)
-    os.chmod(f"{directory.path}/{name}", like.st_mode)
+    """The file keeps the segment's time for retention."""
     directory.set_modified_ms(name, like.st_mtime_ns // 1_000_000)
     directory.sync_file(name)
 

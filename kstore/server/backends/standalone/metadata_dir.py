@@ -8,6 +8,7 @@ mode is refused, because its topics are stored in ZooKeeper.
 import logging
 import os
 
+from kstore._native.storage.new_files import make_log_directory
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.bootstrap import QuorumVoter
 from kstore.cluster.metadata_log.metadata_load import mentions, read_image
@@ -47,7 +48,7 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
     lock = found = None
     if log_dir is None:
         if not os.path.isdir(path):
-            os.makedirs(path)
+            make_log_directory(path)
             fsync_directory(os.path.dirname(path))
         log_dir, lock = LogDir(path), DirLock(path)
     try:
@@ -93,6 +94,11 @@ def refuse_lost_metadata(path: str, logs: LogManager) -> None:
     for log_dir in logs.live_dirs:
         found = [entry.name for entry in os.scandir(log_dir.path) if entry.is_dir() and entry.path != directory]
         partitions = [name for name in found if parse_partition_dir_name(name) is not None]
+        if partitions == ["log-0"] and read_meta_properties(log_dir.path) is None:
+            raise ConfigError(
+                f"{log_dir.path} is a single log of kstore.Log.open. Open it once with kstore.LogStore.open, which"
+                " makes it the topic log for a broker. Log.open refuses it from then on"
+            )
         if partitions:
             raise ConfigError(
                 f"{log_dir.path} holds {min(partitions)}, but {path} has no"

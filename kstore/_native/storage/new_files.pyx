@@ -1,0 +1,216 @@
+"""Creates the files of a log with its owner, group and mode, because several users may write it, root among them.
+
+The model is the `.lock` of the log directory. Without one it is a segment, or else the directory itself.
+
+Always true:
+- Rights are set only through the descriptor of a file that the same call has created.
+- Root writes through no symbolic link that another user can have placed.
+"""
+
+import errno
+import os
+import re
+import stat
+from collections import namedtuple
+from contextlib import suppress
+
+LOCK_FILE = ".lock"
+PARTITION = re.compile(r".+-\d+(\.\w+-\w+)?")
+
+cdef int DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+cdef int GROUP_MAY_WRITE = stat.S_IRGRP | stat.S_IWGRP
+
+# -1 leaves an id as it is. Without `is_exact` the mode is added, if the umask lets the group read.
+Rights = namedtuple("Rights", ["uid", "gid", "mode", "is_exact"])
+
+# Their names may look like a partition's, and a link to one is the operator's.
+cdef set log_directories = set()
+
+
+def note_log_directory(str path not None):
+    log_directories.add(path)
+
+
+def open_file(path, int flags, like=None):
+    """As `os.open`, for writing. O_TRUNC makes a new file. `like` is the status of another model."""
+    flags |= os.O_CLOEXEC
+    if not flags & (os.O_EXCL | os.O_TRUNC):
+        try:
+            return open_existing(path, flags & ~os.O_CREAT)
+        except FileNotFoundError:
+            if not flags & os.O_CREAT:
+                raise
+    try:
+        return create(path, flags, like)
+    except FileExistsError:
+        if flags & os.O_EXCL:
+            raise
+    if not flags & os.O_TRUNC:
+        return open_existing(path, flags)
+    with suppress(FileNotFoundError):
+        os.unlink(path)
+    return open_file(path, flags, like)
+
+
+cdef int open_existing(path, int flags) except -1:
+    if flags & os.O_NOFOLLOW or os.geteuid():
+        return os.open(path, flags, 0o644)
+    try:
+        return os.open(path, flags | os.O_NOFOLLOW, 0o644)
+    except OSError as error:
+        if error.errno != errno.ELOOP:
+            raise
+    check_link(path)
+    return os.open(path, flags, 0o644)
+
+
+cdef int create(path, int flags, like) except -1:
+    directory, name = os.path.split(path)
+    rights = rights_in(directory, name == LOCK_FILE) if like is None else rights_of(like)
+    cdef int descriptor, mode = rights.mode if rights.is_exact else 0o644
+    flags |= os.O_CREAT | os.O_EXCL
+    if os.geteuid() == 0 and is_partition(directory) and is_exposed(directory, rights):
+        descriptor = create_in_partition(directory, name, flags, mode)
+    else:
+        descriptor = os.open(path, flags, mode)
+    set_rights(descriptor, rights)
+    return descriptor
+
+
+cdef bint is_exposed(directory, rights) except -1:
+    return rights.uid or rights.mode & 0o022 or os.path.islink(directory)
+
+
+cdef int create_in_partition(directory, name, int flags, int mode) except -1:
+    """Another user may replace the directory by a link at any moment."""
+    try:
+        parent = os.open(directory, DIRECTORY_FLAGS)
+    except NotADirectoryError:
+        check_link(directory)
+        if os.stat(os.path.dirname(directory)).st_uid:
+            raise
+        parent = os.open(directory, DIRECTORY_FLAGS & ~os.O_NOFOLLOW)
+    try:
+        return os.open(name, flags, mode, dir_fd=parent)
+    except OSError as error:
+        error.filename = os.path.join(directory, name)
+        raise
+    finally:
+        os.close(parent)
+
+
+def make_directory(path):
+    """Creates the directory of a partition. Raises OSError."""
+    rights = for_directory(rights_in(os.path.dirname(path), False))
+    os.mkdir(path, rights.mode if rights.is_exact else 0o777)
+    adopt_directory(path, rights)
+
+
+def make_log_directory(path):
+    """As `os.makedirs` with `exist_ok`. A new directory is open to the users of the one above."""
+    parent = os.path.dirname(os.path.abspath(path))
+    if not os.path.exists(parent):
+        make_log_directory(parent)
+    try:
+        os.mkdir(path)
+    except FileExistsError:
+        if not os.path.isdir(path):
+            raise
+    else:
+        rights = rights_of_directory(parent)
+        if rights.uid > 0 or rights.mode:
+            adopt_directory(path, for_directory(rights))
+
+
+cdef int adopt_directory(path, rights) except -1:
+    """No call creates a directory and opens it. So it counts as the new one if it is this user's, and is empty."""
+    descriptor = os.open(path, DIRECTORY_FLAGS)
+    try:
+        if os.fstat(descriptor).st_uid == os.geteuid() and not os.listdir(descriptor):
+            set_rights(descriptor, rights)
+    finally:
+        os.close(descriptor)
+    return 0
+
+
+def check_link(path):
+    """Raises PermissionError if this is root, and the path is a link that another user can have placed."""
+    if os.geteuid() == 0 and os.path.islink(path) and (os.lstat(path).st_uid or os.stat(os.path.dirname(path)).st_uid):
+        raise PermissionError(errno.EPERM, "root follows no symbolic link of another user; run as that user", path)
+
+
+# --- rights ---
+
+
+def rights_of(status):
+    return Rights(status.st_uid, status.st_gid, status.st_mode & 0o666 | 0o600, True)
+
+
+def set_rights(int descriptor, rights):
+    """Sets each as far as the user, its namespace and the file system allow it."""
+    try:
+        status = os.fstat(descriptor)
+    except OSError:
+        return
+    cdef int old_mode = stat.S_IMODE(status.st_mode)
+    cdef int mode = old_mode
+    if rights.is_exact:
+        mode = rights.mode | old_mode & stat.S_ISGID
+    elif old_mode & stat.S_IRGRP:
+        mode |= rights.mode
+    if rights.gid not in (-1, status.st_gid):
+        with suppress(OSError):
+            os.fchown(descriptor, -1, rights.gid)
+    if mode != old_mode:
+        with suppress(OSError):
+            os.fchmod(descriptor, mode)
+    if rights.uid not in (-1, status.st_uid):
+        with suppress(OSError):
+            os.fchown(descriptor, rights.uid, -1)
+
+
+cdef bint is_partition(directory) except -1:
+    return PARTITION.fullmatch(directory.rpartition("/")[2]) is not None and directory not in log_directories
+
+
+cdef object rights_in(directory, bint is_for_lock):
+    directory = directory or "."
+    if is_for_lock:
+        model = first_segment_below(directory)
+    else:
+        model = regular_file(f"{directory}/{LOCK_FILE}")
+        if model is None and is_partition(directory):
+            model = regular_file(os.path.join(os.path.dirname(directory), LOCK_FILE))
+    return rights_of_directory(directory) if model is None else rights_of(model)
+
+
+cdef object for_directory(rights):
+    return rights._replace(mode=rights.mode | (rights.mode & 0o444) >> 2)
+
+
+cdef object rights_of_directory(directory):
+    status = os.stat(directory)
+    # A group that may replace the files of a directory may also write them.
+    cdef bint is_shared = status.st_mode & (stat.S_IWGRP | stat.S_ISVTX) == stat.S_IWGRP
+    if os.geteuid() == 0:
+        return Rights(status.st_uid, status.st_gid, GROUP_MAY_WRITE * is_shared, False)
+    return Rights(-1, status.st_gid, GROUP_MAY_WRITE, False) if is_shared else Rights(-1, -1, 0, False)
+
+
+cdef object regular_file(path):
+    try:
+        status = os.lstat(path)
+    except OSError:
+        return None
+    return status if stat.S_ISREG(status.st_mode) else None
+
+
+cdef object first_segment_below(directory):
+    """A restored backup has segments, and no lock."""
+    for partition in os.listdir(directory):
+        if is_partition(partition):
+            with suppress(OSError):
+                for name in os.listdir(f"{directory}/{partition}"):
+                    if name.endswith(".log"):
+                        return regular_file(f"{directory}/{partition}/{name}")
+    return None
