@@ -27,6 +27,13 @@ class ClosedError(KstoreError):
     """The log, store, batch or broker is closed."""
 
 
+class FrozenThreadError(ClosedError):
+    """The program ends, and a call would have to wait for a thread that Python has stopped."""
+
+    def __init__(self, message: str = "the program ends, and another thread has stopped within a call") -> None:
+        super().__init__(message)
+
+
 class ForkedError(ClosedError):
     """The log, store, batch or broker belongs to the parent process of this fork. Only the parent can use it."""
 

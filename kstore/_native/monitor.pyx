@@ -27,10 +27,11 @@ from kstore._native.signals cimport Deferral, defer_signals
 import os
 import threading
 from functools import partial
+from sys import is_finalizing
 from time import monotonic
 
 from kstore._native.signals import uninterrupted
-from kstore.errors import KstoreError, ReentrantCallError
+from kstore.errors import FrozenThreadError, KstoreError, ReentrantCallError
 
 cdef extern from "<pthread.h>" nogil:
     int pthread_atfork(void *prepare, void *parent, void (*child)() noexcept)
@@ -241,6 +242,8 @@ cdef class Monitor:
                         left_s = deadline - <double>monotonic()
                         if not left_s > 0:
                             return False
+                    elif is_finalizing():
+                        raise FrozenThreadError
                     self.call_unlocked(waiter.acquire, (True, min(left_s, threading.TIMEOUT_MAX)))
                 finally:
                     if waiter in self.waiters:
@@ -303,6 +306,8 @@ cdef class Monitor:
 cdef int repeat_until_done(object function, int attempts=CLOSE_ATTEMPTS) except -1:
     try:
         function()
+    except FrozenThreadError:
+        pass  # The files stay as after a kill.
     except BaseException as error:
         if attempts > 1 and not is_foreseen(error):
             repeat_until_done(function, attempts - 1)

@@ -4,6 +4,8 @@ Threads that have to wait sleep at the *gate*, a lock of the system. A release h
 woke them, they would starve: they get the GIL when the owner makes a system call, and the lock is taken again by then.
 
 Always true: the gate is open only while `is_handed_over`, and the lock has no owner then.
+
+At the end of the program Python freezes all other threads. The last one neither waits for them nor hands over to them.
 """
 
 cimport cython
@@ -20,6 +22,16 @@ cdef extern from "pythread.h" nogil:
     enum: PY_LOCK_ACQUIRED
     unsigned long PyThread_get_thread_ident()
     int PyThread_acquire_lock_timed(PyThread_type_lock lock, long long microseconds, int is_interruptible)
+
+cdef extern from *:
+    """
+    #if PY_VERSION_HEX < 0x030D0000
+    #define Py_IsFinalizing _Py_IsFinalizing
+    #endif
+    """
+    bint Py_IsFinalizing()
+
+from kstore.errors import FrozenThreadError
 
 cdef enum:
     NO_TIMEOUT = -1
@@ -45,14 +57,20 @@ cdef class Mutex:
         if self.is_owned():
             self.depth += 1
             return True
-        if self.depth > 0 or (self.is_handed_over and not PyThread_acquire_lock(self.gate, NOWAIT_LOCK)):
+        if self.depth > 0:
+            return False
+        if self.is_handed_over and not PyThread_acquire_lock(self.gate, NOWAIT_LOCK) and not Py_IsFinalizing():
             return False
         self.take()
         return True
 
     cdef int acquire(self) except -1:
         """Signal handlers run during the wait. If one raises, the lock is not taken."""
-        while not self.try_acquire() and not self.wait(is_interruptible=True):
+        while not self.try_acquire():
+            if Py_IsFinalizing():
+                raise FrozenThreadError
+            if self.wait(is_interruptible=True):
+                break
             PyErr_CheckSignals()
         return 0
 

@@ -4,7 +4,8 @@
 
 A batch is written when it is full, when its first record has waited for `linger_ms`, or at a flush. While the writer is
 busy, the next batch fills. Records keep the order of their appends. The number of waiting batches is limited: an append
-then waits for the writer.
+then waits for the writer. At the exit the writer ends, and each later append writes its own record, unless a `with`
+block will do that. Under gevent each append does, because the locks cannot tell green threads apart.
 
 The program's threads change the state only by single assignments and by `BatchCore._add`. So they may be interrupted
 anywhere, and a signal handler may use the batch.
@@ -23,7 +24,9 @@ from kstore._native.library.batching import BatchCore, FillingCore, PendingCore
 from kstore._native.library.encoder import Encoder
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
-from kstore.embedded.process.guard import AwaitedThread, Guard
+from kstore.embedded.process.green_threads import has_green_threads
+from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.threads import is_exiting, join, start_thread
 from kstore.errors import KstoreError, MessageTooLargeError, ReentrantCallError
 from kstore.times import Duration, seconds_of
 
@@ -127,6 +130,11 @@ class Batch(BatchCore):
         self._has_ended = False
         self._error = None
         self._writer: threading.Thread | None = None
+        self._is_green = has_green_threads()
+        self._is_in_block = False
+
+    def _has_no_writer(self) -> bool:
+        return self._is_green or is_exiting()
 
     def _begin_filling(
         self,
@@ -146,13 +154,23 @@ class Batch(BatchCore):
                 raise MessageTooLargeError(
                     f"a record makes a batch of {size} bytes, where {self._largest_batch} are possible"
                 )
-        return self._guard.run_locked(self._add_when_possible, builder, full)
+        if self._is_green:
+            return uninterrupted(self._add_filling, builder, full)
+        return self._add_filling(builder, full)
+
+    def _add_filling(self, builder: BatchBuilder, full: Filling | None) -> Filling | None:
+        filling = self._guard.run_locked(self._add_when_possible, builder, full)
+        if self._has_no_writer():
+            for each in self._guard.run_locked(list, self._unwritten):
+                if each is not self._filling or self._is_green or not self._is_in_block:
+                    self._write_here(each)
+        return filling
 
     def _add_when_possible(self, builder: BatchBuilder, full: Filling | None) -> Filling | None:
         if not self._has_room() and threading.current_thread() is not self._writer:
             self._guard.wait_until(self._has_room)
         self._check()
-        if self._writer is None:
+        if self._writer is None and not self._has_no_writer():
             uninterrupted(self._start_writer)  # first, because it raises if no thread can be started
         filling = Filling(builder, time.monotonic() + self._linger_s)
         return filling if self._add(filling, full) else None
@@ -185,14 +203,14 @@ class Batch(BatchCore):
     def _close(self) -> None:
         self._guard.run_locked(self._guard.closed)
         self._drain()
-        if self._writer is not None:
-            self._guard.run_unlocked(self._writer.join)
+        self._guard.run_unlocked(join, self._writer)
         if not self._has_ended:
             self._has_ended = True
             self._raise()
 
     def __enter__(self) -> Self:
         self._guard.check()
+        self._is_in_block = True
         return self
 
     def __exit__(
@@ -212,9 +230,7 @@ class Batch(BatchCore):
 
     def _start_writer(self) -> None:
         """A second writer, after an interrupt, does no harm, because only one batch is `_writing` at a time."""
-        writer = AwaitedThread(self._host, self._run, "kstore-batch")
-        writer.start()
-        self._writer = writer
+        self._writer = start_thread("kstore-batch", self._run, self._guard.notify_all, awaited_by=self._host)
 
     def _drain(self) -> None:
         """Waits until all batches so far are written."""
@@ -224,7 +240,19 @@ class Batch(BatchCore):
             self._wait_for(last, None)
 
     def _run(self) -> None:
-        while (filling := self._guard.run_locked(self._next)) is not None:
+        while self._write_next() is not None:
+            pass
+
+    def _write_here(self, last: Filling) -> None:
+        """Without a writer the caller writes. A signal handler must not wait for that write."""
+        while self._has_no_writer() and not last.done and threading.current_thread() is not self._writer:
+            filling = uninterrupted(self._write_next)
+            if filling is not None and filling.error is not None and not isinstance(filling.error, Exception):
+                raise filling.error
+
+    def _write_next(self) -> Filling | None:
+        filling: Filling | None = self._guard.run_locked(self._next)
+        if filling is not None:
             try:
                 if self._error is not None:
                     raise self._error  # do not write records after a lost batch, to keep the order
@@ -232,12 +260,15 @@ class Batch(BatchCore):
             except BaseException as error:
                 filling.error = error
             self._guard.run_locked(self._finish, filling)
+        return filling
 
     def _next(self) -> Filling | None:
-        """Waits for the next batch to write. None after `close`. The lock is held."""
+        """Waits for the next batch to write. None after `close` and at the exit. The lock is held."""
         guard = self._guard
         while True:
-            guard.wait_until(lambda: self._writing is None and (self._unwritten or guard.refusal))
+            guard.wait_until(
+                lambda: self._writing is None and (self._unwritten or guard.refusal or self._has_no_writer())
+            )
             if not self._unwritten:
                 return None
             first = self._unwritten[0]
@@ -251,7 +282,7 @@ class Batch(BatchCore):
 
     def _linger(self, filling: Filling) -> None:
         self._guard.wait_until(
-            lambda: filling is not self._filling or filling.is_urgent or self._guard.refusal,
+            lambda: filling is not self._filling or filling.is_urgent or self._guard.refusal or self._has_no_writer(),
             filling.due - time.monotonic(),
         )
 
@@ -271,12 +302,14 @@ class Batch(BatchCore):
             self._guard.refuse()
         if threading.current_thread() is self._writer and not filling.done:
             raise ReentrantCallError(f"the writer of {self._guard.name} cannot wait for its own write")
+        self._write_here(filling)
         if not self._guard.wait_until(lambda: filling.done, timeout_s):
             raise TimeoutError(f"not written within {timeout_s} s")
 
     def _call_when_done(self, filling: Filling, callback: Callable[[], object]) -> None:
         """May call `callback` twice."""
         filling.callbacks[callback] = None
+        self._write_here(filling)
         if filling.done:
             callback()
 

@@ -5,7 +5,6 @@ One thread at a time does it: the background thread, or a thread of the program 
 """
 
 import logging
-import threading
 import weakref
 from collections.abc import Callable, Iterable, Sequence
 from typing import Protocol, TypeVar
@@ -14,6 +13,7 @@ from kstore._native.monitor import Monitor
 from kstore.clock import Clock
 from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.threads import is_exiting, join, start_thread
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.errors import ReentrantCallError
 from kstore.log.cleaner.cleaner import CleaningWork
@@ -27,6 +27,10 @@ Result = TypeVar("Result")
 
 # Interval of the background work, which is the precision of flush.ms, retention and checkpoints.
 MAINTENANCE_INTERVAL_S = 1.0
+
+
+def _never() -> bool:
+    return False
 
 
 class Tending(Guard):
@@ -62,7 +66,7 @@ class Tending(Guard):
             if not is_background:
                 self.modify(self._begin_retention)
             self._do_due_work()
-            self._clean_all(take)
+            self._clean_all(take, is_exiting if is_background else _never)
 
         def take() -> CleaningWork | None:
             return self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited)
@@ -147,13 +151,16 @@ class Tending(Guard):
             raise error
         self.modify(lambda: self._do(compacting.finish()))
 
-    def _clean_all(self, take: Callable[[], CleaningWork | None]) -> None:
-        while (work := self.modify(lambda: self._take_cleaning(take))) is not None:
+    def _clean_all(self, take: Callable[[], CleaningWork | None], should_leave: Callable[[], bool] = _never) -> None:
+        while not should_leave() and (work := self.modify(lambda: self._take_cleaning(take))) is not None:
             interrupt = self.modify(self._clean_slice)
             if interrupt is not None:
                 raise interrupt
             if work.pause_ms and not work.done:
-                self.wait_until(lambda: self.refusal, work.pause_ms / 1000)
+                self.wait_until(lambda: self.refusal or should_leave(), work.pause_ms / 1000)
+
+    def on_exit(self) -> None:
+        self.notify_all()
 
     def _take_cleaning(self, take: Callable[[], CleaningWork | None]) -> CleaningWork | None:
         if self._cleaning is None:
@@ -200,18 +207,19 @@ class Tended(Protocol):
     @property
     def is_interrupted(self) -> bool: ...
     def tend(self, *, is_background: bool = False) -> None: ...
+    def on_exit(self) -> None:
+        """Lets the background work that is under way end soon."""
 
 
-class MaintenanceThread(threading.Thread):
+class MaintenanceThread:
     """Does the background work of a host. It has only a weak reference, so an unused host can be deleted."""
 
     def __init__(self, host: Tended) -> None:
-        super().__init__(name="kstore-tend", daemon=True)
         self._host = weakref.ref(host)
         self._stopping = Wakeup()
-        self.start()
+        self._thread = start_thread("kstore-tend", self._run, self._on_exit)
 
-    def run(self) -> None:
+    def _run(self) -> None:
         while not self._stopping.wait(MAINTENANCE_INTERVAL_S):
             host = self._host()
             if host is None or host.refusal is not None:
@@ -223,7 +231,11 @@ class MaintenanceThread(threading.Thread):
                     logger.exception("%s: background work failed", host.name)
             del host
 
+    def _on_exit(self) -> None:
+        self._stopping.set()
+        if (host := self._host()) is not None:
+            host.on_exit()
+
     def stop(self) -> None:
         self._stopping.set()
-        if threading.current_thread() is not self:
-            self.join()
+        join(self._thread)

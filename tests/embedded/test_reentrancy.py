@@ -49,12 +49,12 @@ def test_signal_handler_closes_during_tend_while_the_background_thread_has_its_t
         check()
         has_turn.set()
 
-    def signal_between_changes(is_limited: bool) -> None:
+    def signal_between_changes(*arguments: object) -> None:
         if threading.current_thread() is threading.main_thread():
             owner.check = note_turn
             has_turn.wait(0.1)  # The turn may have begun already.
             signal.raise_signal(signal.SIGUSR1)
-        clean_all(is_limited)
+        clean_all(*arguments)
 
     owner._clean_all = signal_between_changes
     previous = signal.signal(signal.SIGUSR1, lambda *_: log.close())

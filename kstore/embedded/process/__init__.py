@@ -1,4 +1,5 @@
 """The library as a guest in a program's process: signals, forks, the exit, descriptors, logging and threads.
 
-In dependency order: locks, wakeup, guard, closing, waiting_line, descriptors, late_logging, green_threads.
+In dependency order: locks, wakeup, green_threads, threads, guard, closing, waiting_line, descriptors, late_logging,
+long_wait.
 """

@@ -12,17 +12,10 @@ from typing import NoReturn
 from weakref import WeakSet
 
 from kstore._native.monitor import Monitor, after_fork, notice_fork
+from kstore.embedded.process.threads import is_this_thread_awaited_by
 from kstore.errors import ClosedError, ForkedError
 
 _guards: "WeakSet[Guard]" = WeakSet()
-
-
-class AwaitedThread(threading.Thread):
-    """A thread whose work the `close` of `owner` waits for."""
-
-    def __init__(self, owner: Monitor, target: Callable[[], object], name: str) -> None:
-        super().__init__(target=target, name=name, daemon=True)
-        self.owner = owner
 
 
 class Guard(Monitor):
@@ -51,9 +44,8 @@ class Guard(Monitor):
         self.notify_all()
 
     def run_to_end(self, function: Callable[[], object]) -> None:
-        """An AwaitedThread leaves the call to a new thread, because it would wait for itself."""
-        thread = threading.current_thread()
-        if isinstance(thread, AwaitedThread) and thread.owner is self and not self.is_forked:
+        """A thread that the close waits for leaves the call to a new thread, because it would wait for itself."""
+        if not self.is_forked and is_this_thread_awaited_by(self):
             threading.Thread(target=self._run_and_log, args=(function,), name="kstore-close", daemon=False).start()
         else:
             super().run_to_end(function)

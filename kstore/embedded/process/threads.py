@@ -1,0 +1,90 @@
+"""The daemon threads of logs and batches, and their end with the program.
+
+Python freezes daemon threads after the `atexit` hooks, and only then runs the last `__del__` and `finally`, which may
+close a log. So a hook ends these threads first. From then on none starts, and callers do their work.
+"""
+
+import _thread
+import atexit
+import logging
+import os
+import threading
+from collections.abc import Callable
+from sys import is_finalizing
+from time import monotonic
+from typing import NamedTuple
+
+from kstore.embedded.process.green_threads import has_green_threads
+
+# The exit waits so long for threads that a disk or another process holds up.
+EXIT_WAIT_S = 5
+
+
+class Running(NamedTuple):
+    ask_to_end: Callable[[], object]
+    awaited_by: object
+
+
+# Each change is one operation of a dict, so it needs no lock.
+_running: dict[threading.Thread, Running] = {}
+# A hook of the program may load this module. Python does not call a hook that is registered then.
+_is_exiting = threading.current_thread() is threading.main_thread() and not threading.main_thread().is_alive()
+
+
+def is_exiting() -> bool:
+    return _is_exiting or is_finalizing()
+
+
+def start_thread(
+    name: str, work: Callable[[], object], ask_to_end: Callable[[], object], *, awaited_by: object = None
+) -> threading.Thread | None:
+    """None at the exit. `awaited_by` is the object whose `close` waits for the work. Raises RuntimeError."""
+
+    def run() -> None:
+        try:
+            work()
+        finally:
+            _running.pop(thread, None)
+
+    if is_exiting():
+        return None
+    # No subclass, because gevent may replace Thread after this module is loaded.
+    thread = threading.Thread(target=run, name=name, daemon=True)
+    _running[thread] = Running(ask_to_end, awaited_by)
+    try:
+        if has_green_threads():  # `start` would let others run, while the caller has a lock that cannot keep them out.
+            _thread.start_new_thread(thread.start, ())
+        else:
+            thread.start()
+    except RuntimeError:
+        del _running[thread]
+        raise
+    return thread
+
+
+def is_this_thread_awaited_by(owner: object) -> bool:
+    running = _running.get(threading.current_thread())
+    return running is not None and running.awaited_by is owner
+
+
+def join(thread: threading.Thread | None, timeout_s: float | None = None) -> None:
+    """Waits for a thread, unless it is this one or is frozen."""
+    if thread is not None and not is_finalizing() and thread is not threading.current_thread() and thread.is_alive():
+        thread.join(timeout_s)
+
+
+def _end_threads() -> None:
+    global _is_exiting
+    _is_exiting, deadline = True, monotonic() + EXIT_WAIT_S
+    threads = _running.copy()
+    for running in threads.values():
+        running.ask_to_end()
+    for thread, running in threads.items():
+        join(thread, max(0, deadline - monotonic()))
+        if thread.is_alive() and running.awaited_by is not None:
+            line = "the exit has waited %d s for a disk or another process, so records of an open batch may be lost"
+            logging.getLogger(__name__).warning(line, EXIT_WAIT_S)
+
+
+atexit.register(_end_threads)
+os.register_at_fork(after_in_child=_running.clear)

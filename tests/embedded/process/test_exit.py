@@ -1,0 +1,138 @@
+"""A program ends, wherever it closes its log (guarantee 9.11). `make test-python` runs this on other versions."""
+
+import pytest
+
+import kstore
+from tests.embedded.programs import run_program
+
+OPEN = """
+import atexit, os, sys, threading, kstore
+def open_log(**options):
+    return kstore.Log.open(sys.argv[1], shared=sys.argv[2] == "True", **options)
+"""
+
+PROGRAMS = {
+    "batch in __del__": """
+class Audit:
+    def __init__(self):
+        self.log = open_log()
+        self.batch = self.log.batch(linger_ms=60_000)
+    def __del__(self):
+        self.batch.append("2")
+        self.log.close()
+audit = Audit()
+audit.batch.append("1")
+""",
+    "generator": """
+def events():
+    with open_log() as log:
+        log.extend(["1", "2"])
+        yield from log
+user = events()
+next(user)
+""",
+    "hook that runs after the library's": """
+atexit.register(lambda: (batch.append("2").result(), log.close()))
+batch = (log := open_log()).batch(linger_ms=60_000)
+batch.append("1")
+""",
+    "hook that runs before the library's": """
+log = open_log()
+atexit.register(lambda: (log.append("1"), log.batch().append("2"), log.close()))
+""",
+    "with block in a late hook": """
+def record():
+    with log, log.batch() as batch:
+        first, second = batch.append("1"), batch.append("2")
+        assert not first.done() and second.result() == 1
+atexit.register(record)
+log = open_log()
+""",
+    "hook that loads the library": """
+def record():
+    global user
+    def events():
+        with open_log() as log:
+            log.extend(["1", "2"])
+            yield
+    next(user := events())
+atexit.register(record)
+""",
+}
+
+
+@pytest.mark.parametrize("shared", [True, False])
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_log_is_closed_in_order(tmp_path, name, shared):
+    done = run_program(OPEN + PROGRAMS[name], tmp_path, shared)
+    assert (done.returncode, (tmp_path / ".kafka_cleanshutdown").exists()) == (0, True)
+    assert [record.value for record in kstore.Log.open(tmp_path, readonly=True)] == [b"1", b"2"]
+
+
+FROZEN = """
+class Clock(kstore.ManualClock):
+    def now_ms(self):
+        if threading.current_thread().name == "user" and not getattr(log._host, "_duty", log._host).is_idle:
+            is_inside.set()
+            threading.Event().wait()
+        return super().now_ms()
+def events():
+    with log:
+        yield
+is_inside, log = threading.Event(), open_log(clock=Clock())
+log.append("1")
+threading.Thread(target=log.tend, name="user", daemon=True).start()
+is_inside.wait()
+next(sys.modules.setdefault("user", events()))
+"""
+
+
+@pytest.mark.parametrize("shared", [True, False])
+def test_close_does_not_wait_for_a_frozen_thread_of_the_program(tmp_path, shared):
+    assert run_program(OPEN + FROZEN, tmp_path, shared).returncode == 0
+    with kstore.Log.open(tmp_path) as log:
+        assert log.end_offset == 1
+
+
+PRELOADED_GEVENT = """
+from gevent import monkey
+log = open_log()
+if not os.fork():
+    monkey.patch_all()
+    with log, log.batch() as batch:
+        batch.append("1")
+    os._exit(7)
+print(os.waitstatus_to_exitcode(os.wait()[1]), log.end_offset)
+"""
+
+
+def test_child_that_gevent_patches_after_the_fork_closes(tmp_path):
+    assert run_program(OPEN + PRELOADED_GEVENT, tmp_path, True).stdout == "7 1\n"
+
+
+def test_open_batch_of_a_hook_that_loads_the_library_is_written(tmp_path):
+    run_program(OPEN + 'atexit.register(lambda: open_log().batch(linger_ms=60_000).append("1"))', tmp_path, True)
+    assert kstore.Log.open(tmp_path, readonly=True).end_offset == 1
+
+
+GREEN_THREADS = """
+import gevent, signal
+from gevent import monkey
+log = open_log()
+if sys.argv[2] == "True" and os.fork():
+    os._exit(os.waitstatus_to_exitcode(os.wait()[1]))
+monkey.patch_all()
+gevent.joinall([gevent.spawn(log.append, "1") for _ in range(8)], raise_error=True)
+with log, log.batch() as batch:
+    handled = []
+    signal.signal(signal.SIGALRM, lambda *_: handled.append(batch.append("2")))
+    signal.setitimer(signal.ITIMER_REAL, 0.005, 0.005)
+    while len(handled) < 20:
+        batch.append("3")
+    signal.setitimer(signal.ITIMER_REAL, 0)
+"""
+
+
+@pytest.mark.parametrize("shared", [True, False])
+def test_green_threads_and_signal_handlers_append(tmp_path, shared):
+    assert run_program(OPEN + GREEN_THREADS, tmp_path, shared).returncode == 0
