@@ -37,3 +37,7 @@ class AppenderCore(Monitor):
     @abstractmethod
     def _write_error(self, number: int) -> Exception:
         """The error for a write that has failed with this errno."""
+
+    @abstractmethod
+    def _on_long_wait(self) -> None:
+        """Called whenever another process has kept the lock for a tenth of a second."""

@@ -6,7 +6,7 @@ The usual append does not need the GIL while it has the lock, so a busy thread o
 """
 
 from cpython.exc cimport PyErr_CheckSignals
-from libc.errno cimport EAGAIN, EINTR, errno
+from libc.errno cimport EAGAIN, EINTR
 from libc.stdint cimport INT64_MAX, int32_t, int64_t
 
 from kstore._native.batches.batch cimport RecordBatch
@@ -27,15 +27,12 @@ from kstore._native.monitor cimport Monitor
 from kstore._native.signals cimport Deferral, defer_signals
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle
+from kstore._native.storage.file_lock cimport lock_file, unlock_file
 from kstore._native.storage.file_records cimport FileRecords
 
 from kstore._native.log.append_rules import CLIENT
 from kstore._native.monitor import notice_fork
 from kstore.errors import DiskWaitError
-
-cdef extern from "<sys/file.h>" nogil:
-    enum: LOCK_EX, LOCK_NB, LOCK_UN
-    int flock(int fd, int operation)
 
 cdef enum:
     ANY_OFFSET = -1
@@ -107,14 +104,16 @@ cdef class AppenderCore(Monitor):
         elif self.is_busy or not self.mutex.try_acquire():
             return False
         try:
-            status = self.lock_and_write(batch, now_ms, expected, LOCK_EX if wait else LOCK_EX | LOCK_NB)
+            status = self.lock_and_write(batch, now_ms, expected, wait)
         finally:
             self.mutex.release()
         if status < 0 and status != -EINTR and status != -EAGAIN:
             raise self._write_error(-status)
+        if status == -EAGAIN and wait:
+            self._on_long_wait()
         return status > 0
 
-    cdef int64_t lock_and_write(self, RecordBatch batch, int64_t now_ms, int64_t expected, int operation) except? -1:
+    cdef int64_t lock_and_write(self, RecordBatch batch, int64_t now_ms, int64_t expected, bint wait) except? -1:
         cdef SegmentCore segment = self._segment
         cdef SharedPage page = self._page
         cdef int64_t status, timestamp = ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP)
@@ -125,21 +124,22 @@ cdef class AppenderCore(Monitor):
             return 0
         cdef FileHandle handle = (<FileRecords?>segment._records).handle()
         with nogil:
-            if flock(self._lock_descriptor, operation) == 0:
+            status = lock_file(self._lock_descriptor, wait)
+            if status == 0:
                 status = write_at_end(page, segment, handle.fd, batch, expected)
-                flock(self._lock_descriptor, LOCK_UN)
-            else:
-                status = -errno
+                unlock_file(self._lock_descriptor)
         return status
 
     def run_exclusive(self, function, *arguments):
         """As `run_step`, with the lock of all appenders. Signal handlers also run during the wait for it."""
         cdef Deferral deferral
+        cdef int status
         while True:
             PyErr_CheckSignals()
             deferral = defer_signals()
             try:
-                if self.lock():
+                status = self.lock()
+                if status == 0:
                     try:
                         return function(*arguments)
                     finally:
@@ -147,24 +147,26 @@ cdef class AppenderCore(Monitor):
             finally:
                 if deferral is not None:
                     deferral.end()
+            if status == -EAGAIN:
+                self._on_long_wait()
 
-    cdef bint lock(self) except -1:
-        """False after a signal."""
+    cdef int lock(self) except 1:
+        """0, or -EINTR or -EAGAIN as for `lock_file`."""
         cdef int status
         self.enter()
         with nogil:
-            status = 0 if flock(self._lock_descriptor, LOCK_EX) == 0 else -errno
+            status = lock_file(self._lock_descriptor, True)
         if status == 0:
             self.is_busy = True
-            return True
+            return 0
         self.mutex.release()
         if self._lock_descriptor < 0:
             self.refuse()
-        raise_status(0 if status == -EINTR else status, self.name)
-        return False
+        raise_status(0 if status == -EINTR or status == -EAGAIN else status, self.name)
+        return status
 
     cdef int unlock(self) except -1:
-        flock(self._lock_descriptor, LOCK_UN)
+        unlock_file(self._lock_descriptor)
         self.is_busy = False
         self.mutex.release()
         return self.run_postponed()

@@ -10,6 +10,9 @@ from weakref import WeakValueDictionary
 
 from kstore._native.monitor import Monitor
 
+# The `extra` of a record about a step that may never end.
+AT_ONCE = {"is_at_once": True}
+
 _hosts: WeakValueDictionary[int, Monitor] = WeakValueDictionary()
 
 
@@ -22,6 +25,8 @@ def log_after_steps(host: Monitor) -> None:
 
 
 def _is_outside_steps(record: logging.LogRecord) -> bool:
+    if hasattr(record, "is_at_once"):
+        return True
     handle = partial(logging.getLogger(record.name).handle, record)
     # `valuerefs` makes a copy, so other threads may open logs meanwhile.
     hosts = (reference() for reference in _hosts.valuerefs())
