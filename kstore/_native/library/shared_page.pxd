@@ -28,6 +28,8 @@ cpdef enum:
     KEPT_BASE_OFFSET
     KEPT_SIZE
     KEPT_START_OFFSET
+    # 1 while the stored options keep out release 0.3.0, because members have had different ones.
+    HAS_SEVERAL_OPTIONS
     MARKS
 
 

@@ -10,6 +10,7 @@ KEPT_MS: int
 KEPT_BASE_OFFSET: int
 KEPT_SIZE: int
 KEPT_START_OFFSET: int
+HAS_SEVERAL_OPTIONS: int
 
 class LogEnd(NamedTuple):
     base_offset: int

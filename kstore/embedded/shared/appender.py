@@ -26,10 +26,14 @@ from kstore._native.library.shared_page import (
 from kstore.clock import Clock
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.locks import flock_holder
+from kstore.embedded.process.long_wait import LongWait
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
+from kstore.log.file_table import SHARED_FILE
 from kstore.log.partition.append import AppendRules
 from kstore.log.partition.rolling import check_fits_a_segment
+from kstore.log.recoveries import FlushNotes
 from kstore.log.segment.segment import Segment, roll_jitter
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
@@ -92,6 +96,8 @@ class Appender(Guard, AppenderCore):
         # The end of the log and the time at the start of its last fsync.
         self._synced_offset = self._synced_ms = 0
         self._syncing = Guard(self.name)
+        self._flush_notes = FlushNotes()
+        self._long_wait = LongWait(self.name)
 
     @abstractmethod
     def join(self) -> SharedPage: ...
@@ -125,6 +131,9 @@ class Appender(Guard, AppenderCore):
     def _sync_error(self, doing: str, error: OSError) -> KafkaStorageError:
         self.page.raise_to(HAS_FAILED, error.errno not in OUT_OF_DESCRIPTORS)  # at once, because others go on
         return self._log_dir.sync_error(doing, error)
+
+    def _on_long_wait(self) -> None:
+        self._long_wait.on_refused(lambda: flock_holder(os.path.join(self.root, SHARED_FILE)), self.page.end_offset)
 
     def _write_error(self, number: int) -> KafkaStorageError:
         error = OSError(number, os.strerror(number))
@@ -233,6 +242,7 @@ class Appender(Guard, AppenderCore):
         self.check_online(page)
         page.raise_to(NAMED_OFFSET, end.base_offset)
         page.raise_to(FLUSHED_OFFSET, end.offset)
+        self._flush_notes.note(self._directory, page[FLUSHED_OFFSET])
         self._synced_offset, self._synced_ms = end.offset, now_ms
         self._close_segments(before=end.base_offset, among=written)
 

@@ -4,7 +4,8 @@ The first member recovers the log like an exclusive owner and fills the page. Th
 A forked child is no member, and joins at its first use of the log.
 """
 
-from collections.abc import Callable, Mapping
+import logging
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 from time import sleep
@@ -12,6 +13,7 @@ from time import sleep
 from kstore._native.library.shared_page import (
     FLUSHED_OFFSET,
     HAS_FAILED,
+    HAS_SEVERAL_OPTIONS,
     KEPT_BASE_OFFSET,
     KEPT_MS,
     KEPT_SIZE,
@@ -27,16 +29,21 @@ from kstore.embedded.compacting import check_policy
 from kstore.embedded.process.closing import close_all, take
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.late_logging import log_after_steps
+from kstore.embedded.process.long_wait import LongWait
 from kstore.embedded.process.waiting_line import RETRY_S
 from kstore.embedded.shared.appender import Appender
 from kstore.embedded.shared.maintainer import KeptLogs, Maintainer
 from kstore.embedded.shared.membership import KEEPER, MEMBER, TURN, Membership
+from kstore.embedded.shared.terms import Subject, Terms
 from kstore.embedded.single import check_is_single, lead_single
 from kstore.embedded.tending import MaintenanceThread
 from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetOutOfRangeError, UnsupportedForMessageFormatError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.model import LONG_MAX, TopicPartition
+from kstore.rate_limited_logger import RateLimitedLogger
+
+_rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
 
 # A maintainer is due after a roll, after so long, and after so many bytes without an index.
 KEEPING_MS = 60_000
@@ -53,13 +60,12 @@ class SharedHost(Appender):
         root: str,
         topic_partition: TopicPartition,
         config: LogConfig,
-        terms: Mapping[str, str],
+        terms: Terms,
         clock: Clock,
         *,
         background: bool,
     ) -> None:
-        """All members must have the same `config` and the same other `terms`."""
-        self._membership = Membership(root, {**terms, **{name: str(each) for name, each in config._asdict().items()}})
+        self._membership = Membership(root, terms)
         self._background = background
         self.before_background_work: Callable[[], object] = lambda: None
         super().__init__(root, topic_partition, config, clock)
@@ -69,6 +75,8 @@ class SharedHost(Appender):
         self._duty = Guard(self.name)
         self._kept_logs: KeptLogs | None = None
         self._maintenance: MaintenanceThread | None = None
+        self._waits = {byte: LongWait(self.name) for byte in (TURN, KEEPER)}
+        self._takes = dict.fromkeys(self._waits, 0)
         super()._reset()
 
     def forked(self) -> None:
@@ -80,6 +88,14 @@ class SharedHost(Appender):
         self.check_not_in_step()
         while not self._duty.run_step(attempt):
             sleep(RETRY_S)
+
+    def _take(self, byte: int, *, is_awaited: bool = True) -> bool:
+        if self._membership.take(byte):
+            self._takes[byte] += 1
+            return True
+        find_holder = partial(self._membership.holder_of, byte)
+        self._waits[byte].on_refused(find_holder, self._takes[byte], only_if_stopped=not is_awaited)
+        return False
 
     # --- joining ---
 
@@ -98,14 +114,19 @@ class SharedHost(Appender):
         membership = self._membership
         try:
             membership.open()
-            if not membership.take(TURN):
+            if not self._take(TURN):
+                return False
+            # A maintainer that is at work has not seen the options of this process.
+            may_lose = not all(map(membership.all_agree_on, (Subject.RETENTION, Subject.COMPACTION)))
+            if may_lose and not self._take(KEEPER):
                 return False
             page = self._recover() if membership.is_alone else membership.open_page()
             self.check_online(page)
             membership.become_member()
+            membership.release(KEEPER)
             membership.release(TURN)
             if self._background and self._maintenance is None:
-                with suppress(RuntimeError):  # No thread starts at the exit. `close` does overdue work.
+                with suppress(RuntimeError):  # Without a thread `close` does overdue work.
                     self._maintenance = MaintenanceThread(self)
             self._synced_offset, self._synced_ms = page[FLUSHED_OFFSET], self.clock.now_ms()
             self._lock_descriptor, self._page = membership.descriptor, page
@@ -143,6 +164,48 @@ class SharedHost(Appender):
         self._check_in_place()
         return super()._settle()
 
+    # --- other options ---
+
+    def may_do(self, subject: Subject) -> bool:
+        """False while another member has other options for this kind of deletion. This process is a member."""
+        if self._membership.all_agree_on(subject):
+            return True
+        line = "%s: %s is paused, because the processes that have the log open differ in the options for it"
+        _rarely.log((self.root, subject), logging.WARNING, line, self.root, subject.name.lower())
+        return False
+
+    def may_delete_finished(self) -> bool:
+        self.join()
+        try:
+            return self.may_do(Subject.DELETE_FINISHED)
+        except (OSError, ValueError):  # for a descriptor that a `close` has just ended
+            self.check()
+            raise
+
+    def hide_finished(self, offset: int) -> bool:
+        """Raises the start offset, unless a process with other options has joined since `may_delete_finished`."""
+
+        def attempt() -> bool:
+            self.check()
+            try:
+                if (has_turn := self._take(TURN)) and self.may_do(Subject.DELETE_FINISHED):
+                    self.page.raise_to(START_OFFSET, offset)
+            finally:
+                self._membership.release(TURN)
+            return has_turn
+
+        self._repeat(attempt)
+        return self.page[START_OFFSET] >= offset
+
+    def _end_several_options(self) -> None:
+        membership = self._membership
+        if self.refusal is None and membership.all_agree_on(Subject.ALL) and membership.take(TURN):
+            try:
+                if membership.all_agree_on(Subject.ALL):
+                    membership.store_own_options(self.page)
+            finally:
+                membership.release(TURN)
+
     # --- keeping ---
 
     def tend(self, *, is_background: bool = False) -> None:
@@ -155,10 +218,16 @@ class SharedHost(Appender):
             if not 0 <= self.clock.now_ms() - self._synced_ms < self.config.flush_ms:
                 self.flush()
             self._duty.run_step(lambda: None if self.refusal else self._keep_if_due())
+        if self._page is not None and self._page[HAS_SEVERAL_OPTIONS]:
+            self._duty.run_step(self._end_several_options)
+
+    def on_exit(self) -> None:
+        if self._kept_logs is not None:
+            self._kept_logs.cleaner.stop()
 
     def compact(self) -> None:
         check_policy(self.topic_partition, self.config)
-        self.keep(Maintainer.compact_now, rolls=True)
+        self.keep(lambda maintainer: maintainer.compact_now() if self.may_do(Subject.COMPACTION) else None, rolls=True)
 
     def delete_before(self, offset: int, *, wait: bool = True) -> None:
         """Without `wait` the files and the checkpoint are left to the next maintainer."""
@@ -173,7 +242,7 @@ class SharedHost(Appender):
 
         def attempt() -> bool:
             self.check()
-            return self._try_to_keep(work, rolls=rolls)
+            return self._try_to_keep(work, rolls=rolls, is_awaited=True)
 
         self.join()
         self._repeat(attempt)
@@ -190,9 +259,9 @@ class SharedHost(Appender):
         if has_grown or page[START_OFFSET] > page[KEPT_START_OFFSET] or self._is_overdue():
             self._try_to_keep(Maintainer.tend)
 
-    def _try_to_keep(self, work: Work, *, rolls: bool = False) -> bool:
+    def _try_to_keep(self, work: Work, *, rolls: bool = False, is_awaited: bool = False) -> bool:
         try:
-            if not self._membership.take(KEEPER):
+            if not self._take(KEEPER, is_awaited=is_awaited):
                 return False
             if self._keep_once(work, rolls=rolls):
                 self._keep_once(work, rolls=True)
@@ -209,7 +278,12 @@ class SharedHost(Appender):
         page[KEPT_START_OFFSET] = start_offset
         self._release_sealed()
         self.sync(end.offset)
-        logs = self._kept_logs = KeptLogs(self.root, self.config, is_last=is_last)
+        config = (
+            self.config if self.may_do(Subject.RETENTION) else self.config._replace(retention_ms=-1, retention_bytes=-1)
+        )
+        logs = self._kept_logs = KeptLogs(self.root, config, is_last=is_last)
+        if not self.may_do(Subject.COMPACTION):
+            logs.cleaner.stop()
         with ExitStack() as undo, self._reporting("keeping", self._log_dir.io_error):
             undo.callback(lambda: page.raise_to(HAS_FAILED, not logs.live_dirs))
             try:
@@ -239,8 +313,7 @@ class SharedHost(Appender):
 
     def _close(self) -> None:
         self.run_locked(self.closed)
-        if self._kept_logs is not None:
-            self._kept_logs.cleaner.stop()
+        self.on_exit()
         if self._maintenance is not None:
             self._maintenance.stop()
         self._duty.run_step(self._leave)
@@ -254,7 +327,7 @@ class SharedHost(Appender):
         with suppress(KafkaStorageError):  # It is logged, and the records are durable without this work.
             if self._background and self._is_overdue():
                 self._try_to_keep(Maintainer.tend)
-            while not self._membership.take(TURN):
+            while not self._take(TURN):
                 sleep(RETRY_S)
             self._membership.release(MEMBER)
             if self._membership.is_alone:
@@ -265,6 +338,7 @@ class SharedHost(Appender):
     def _drop_files(self) -> None:
         def drop() -> None:
             self._lock_descriptor, self._segment = -1, None
+            self._flush_notes.close()
             self._membership.close()
 
         self.run_locked(drop)

@@ -3,10 +3,10 @@
 import os
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import NoReturn
+from typing import NoReturn, Self, SupportsIndex
 
 from kstore._native.batches.record import Record
-from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, START_OFFSET
+from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, START_OFFSET
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
@@ -19,6 +19,7 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in
 from kstore.embedded.shared.host import SharedHost
+from kstore.embedded.shared.terms import terms_of
 from kstore.embedded.single import ONLY, check_is_single
 from kstore.embedded.writable import WritableLog
 from kstore.errors import ConfigError, InvalidConfigError
@@ -49,6 +50,21 @@ class SharedLog(WritableLog, LogInFiles):
 
     def _clock(self) -> Clock:
         return self._host.clock
+
+    def _leader_epoch(self) -> int:
+        return self._host.join()[LEADER_EPOCH]
+
+    def __copy__(self) -> Self:
+        other = type(self).__new__(type(self))
+        other.__dict__.update(self.__dict__)
+        other._host, other._encoder = self._host, self._encoder
+        return other
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> NoReturn:
+        raise TypeError(
+            f"an open log cannot be pickled: pass its path, and call Log.open({self._host.root!r}, shared=True) in the"
+            " other process"
+        )
 
     # --- writing ---
 
@@ -81,11 +97,11 @@ class SharedLog(WritableLog, LogInFiles):
 
     def _bounds(self) -> tuple[int, int]:
         start_offset, end_offset = self._start(self._names()), self._host.page.settled_offset()
-        # A read-only worker may have taken a job that is written and not yet published.
+        # A read may have shown a batch that is written and not yet published, so each later call has to show it too.
         return super()._bounds() if end_offset < 0 else (start_offset, end_offset)
 
     def _version(self) -> object:
-        return self._start(self._names()), self._host.page.end_offset
+        return self._bounds()
 
     def _find_record(self, offset: int) -> Record | None:
         page = self._host.join()
@@ -104,6 +120,13 @@ class SharedLog(WritableLog, LogInFiles):
 
     def _delete_in_background(self, offset: int) -> None:
         self._host.delete_before(offset, wait=False)
+
+    def _may_delete_finished(self) -> bool:
+        return super()._may_delete_finished() and self._host.may_delete_finished()
+
+    def _finished_offset(self, readers: NamedReaders, least: int) -> int | None:
+        offset = super()._finished_offset(readers, least)
+        return offset if offset is not None and self._host.hide_finished(offset) else None
 
     def _first_segment_end(self) -> int:
         return min(self._names().bases[1:2], default=LONG_MAX)
@@ -153,7 +176,7 @@ def open_shared(
     check_is_single(root)
     limit_read_files()
     topic_partition = min(partitions_in(root) if os.path.isdir(root) else (), default=ONLY)
-    terms = {"delete_finished": str(None if readers is None else list(readers))}
+    terms = terms_of(config, readers)
     host = SharedHost(root, topic_partition, config, terms, clock or SystemClock(), background=background)
     undo.callback(host.close)
     host.join()

@@ -1,34 +1,49 @@
 """The locks of one process on a shared log. The system ends them with the process.
 
-.lock             a shared lock, which keeps out Kafka and all other exclusive owners. A member also has
-                      a shared flock, which shows it even if the other file was deleted
-.kstore_shared    [ SharedPage | the terms of the first member, as JSON ], and these locks:
+    .lock             a shared lock, which keeps out Kafka and all other exclusive owners. It ends before OLD_RELEASE,
+                      so a lock there is that of release 0.3.0. A member also has a shared flock, which shows it even
+                      if the other file was deleted
+    .kstore_shared    [ SharedPage | the options of the members, as JSON ], and these locks:
 
-    flock         the appender that changes the end of the log
-    byte TURN     the process that opens or closes the log
-    byte KEEPER   the process that does the background work
-    byte MEMBER   shared by the processes that use the page. Without one the content of the file is void
+    flock                     the appender that changes the end of the log
+    byte TURN                 the process that opens or closes the log
+    byte KEEPER               the process that does the background work
+    byte MEMBER               shared by the processes that use the page. Without one the content of the file is void
+    region 1 + TURN, KEEPER   the byte with the number of the process that has that byte
+    region 8 + Subject        shared by the members: the byte with the CRC-32 of their options for the subject
+
+Release 0.3.0 knows no regions, and joins only if it has the stored options. So a member with other ones is refused
+beside it, and otherwise stores SEVERAL in their place.
 """
 
+import errno
 import fcntl
 import json
+import logging
 import os
-from collections.abc import Mapping
 from contextlib import suppress
 from io import FileIO
 from weakref import WeakSet
+from zlib import crc32
 
-from kstore._native.library.shared_page import PAGE_BYTES, SharedPage
+from kstore._native.library.shared_page import HAS_SEVERAL_OPTIONS, PAGE_BYTES, SharedPage
 from kstore._native.monitor import Monitor, after_fork
+from kstore._native.storage.new_files import make_log_directory, open_file
 from kstore.embedded.process.locks import becomes_true, try_flock
+from kstore.embedded.shared.terms import Subject, Terms
 from kstore.errors import ConfigError, InvalidConfigError
-from kstore.log.dirs.dir_lock import holder_of, in_use, locked_range, try_lock
+from kstore.log.dirs.dir_lock import holder_of, in_use, locked_range, pid_in, process_number, try_lock
 from kstore.log.file_table import LOCK_FILE, SHARED_FILE
-from kstore.log.storage.checkpoint_file import fsync_directory, read_file
+from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import file_system_of
 
+logger = logging.getLogger(__name__)
+
 TURN, KEEPER, MEMBER = range(3)
-# It rises when a release changes the page or the locks.
+REGION = 2**56
+OLD_RELEASE = 2**62
+SEVERAL = "(several)"
+# It rises when a release cannot share the page or the locks with earlier ones.
 FORMAT = 1
 NETWORK_FILE_SYSTEMS = (b"nfs", b"nfs4", b"cifs", b"smb3", b"ceph", b"afs", b"lustre", b"fuse.sshfs", b"fuse.glusterfs")
 
@@ -40,10 +55,10 @@ _forks = Monitor()
 class Membership:
     """Its methods raise OSError."""
 
-    def __init__(self, root: str, options: Mapping[str, str]) -> None:
+    def __init__(self, root: str, terms: Terms) -> None:
         self._root = root
         self._path = os.path.join(root, SHARED_FILE)
-        self._options = options
+        self._terms = terms
         self._files: list[FileIO] = []
         self._opened: dict[str, os.stat_result] = {}
         self.descriptor = -1
@@ -52,18 +67,18 @@ class Membership:
     def open(self) -> None:
         """Raises DirectoryInUseError if the directory has an exclusive owner, ConfigError."""
         if not os.path.isdir(self._root):
-            os.makedirs(self._root, exist_ok=True)
+            make_log_directory(self._root)
             fsync_directory(os.path.dirname(self._root))
         if (kind := file_system_of(self._root)) in NETWORK_FILE_SYSTEMS:
             raise ConfigError(f"{self._root}: shared=True needs a local file system, not {kind.decode()}")
         path = os.path.join(self._root, LOCK_FILE)
         descriptor = _forks.run_locked(self._open_file, path)
-        if not try_lock(descriptor, fcntl.F_RDLCK):
+        if not try_lock(descriptor, fcntl.F_RDLCK, 0, OLD_RELEASE):
             raise in_use(path, holder_of(descriptor))
         self.descriptor = _forks.run_locked(self._open_file, self._path)
 
     def _open_file(self, path: str) -> int:
-        self._files.append(FileIO(os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o644), "r+"))
+        self._files.append(FileIO(open_file(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW), "r+"))
         self._opened[path] = os.fstat(descriptor := self._files[-1].fileno())
         return descriptor
 
@@ -76,48 +91,115 @@ class Membership:
                     return True
         return False
 
+    # --- locks ---
+
     def take(self, byte: int) -> bool:
         """False if another process has the byte."""
-        return try_lock(self.descriptor, fcntl.F_WRLCK, byte, 1)
-
-    def become_member(self) -> None:
-        try_lock(self.descriptor, fcntl.F_RDLCK, MEMBER, 1)
-        fcntl.flock(self._files[0], fcntl.LOCK_SH)
+        if not try_lock(self.descriptor, fcntl.F_WRLCK, byte, 1):
+            return False
+        try_lock(self.descriptor, fcntl.F_RDLCK, (1 + byte) * REGION + process_number(), 1)
+        return True
 
     def release(self, byte: int) -> None:
+        try_lock(self.descriptor, fcntl.F_UNLCK, (1 + byte) * REGION, REGION)
         try_lock(self.descriptor, fcntl.F_UNLCK, byte, 1)
+
+    def holder_of(self, byte: int) -> int | None:
+        """The process that has the byte, if it is known."""
+        found = locked_range(self.descriptor, (1 + byte) * REGION, REGION)
+        return None if found is None else pid_in(found[0] % REGION)
+
+    def become_member(self) -> None:
+        for subject in Subject:
+            try_lock(self.descriptor, fcntl.F_RDLCK, self._byte_for(subject), 1)
+        try_lock(self.descriptor, fcntl.F_RDLCK, MEMBER, 1)
+        fcntl.flock(self._files[0], fcntl.LOCK_SH)
 
     @property
     def is_alone(self) -> bool:
         return locked_range(self.descriptor, MEMBER, 1) is None
 
+    def _byte_for(self, subject: Subject) -> int:
+        return (8 + subject) * REGION + 1 + crc32(self._terms.subjects[subject].encode(errors="replace"))
+
+    def all_agree_on(self, subject: Subject) -> bool:
+        start, own = (8 + subject) * REGION, self._byte_for(subject)
+        return not locked_range(self.descriptor, start, own - start) and not locked_range(
+            self.descriptor, own + 1, 2**32
+        )
+
+    # --- the page and the options. The caller has the TURN. ---
+
     def create_page(self) -> SharedPage:
         """Overwrites the file, which needs no new block on a full disk."""
         if not becomes_true(lambda: try_flock(self._files[0].fileno())):
             raise ConfigError(f"{self._path} was deleted or replaced: close the log in all processes")
-        terms = {"format": FORMAT, "device": os.fstat(self.descriptor).st_dev, "options": self._options}
-        with open(self._path, "r+b") as file:
-            file.write(bytes(PAGE_BYTES) + json.dumps(terms).encode())
-            file.truncate()
-        return SharedPage(self._path)
+        self._write(0, bytes(PAGE_BYTES))
+        self._store(self._terms.options)
+        return self._map()
 
     def open_page(self) -> SharedPage:
-        """Raises ConfigError or InvalidConfigError if this process does not agree with the members."""
+        """Raises ConfigError, and InvalidConfigError if a member of release 0.3.0 has other options."""
+        stored, own = self._stored_options(), self._terms.options
+        differing = [name for name, theirs in stored.items() if own.get(name, theirs) != theirs]
+        if differing and not becomes_true(lambda: locked_range(self._files[0].fileno(), OLD_RELEASE, 1) is None):
+            name = differing[0]
+            raise InvalidConfigError(
+                f"{name}: {self._root} is shared with the value {stored[name]}, not {own[name]}, by a process of kstore"
+                " 0.3.0. Upgrade all processes first, and change the option afterwards"
+            )
+        page = self._map()
+        if not self.all_agree_on(Subject.ALL):
+            page[HAS_SEVERAL_OPTIONS] = True
+            self._store(stored | dict.fromkeys(differing, SEVERAL))
+            line = (
+                "%s: joining processes with other options: %s. Each process appends and flushes by its own. No record"
+                " is deleted that one of them would keep"
+            )
+            logger.warning(line, self._root, ", ".join(f"{name}={own[name]}" for name in differing))
+        elif differing:
+            self.store_own_options(page)
+        return page
+
+    def store_own_options(self, page: SharedPage) -> None:
+        """Lets release 0.3.0 join again, when all members agree."""
+        self._store(self._terms.options)
+        page[HAS_SEVERAL_OPTIONS] = False
+
+    def _stored_options(self) -> dict[str, str]:
+        status = os.fstat(self.descriptor)
         try:
-            terms = json.loads((read_file(self._path) or b"")[PAGE_BYTES:])
+            stored = json.loads(os.pread(self.descriptor, status.st_size, PAGE_BYTES))
         except ValueError:
-            terms = {}
-        if terms.get("format") != FORMAT:
+            stored = {}
+        if stored.get("format") != FORMAT:
             raise ConfigError(f"{self._path} is damaged or of another release: close the log in all processes")
-        if terms["device"] != os.fstat(self.descriptor).st_dev:
+        if stored["device"] != status.st_dev:
             raise ConfigError(f"{self._root} is shared through another mount: all processes have to use the same one")
-        for name, theirs in terms["options"].items():
-            if (ours := self._options.get(name, theirs)) != theirs:
-                raise InvalidConfigError(
-                    f"{name}: {self._root} is shared with the value {theirs}, not {ours}. Give all processes the same"
-                    " options, and close the log in all of them to change one"
-                )
-        return SharedPage(self._path)
+        return dict(stored["options"])
+
+    def _store(self, options: dict[str, str]) -> None:
+        """Spaces cover a longer text, so that a kill cannot come between a write and a truncation."""
+        status = os.fstat(self.descriptor)
+        text = json.dumps({"format": FORMAT, "device": status.st_dev, "options": options})
+        self._write(PAGE_BYTES, text.ljust(status.st_size - PAGE_BYTES).encode())
+
+    def _write(self, position: int, content: bytes) -> None:
+        while content:
+            written = os.pwrite(self.descriptor, content, position)
+            position, content = position + written, content[written:]
+
+    def _map(self) -> SharedPage:
+        try:
+            return SharedPage(self._path)
+        except OSError as error:
+            if error.errno != errno.ENODEV:
+                raise
+            raise ConfigError(
+                f"{self._root}: shared=True needs a file system that maps files into memory, unlike FUSE with direct_io"
+            ) from None
+
+    # --- the end ---
 
     def close(self) -> None:
         for file in reversed(self._files):

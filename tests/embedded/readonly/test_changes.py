@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kstore
-from kstore.embedded.readonly import cached_file, changes
+from kstore.embedded.paths import cached_file
+from kstore.embedded.readonly import changes
 from tests.embedded.logs import fill, open_log
 
 

@@ -1,9 +1,11 @@
 """Two objects of one process have their own locks, so they meet like two processes."""
 
 import asyncio
+import copy
 import fcntl
 import multiprocessing
 import os
+import pickle
 from contextlib import suppress
 from pathlib import Path
 
@@ -80,16 +82,16 @@ def test_refusals_name_their_subject(tmp_path):
         for name, call in {
             "truncate_to": lambda: log.truncate_to(0),
             "preallocate": lambda: open_shared(tmp_path, preallocate=True),
-            "max_message_bytes": lambda: open_shared(tmp_path),
-            "delete_finished": lambda: open_shared(tmp_path, max_message_bytes=200, delete_finished="mailer"),
             "in memory": lambda: open_shared(None),
             "readonly": lambda: open_shared(tmp_path, readonly=True),
             "cleanup_policy": log.compact,
+            "all of them pass shared=True": lambda: open_log(tmp_path),
+            "pass its path": lambda: pickle.dumps(log),
             "200 bytes": lambda: log.append(bytes(200)),
         }.items():
-            with pytest.raises((kstore.KstoreError, ValueError), match=name):
+            with pytest.raises((kstore.KstoreError, ValueError, TypeError), match=name):
                 call()
-        assert log.append("fits") == 0
+        assert copy.copy(log).append("fits") == 0
     with pytest.raises(kstore.ClosedError):
         log.append("late")
 

@@ -1,0 +1,98 @@
+"""Members with different options, as during a reload (guarantee 9.9)."""
+
+import fcntl
+import json
+from contextlib import ExitStack
+
+import pytest
+
+import kstore
+from kstore._native.library.shared_page import PAGE_BYTES
+from kstore.embedded.process import locks
+from kstore.log.dirs.dir_lock import try_lock
+from kstore.log.storage.directory import DiskDirectory
+from tests.embedded.logs import fill, offsets, open_log
+from tests.embedded.queues.jobs import drain
+
+
+def open_shared(path, **options):
+    return open_log(path, shared=True, **options)
+
+
+def test_each_member_gets_its_own_durability(tmp_path, caplog):
+    with open_shared(tmp_path) as old, open_shared(tmp_path, flush_messages=1) as new:
+        assert "other options: flush_messages=1" in caplog.text
+        assert (new.append("flushed"), old.append("not yet"), old.flushed_offset) == (0, 1, 1)
+
+
+DELETIONS = {
+    "retention": ({"retention_ms": 1000}, {}),
+    "longer retention": ({"retention_ms": 1000}, {"retention_ms": 10**9}),
+    "retention by size": (
+        {"retention_bytes": 1},
+        {"retention_bytes": 1, "cleanup_policy": "compact", "min_compaction_lag_ms": 10**9},
+    ),
+    "compaction": ({"cleanup_policy": "compact"}, {}),
+    "later compaction": ({"cleanup_policy": "compact"}, {"cleanup_policy": "compact", "min_compaction_lag_ms": 10**9}),
+    "finished": ({"delete_finished": "jobs"}, {}),
+    "another reader": ({"delete_finished": "jobs"}, {"delete_finished": ["jobs", "later"]}),
+}
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+@pytest.mark.parametrize("case", DELETIONS)
+def test_deletion_waits_for_the_members_that_would_keep_the_records(tmp_path, caplog, case, is_first):
+    step = 1 if is_first else -1
+    deleting, keeping = [open_shared(tmp_path, segment_bytes=500, **each) for each in DELETIONS[case][::step]][::step]
+    with deleting:
+        with keeping:
+            for number in range(30):
+                deleting.append(str(number), key="same")
+            drain(deleting.queue("jobs"))
+            for log in (deleting, keeping):
+                log._clock().advance(hours=1)
+                log.tend()
+            if "compaction" in case:
+                deleting.compact()
+            assert offsets(keeping) == list(range(30))
+            assert "is paused" in caplog.text
+        deleting.tend()
+        assert 0 not in offsets(deleting)
+
+
+def test_other_options_pause_no_deletion_that_all_agree_on(tmp_path, caplog):
+    with open_shared(tmp_path, retention_ms=1000) as log, open_shared(tmp_path, retention_ms=1000, flush_ms=5):
+        fill(log, 3)
+        log._clock().advance(hours=1)
+        log.tend()
+        assert (log.start_offset, "paused" in caplog.text) == (3, False)
+
+
+def test_release_0_3_shares_a_log_only_with_its_own_options(tmp_path, monkeypatch):
+    """It locks all of `.lock`, and compares the stored options. `make roll-test` runs the real one."""
+
+    def stored_flush_ms():
+        return json.loads((tmp_path / ".kstore_shared").read_bytes()[PAGE_BYTES:])["options"]["flush_ms"]
+
+    monkeypatch.setattr(locks, "LOOKS", 2)
+    with open_shared(tmp_path, flush_ms=1) as first:
+        with (tmp_path / ".lock").open() as old:
+            assert try_lock(old.fileno(), fcntl.F_RDLCK)
+            open_shared(tmp_path, flush_ms=1).close()
+            with pytest.raises(kstore.InvalidConfigError, match=r"flush_ms: .* value 1, not 2, .*0\.3\.0"):
+                open_shared(tmp_path, flush_ms=2)
+        with open_shared(tmp_path, flush_ms=2) as second:
+            second.tend()
+            assert stored_flush_ms() == "(several)"
+            first.close()
+            second.tend()
+            assert stored_flush_ms() == "2"
+
+
+def test_member_that_joins_during_delete_finished_keeps_its_records(tmp_path, monkeypatch):
+    with open_shared(tmp_path, delete_finished="jobs") as log, ExitStack() as others:
+        fill(log, 10)
+        drain(log.queue("jobs"))
+        monkeypatch.setattr(DiskDirectory, "sync_file", lambda *_: others.enter_context(open_shared(tmp_path)))
+        assert log.delete_finished() == 0
+        monkeypatch.undo()
