@@ -34,6 +34,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.flush import abandon_flush, sync_segments
 from kstore.log.partition.partition_log import FetchData, PartitionLog
+from kstore.log.recoveries import FlushNotes
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.partition import Partition
@@ -138,6 +139,7 @@ class LocalHost(HostCore, Tending):
         self.warnings_given: set[str] = set()
         self.partitions: dict[tuple[str, int], Partition] = {}
         self._flushing: set[Partition] = set()
+        self._flush_notes = FlushNotes()
         # Callbacks of `watch`.
         self._watchers = {}
         # Blocks of offset indexes that `find_record` has read.
@@ -251,12 +253,12 @@ class LocalHost(HostCore, Tending):
             self._flushing.discard(partition)
             self.notify_all()
         log.complete_flush(job, now_ms=self.clock.now_ms())
-        if partition.on_flush():
-            self.wake(partition)
+        self._on_flushed(log)
         return None
 
     def _on_flushed(self, log: PartitionLog) -> None:
         """Makes flushed records visible, for `flush.messages`."""
+        self._flush_notes.note(log.directory, log.recovery_point)
         partition = self.partitions.get(log.topic_partition)
         if partition is not None and partition.on_flush():
             self.wake(partition)
@@ -424,6 +426,7 @@ class LocalHost(HostCore, Tending):
 
     def close_handles(self) -> None:
         """Unlocks the directory without closing the logs, as in a crash."""
+        self._flush_notes.close()
         self.logs.close_handles()
         self._is_unlocked = True
 

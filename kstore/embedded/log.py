@@ -35,11 +35,12 @@ from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.embedded.shared.log import SharedLog, open_shared
 from kstore.embedded.single import open_single
 from kstore.embedded.writable import WritableLog, has_ended
-from kstore.errors import ClosedError, KafkaStorageError, NotCachedError
+from kstore.errors import ClosedError, DirectoryInUseError, KafkaStorageError, NotCachedError
 from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.recoveries import note_truncation
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
@@ -163,7 +164,11 @@ class Log(WritableLog):
             log = cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
             return log._delete_after(readers, host, background)
 
-        return open_when_free(path, open_log, seconds_of("wait_s", wait_s))
+        try:
+            return open_when_free(path, open_log, seconds_of("wait_s", wait_s))
+        except DirectoryInUseError as error:
+            error.args = (f"{error}. Programs can share a log if all of them pass shared=True",)
+            raise
 
     # --- properties ---
 
@@ -232,6 +237,9 @@ class Log(WritableLog):
 
     def _clock(self) -> Clock:
         return self._host.clock
+
+    def _leader_epoch(self) -> int:
+        return self._partition.leader_epoch
 
     def _stable_end(self) -> int:
         return self._host.do(lambda: self._partition.log.last_stable_offset)
@@ -354,6 +362,8 @@ class Log(WritableLog):
             reader.check_range(self._topic_partition, offset, log.log_start_offset, log.log_end_offset)
             try:
                 end_offset = _batch_boundary(log, offset)
+                if end_offset < log.log_end_offset:
+                    note_truncation(self.path, end_offset)
             except OSError as error:
                 raise log.log_dir.io_error(f"looking up offset {offset} of {self._topic_partition}", error) from error
             if end_offset < log.log_start_offset:

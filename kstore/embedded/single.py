@@ -25,6 +25,7 @@ from kstore.errors import ConfigError, KafkaStorageError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.recoveries import begin_recoveries
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
     LOG_SUFFIX,
@@ -71,7 +72,10 @@ def check_is_single(directory: str) -> None:
     """Raises ConfigError if the directory has more than a single log."""
     names = os.listdir(directory) if os.path.isdir(directory) else []
     if META_PROPERTIES in names:
-        raise ConfigError(f"{directory} belongs to a broker or a store of several topics: LogStore.open opens it")
+        raise ConfigError(
+            f"{directory} belongs to a broker or a store of several topics: LogStore.open opens it. A single log that a"
+            ' store has opened is its store.log("log")'
+        )
     if any(name.endswith(LOG_SUFFIX) for name in names):
         raise ConfigError(
             f"{directory} is a partition of the log directory {os.path.dirname(os.path.abspath(directory))}:"
@@ -89,7 +93,9 @@ def lead_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
         raise KafkaStorageError(f"{directory}: {topic_partition} cannot be opened: {reason}")
     log = logs.get_or_create(next(iter(logs.logs), ONLY), now_ms=now_ms)
     # A new epoch after a crash lets other readers detect lost records (KIP-320).
-    return lead(log, max(log.latest_epoch, 0) + log.recovered_from_crash)
+    epoch = max(log.latest_epoch, 0) + log.recovered_from_crash
+    begin_recoveries(log.directory.path, epoch)  # Read-only workers cannot begin it.
+    return lead(log, epoch)
 
 
 def lead(log: PartitionLog, epoch: int) -> Partition:

@@ -1,11 +1,11 @@
 """Methods for writing, which a log with one owner and a shared log have in common."""
 
+import logging
+import os
 from abc import abstractmethod
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from os import PathLike
-from pathlib import Path
 from time import monotonic, thread_time
 from typing import Protocol, Self
 from weakref import ref
@@ -15,6 +15,7 @@ from kstore._native.compression_types import PRODUCER_COMPRESSION
 from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
+from kstore._native.storage.new_files import open_file
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.message import Data, Message
 from kstore.embedded.process.closing import Closable, Parts
@@ -25,8 +26,13 @@ from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, 
 from kstore.log.config import LogConfig
 from kstore.log.storage.disk_space import FileSystemSize
 from kstore.model import LONG_MAX
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, milliseconds_of
 
+_rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=24 * 3600)
+
+# Failed jobs get a warning once they keep so much, or a segment.
+WARNING_BYTES = 1024 * 1024
 # The background work rests so many times as long as its last look for finished records has taken.
 REST_FACTOR = 50
 
@@ -80,6 +86,9 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
 
     def _is_compacted(self) -> bool:
         return self._config.compact
+
+    def _retention_ms(self) -> int:
+        return self._config.retention_ms if self._config.delete else -1
 
     # --- appending ---
 
@@ -149,11 +158,26 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         """Deletes the records that all queues and cursors have finished, and returns the new start offset.
 
         These are the ones in the directory, and the `readers`: at least one name, or path of a file. If one is missing
-        or damaged, nothing is deleted.
+        or damaged, nothing is deleted. That also holds for the policy "compact" without "delete".
         """
         named = NamedReaders([*readers, *(self._readers or ())])
-        offset = named.finished_offset(self, least=self.start_offset + 1)
+        offset = self._finished_offset(named, self.start_offset + 1)
         return self.start_offset if offset is None else self.delete_before(offset)
+
+    def _finished_offset(self, readers: NamedReaders, least: int) -> int | None:
+        if not self._may_delete_finished():
+            return None
+        return readers.finished_offset(self, least=least, warning_bytes=min(WARNING_BYTES, self._config.segment_bytes))
+
+    def _may_delete_finished(self) -> bool:
+        if self._config.delete or not self._config.compact:
+            return True
+        line = (
+            '%s: delete_finished deletes nothing with cleanup_policy="compact". With "compact,delete" it would also'
+            " delete the current values of a table"
+        )
+        _rarely.log(self.path, logging.WARNING, line, self.path)
+        return False
 
     def _delete_after(self, readers: NamedReaders | None, host: Background, background: bool) -> Self:
         if readers is not None:
@@ -161,7 +185,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
             host.before_background_work = lambda: (log := reference()) and log._free_segments(readers)
             # A program may always end without `close`, and before the first round of its background thread.
             with suppress(KafkaStorageError):  # It is logged, and a full disk must not keep the workers out.
-                if background and self._free_segments(readers):
+                if self._may_delete_finished() and background and self._free_segments(readers):
                     host.tend(is_background=True)
         return self
 
@@ -171,20 +195,20 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         with suppress(ClosedError):
             least = max(self.start_offset + 1, 0 if disk.available < disk.margin else self._first_segment_end())
             if least <= self.end_offset and monotonic() >= self._next_look_s:
-                offset = readers.finished_offset(self, least=least)
+                offset = self._finished_offset(readers, least)
                 self._next_look_s = monotonic() + REST_FACTOR * (thread_time() - began_s)
                 if offset is not None:
                     self._delete_in_background(offset)
                     return True
         return False
 
-    def _reader_file(self, kind: str, name: str | None, path: str | PathLike[str] | None) -> str:
+    def _reader_file(self, kind: str, name: str | None, path: str | os.PathLike[str] | None) -> str:
         file = super()._reader_file(kind, name, path)
         if self._readers is not None:
             if not self._readers.covers(self, file):
                 raise ValueError(f"add {file!r} to delete_finished, or the records of this {kind} may be deleted")
             with suppress(FileExistsError):  # An empty file keeps all records until the first commit.
-                Path(file).touch(0o644, exist_ok=False)
+                os.close(open_file(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
         return file
 
     def tend(self) -> None:
@@ -200,7 +224,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _delete_at_close(self) -> None:
         if self._readers is not None and self._deletes_at_close:
             with suppress(ClosedError):
-                if (offset := self._readers.finished_offset(self, least=self.start_offset + 1)) is not None:
+                if (offset := self._finished_offset(self._readers, self.start_offset + 1)) is not None:
                     self._delete_in_background(offset)
 
 

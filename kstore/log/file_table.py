@@ -37,6 +37,7 @@ GAP_FILE = ".kstore_gap"
 # is visible is durable.
 TRUNCATION_MARK = ".kstore_truncated"
 REINDEX_FILE = ".kstore_reindex"
+RECOVERIES_FILE = ".kstore_recoveries"
 
 
 class Location(Enum):
@@ -154,6 +155,11 @@ FILES = {
             REINDEX_FILE,
             "exists while a start rebuilds the indexes of an interrupted compaction",
             "wrong indexes may stay until the scrub finds them",
+        ),
+        KnownFile(
+            RECOVERIES_FILE,
+            "in a log of the library, its end after each crash and truncation",
+            "a [queue](queues.md#a-log-that-loses-records) may need a reset after a power cut",
         ),
         KnownFile(".kstore_settled", "empty; release 0.3.0 wrote it for compacted replicas", "no effect"),
     ),

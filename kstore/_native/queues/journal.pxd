@@ -18,6 +18,8 @@ cdef class JournalCore(Monitor):
     # The last record that was read from the log, or -1. It shows a later truncation.
     cdef readonly int64_t record_offset
     cdef readonly uint32_t record_checksum
+    # The last recovery of the log before that read, or 0.
+    cdef readonly int64_t recovery_id
     # The end of the entries that are applied, and the CRC of the last.
     cdef readonly int64_t position
     cdef uint32_t crc
@@ -26,6 +28,7 @@ cdef class JournalCore(Monitor):
     # The number of writes of this object.
     cdef readonly int64_t writes
 
+    cdef int lock(self) except -1
     cdef int lock_and_update(self) except -1
     cdef bint catch_up(self) except -1
     cdef Py_ssize_t replay(self, const uint8_t *data, Py_ssize_t size) except -1

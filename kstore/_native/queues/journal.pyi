@@ -11,7 +11,7 @@ _Arguments = TypeVarTuple("_Arguments")
 
 ENTRY_SIZE: int
 
-def last_record(offset: int, checksum: int) -> Change: ...
+def last_record(offset: int, checksum: int, recovery_id: int) -> Change: ...
 def encode_entries(changes: list[Change], crc: int) -> bytes: ...
 
 class JournalCore(Monitor):
@@ -20,6 +20,7 @@ class JournalCore(Monitor):
     failed: dict[int, Change]
     record_offset: int
     record_checksum: int
+    recovery_id: int
     position: int
     limit: int
     writes: int
@@ -55,3 +56,7 @@ class JournalCore(Monitor):
     @abstractmethod
     def forked(self) -> None:
         """Sets `refusal` in a child of the process that has opened the file."""
+
+    @abstractmethod
+    def _on_long_wait(self) -> None:
+        """Called whenever another process has kept the lock for a tenth of a second."""

@@ -2,7 +2,8 @@
 
     entry   [ first offset: 8 | last offset: 8 | owner: 8 | until: 8 | count: 4 | state: 4 | cause: 4 | CRC32C: 4 ]
 
-An entry is a Change. With the state LAST_RECORD it has the offset of a record instead, and its checksum as the owner.
+An entry is a Change. With the state LAST_RECORD it has the offset of a record instead, its checksum as the owner, and
+in `until` the id of the log's last recovery (`log/recoveries.py`), or 0.
 Each CRC continues the one before, so an entry counts only behind the entries that its writer has seen. Zeros follow
 the last entry, so that an fsync changes no size.
 
@@ -11,7 +12,7 @@ A process locks the file, applies the entries of the others, decides, and append
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.exc cimport PyErr_CheckSignals
-from libc.errno cimport EDQUOT, EINTR, ENOENT, ENOSPC, errno
+from libc.errno cimport EAGAIN, EDQUOT, EINTR, ENOENT, ENOSPC
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 from kstore._native.libkstore cimport (
@@ -28,12 +29,9 @@ from kstore._native.libkstore cimport (
 from kstore._native.queues.deliveries cimport ARCHIVED, GAP, Change, Deliveries, Status, new_change
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle, open_handle, read_bytes
+from kstore._native.storage.file_lock cimport lock_file, unlock_file
 
 import os
-
-cdef extern from "<sys/file.h>" nogil:
-    enum: LOCK_EX, LOCK_UN
-    int flock(int fd, int operation)
 
 cpdef enum:
     ENTRY_SIZE = 48
@@ -45,9 +43,9 @@ cdef enum:
     READ_SIZE = CRC_SIZE + 16 * ENTRY_SIZE
 
 
-def last_record(int64_t offset, uint32_t checksum):
-    """The entry that sets `record_offset` and `record_checksum`."""
-    return new_change(offset, offset, Status(LAST_RECORD, 0, 0, checksum, 0))
+def last_record(int64_t offset, uint32_t checksum, int64_t recovery_id):
+    """The entry that sets `record_offset`, `record_checksum` and `recovery_id`."""
+    return new_change(offset, offset, Status(LAST_RECORD, 0, 0, checksum, recovery_id))
 
 
 cpdef bytes encode_entries(list changes, uint32_t crc):
@@ -86,15 +84,6 @@ cdef bint is_zero(const uint8_t *p, Py_ssize_t size) noexcept:
     return True
 
 
-cdef int lock(FileHandle handle, str path) except -1:
-    cdef int status = -EINTR
-    while status == -EINTR:
-        PyErr_CheckSignals()
-        with nogil:
-            status = 0 if flock(handle.fd, LOCK_EX) == 0 else -errno
-    return raise_status(status, path)
-
-
 cdef class JournalCore(Monitor):
     def __init__(self, str path not None):
         self.path, self.encoded_path = path, os.fsencode(path)
@@ -116,11 +105,22 @@ cdef class JournalCore(Monitor):
             raise
         finally:
             if self.handle is not None:
-                flock(self.handle.fd, LOCK_UN)
+                unlock_file(self.handle.fd)
             self.is_busy = False
             self.mutex.release()
             if self.postponed:
                 self.run_postponed()
+
+    cdef int lock(self) except -1:
+        cdef FileHandle handle = self.handle
+        cdef int status = -EINTR
+        while status == -EINTR or status == -EAGAIN:
+            PyErr_CheckSignals()
+            if status == -EAGAIN:
+                self._on_long_wait()
+            with nogil:
+                status = lock_file(handle.fd, True)
+        return raise_status(status, self.path)
 
     cdef int lock_and_update(self) except -1:
         cdef int64_t inode
@@ -131,12 +131,12 @@ cdef class JournalCore(Monitor):
                 self.inode = ks_file_inode((<FileHandle>handle).fd, b"")
                 raise_status(self.inode, self.path)
                 self.handle = handle
-            lock(self.handle, self.path)
+            self.lock()
             inode = ks_file_inode(self.handle.fd, self.encoded_path)
             if inode != self.inode:
                 # The file was replaced or deleted.
                 raise_status(0 if inode == -ENOENT else inode, self.path)
-                flock(self.handle.fd, LOCK_UN)
+                unlock_file(self.handle.fd)
                 self.handle = None
             elif self.deliveries is None or not self.catch_up():
                 self.load(os.fstat(self.handle.fd))
@@ -154,7 +154,7 @@ cdef class JournalCore(Monitor):
         if not CRC_SIZE <= header_size <= len(content):
             raise ValueError(f"{len(content)} bytes have no header of {header_size}")
         self.deliveries, self.failed, self.limit = deliveries, {}, limit
-        self.record_offset, self.record_checksum = -1, 0
+        self.record_offset, self.record_checksum, self.recovery_id = -1, 0, 0
         self.position, self.crc = header_size, <uint32_t>ks_load32(data + header_size - CRC_SIZE)
         self.replay(data + header_size, len(content) - header_size)
         return is_zero(data + self.position, len(content) - self.position)
@@ -194,6 +194,7 @@ cdef class JournalCore(Monitor):
         cdef int64_t offset
         if change.status.state == LAST_RECORD:
             self.record_offset, self.record_checksum = change.first_offset, <uint32_t>change.status.owner
+            self.recovery_id = change.status.until_ms
         elif change.status.state == ARCHIVED and change.status.cause != GAP:
             for offset in range(change.first_offset, change.last_offset + 1):
                 self.failed[offset] = new_change(offset, offset, change.status)

@@ -1,7 +1,9 @@
+import os
+
 from kstore._native.storage.file import FileHandle
 
 def worker_of(owner: int) -> int: ...
-def open_for_lock(path: str) -> FileHandle: ...
+def open_for_lock(path: str, like: os.stat_result) -> FileHandle: ...
 
 class Lease:
     owner: int

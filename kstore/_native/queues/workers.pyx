@@ -17,6 +17,8 @@ from kstore._native.storage.file cimport FileHandle, open_handle
 
 import os
 
+from kstore._native.storage.new_files import open_file
+
 cdef extern from "<fcntl.h>":
     enum: F_OFD_GETLK, F_OFD_SETLK
 
@@ -25,10 +27,15 @@ cpdef int64_t worker_of(int64_t owner) noexcept:
     return owner >> 32
 
 
-def open_for_lock(str path not None):
-    """Opens or creates a file, which is closed with the last reference to the result. Raises OSError."""
+def open_for_lock(str path not None, like):
+    """Opens a file, or creates it with the rights in the status `like`. Raises OSError.
+
+    It is closed with the last reference to the result.
+    """
     cdef int access = os.O_RDWR if os.access(path, os.W_OK) or not os.path.exists(path) else os.O_RDONLY
-    return open_handle(path, access | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    cdef FileHandle handle = FileHandle.__new__(FileHandle)
+    handle.fd = open_file(path, access | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, like)
+    return handle
 
 
 @cython.final

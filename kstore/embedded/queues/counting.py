@@ -8,10 +8,13 @@ from typing import NamedTuple
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import NOT_BEFORE
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
+from kstore._native.queues.workers import Worker
+from kstore.embedded.queues.stored_queue import StoredQueue
 from kstore.embedded.reading.cursor_file import Place, place_after
 from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.places import check_place, stored_at
 from kstore.embedded.reading.progress import Progress
+from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.errors import OffsetOutOfRangeError
 from kstore.model import LONG_MAX
@@ -36,7 +39,13 @@ class State(NamedTuple):
     changes: list[Change]
     end_offset: int
     failed: int
-    gone_owners: Collection[int] = ()
+    gone_owners: Collection[int]
+
+
+def state_of(queue: StoredQueue, onlooker: Worker) -> State:
+    """The jobs of workers that have ended count as waiting, until the next `take` releases them by its options."""
+    gone = {*onlooker.gone(queue.deliveries.owners()), *onlooker.abandoned}
+    return State(queue.deliveries.snapshot(), queue.deliveries.end_offset, len(queue.failed), gone)
 
 
 def not_before_ms(record: Record) -> int:
@@ -114,3 +123,22 @@ class Counter:
 
 def offsets_of(change: Change) -> range:
     return range(change.first_offset, change.last_offset + 1)
+
+
+def is_delayed(queue: StoredQueue, log: Source, offset: int) -> bool:
+    """True also if its time has just come, because the caller cannot prevent that."""
+    if offset >= queue.deliveries.end_offset:
+        return (record := stored_at(log, offset)) is not None and not_before_ms(record) > 0
+    status = queue.deliveries.status_of(offset)
+    return status is not None and status.state == AVAILABLE and status.until_ms > 0
+
+
+def missing_ranges(queue: StoredQueue, log: Source) -> list[range]:
+    """The unfinished and failed jobs without a record, and the offsets between the last job and the next record."""
+    (start_offset, end_offset), read_offset = log._bounds(), queue.deliveries.end_offset
+    jobs = (offset for change in queue.changes_below(end_offset) for offset in offsets_of(change))
+    missing = [range(offset, offset + 1) for offset in jobs if stored_at(log, offset) is None]
+    if read_offset < end_offset:
+        batch = batch_from(log._fetch, max(start_offset, read_offset))
+        missing.append(range(read_offset, end_offset if batch is None else max(start_offset, batch.base_offset)))
+    return [each for each in missing if each]

@@ -5,26 +5,29 @@ A delivery is in the file before a worker sees the job, so a job that kills its 
 
 import logging
 from collections.abc import Collection
+from contextlib import suppress
 from time import monotonic
 
 from kstore._native.batches.record import Record
 from kstore._native.library.cursor_commit import checksum_of
 from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ARCHIVED, AVAILABLE, RELEASE, RENEW, Change, merged
-from kstore._native.queues.journal import last_record
 from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
-from kstore.embedded.queues.counting import State, not_before_ms, offsets_of
+from kstore.embedded.queues.counting import State, is_delayed, missing_ranges, not_before_ms, offsets_of, state_of
 from kstore.embedded.queues.job_reader import JobReader
 from kstore.embedded.queues.poison_jobs import crashed, is_poison, poison_jobs_of
-from kstore.embedded.queues.queue_file import QueueFile
+from kstore.embedded.queues.queue_file import QueueFile, RecoveryPendingError
 from kstore.embedded.queues.settings import Settings
+from kstore.embedded.queues.stored_queue import clipped
 from kstore.embedded.reading.cursor_file import place_after
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import Source
 from kstore.errors import InvalidRecordStateError, LogTruncatedError, OffsetOutOfRangeError, QueueError
+from kstore.rate_limited_logger import RateLimitedLogger
 
 logger = logging.getLogger(__name__)
+_rarely = RateLimitedLogger(logger, seconds=3600)
 
 # A worker that always finds a job looks so often for workers that have ended.
 SWEEP_S = 0.1
@@ -32,7 +35,7 @@ SWEEP_S = 0.1
 LONGEST_READ_AHEAD = 100_000
 
 EXPIRED = "the job was held for longer than lock_s"
-DROPPED = "the program dropped the job"
+DROPPED = "the program dropped the job without accept(): use `with job:`"
 WORKER_ENDED = "the worker ended while it had the job"
 
 Delivery = tuple[Record, int, Lease]  # the number is the delivery count
@@ -94,7 +97,7 @@ class Dispenser:
                 continue
             lease, offset = file.worker.new_lease(), record.offset
             [change] = deliveries.acquire(offset, offset, lease.owner, now_ms)
-            file.store([last_record(offset, self._reader.checksum), change])
+            file.store([self._reader.entry_for(offset), change])
             return record, change.count, lease
         return None
 
@@ -102,7 +105,10 @@ class Dispenser:
         """Stores the record that was read last as a job without a delivery."""
         change = Change(record.offset, record.offset, AVAILABLE, until_ms=not_before_ms(record))
         self._file.deliveries.apply(change)
-        self._file.store([last_record(record.offset, self._reader.checksum), change])
+        self._file.store([self._reader.entry_for(record.offset), change])
+        if 0 <= (retention_ms := self._log._retention_ms()) < change.until_ms - record.timestamp:
+            line = "%s: retention may delete a delayed job before it is due, offset=%d retention_ms=%d"
+            _rarely.log(self._file.path, logging.WARNING, line, self._file.path, record.offset, retention_ms)
 
     def _skip_gap(self, offset: int) -> None:
         if not self._skips_gaps:
@@ -115,6 +121,8 @@ class Dispenser:
         if record is None:
             check_seam(self._log._fetch, offset)  # A damaged offset looks like compaction.
         self._file.check_log()
+        if self._log._may_be_kafkas:
+            self._file.check_recovery()
         return record
 
     def acknowledge(self, offset: int, kind: int, owner: int, delay_ms: int, error: str | None) -> bool:
@@ -123,7 +131,7 @@ class Dispenser:
             changes = self._file.deliveries.acknowledge(offset, offset, kind, owner, self._now_ms(), delay_ms)
         except InvalidRecordStateError:
             return False
-        if kind == ACCEPT:
+        if kind in (ACCEPT, RENEW):
             self._file.store(changes)
         else:
             self._store_ends(changes, error)
@@ -149,28 +157,34 @@ class Dispenser:
         return bool(dropped or orphans)
 
     def _store_ends(self, changes: list[Change], error: str | None) -> None:
-        """Stores the ends of deliveries. The jobs that fail by them keep the `error`."""
-        failures = {offset: each for each in changes if each.state == ARCHIVED for offset in offsets_of(each)}
-        if failures:
-            self._file.errors.add(dict.fromkeys(failures, error), self._file.failed)
+        """Stores the ends of deliveries. The jobs that fail or are delayed by them keep the `error`."""
+        errors: dict[int, str | None] = {}
+        for change in changes:
+            if change.until_ms or change.state == ARCHIVED:
+                errors |= dict.fromkeys(offsets_of(change), error)
+        if errors:
+            self._file.errors.add(errors, self._needs_error)
         self._file.store(changes)
-        for offset, change in failures.items():
-            if change.cause == RELEASE:
-                logger.warning("%s: job failed, offset=%d, deliveries=%d", self._file.path, offset, change.count)
+        for change in changes:
+            if change.state == ARCHIVED and change.cause == RELEASE:
+                for offset in offsets_of(change):
+                    line = "%s: job failed, offset=%d, deliveries=%d, error=%r"
+                    logger.warning(line, self._file.path, offset, change.count, error)
+
+    def _needs_error(self, offset: int) -> bool:
+        return offset in self._file.failed or self._file.deliveries.status_of(offset) is not None
 
     # --- failed and delayed jobs ---
 
-    def _refresh(self) -> None:
-        self._check_truncation()
-        self._sweep(self._now_ms())
-        self._store_ends(self._file.deliveries.expire(self._now_ms()), EXPIRED)
-
     def state(self) -> State:
-        self._refresh()
-        return State(self._file.deliveries.snapshot(), self._file.deliveries.end_offset, len(self._file.failed))
+        """It ends no delivery, like `failed`, because the options of the caller may not be those of the workers."""
+        self._file.check_recovery()
+        with suppress(RecoveryPendingError):
+            self._check_truncation()
+        return state_of(self._file, self._file.worker)
 
     def failed(self) -> list[tuple[Change, str | None]]:
-        self._refresh()
+        self._check_truncation()
         errors = self._file.errors.read()
         return [(change, errors.get(offset)) for offset, change in sorted(self._file.failed.items())]
 
@@ -185,20 +199,13 @@ class Dispenser:
 
     def discard(self, offsets: Collection[int]) -> None:
         for offset in offsets:
-            if offset not in self._file.failed and not self._is_delayed(offset):
+            if offset not in self._file.failed and not is_delayed(self._file, self._log, offset):
                 raise ValueError(f"{self._file.name} has no failed job at offset {offset}, and no delayed one")
         try:
             self._read_ahead(max(offsets, default=-1))
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
         self._set_state(offsets, ACKNOWLEDGED)
-
-    def _is_delayed(self, offset: int) -> bool:
-        """True also if its time has just come, because the caller cannot prevent that."""
-        if offset >= self._file.deliveries.end_offset:
-            return (record := stored_at(self._log, offset)) is not None and not_before_ms(record) > 0
-        status = self._file.deliveries.status_of(offset)
-        return status is not None and status.state == AVAILABLE and status.until_ms > 0
 
     def _read_ahead(self, offset: int) -> None:
         deliveries = self._file.deliveries
@@ -209,7 +216,7 @@ class Dispenser:
 
     def _set_state(self, offsets: Collection[int], state: int) -> None:
         self._file.apply(merged(Change(offset, offset, state) for offset in sorted(offsets)))
-        self._file.errors.add(dict.fromkeys(offsets) if state == AVAILABLE else {}, self._file.failed)
+        self._file.errors.add(dict.fromkeys(offsets) if state == AVAILABLE else {}, self._needs_error)
 
     # --- a log that has lost records ---
 
@@ -228,17 +235,25 @@ class Dispenser:
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> QueueError:
         file, start_offset = self._file, self._log._bounds()[0]
+        # In this order, because the recovery may come in between.
+        if file.awaits_recovery or file.lost_offset() is not None:
+            return RecoveryPendingError(
+                f"{file.name} is ahead of {self._log._topic_partition}, as after a power cut. It goes on when a writer"
+                " has opened the log. After another loss, run"
+                f" {file.command('reset', f'--to {self._last_known_offset()}')}"
+            )
         if (first := file.deliveries.start_offset) < start_offset:
             return QueueError(
                 f"{file.name} has unfinished jobs from offset {first} on, but the records before {start_offset} were"
-                " deleted. Call queue.skip_deleted() to go on without them"
+                f" deleted. Call queue.skip_deleted() to go on without them, or run"
+                f" {file.command('discard', '--deleted')}"
             )
         offset = self._last_known_offset()
         if isinstance(error, LogTruncatedError):
             offset = max(start_offset, min(offset, error.offset))
         return QueueError(
             f"{file.name} has lost its place in {self._log._topic_partition}: {error}. Call"
-            f" queue.reset({offset}) to go on without skipping a job"
+            f" queue.reset({offset}) to go on without skipping a job, or run {file.command('reset', f'--to {offset}')}"
         )
 
     def _last_known_offset(self) -> int:
@@ -251,17 +266,19 @@ class Dispenser:
 
     def skip_deleted(self) -> None:
         if start_offset := self._log._bounds()[0]:
-            self._file.apply([Change(0, start_offset - 1, ARCHIVED)])
+            self._file.skip(0, start_offset)
+
+    def skip_missing(self) -> None:
+        for offsets in missing_ranges(self._file, self._log):
+            self._file.skip(offsets.start, offsets.stop)
 
     def reset(self, offset: int | None) -> None:
         offset, _ = self._log._range(offset, None)
         start_offset = self._log._bounds()[0]
-        kept = []
-        for each in self._file.open_changes():
-            first, last = each.first_offset, min(each.last_offset, offset - 1)
-            if each.state != ARCHIVED:
-                first = max(first, start_offset)
-            if first <= last:
-                kept.append(Change(first, last, each.state, each.count, each.cause, each.owner, each.until_ms))
+        kept = [
+            each if each.state == ARCHIVED else clipped(each, start_offset, offset)
+            for each in self._file.changes_below(offset)
+            if each.state == ARCHIVED or each.last_offset >= start_offset
+        ]
         self._file.rewrite(kept, place_after(stored_at(self._log, offset - 1), offset), is_reset=True)
         self._reader.forget()

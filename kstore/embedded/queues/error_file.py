@@ -1,4 +1,5 @@
-"""The second file of a queue. It has the error of each failed job, because earlier releases know no entry for it.
+"""The second file of a queue. It has the errors of failed and delayed jobs, because earlier releases know no entry
+for them.
 
     [17, "ValueError: no such user"]        one line of JSON for each failure; the last one of an offset counts
 
@@ -11,13 +12,14 @@ directory, and some file systems keep those to one mount. A worker that has only
 import fcntl
 import json
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import lru_cache
+from shlex import quote
 from zlib import crc32
 
 from kstore._native.queues.workers import Worker, open_for_lock
 from kstore._native.storage.file import FileHandle
-from kstore.embedded.paths.rights import set_rights
 from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.embedded.reading.readable import ERRORS_SUFFIX
 from kstore.errors import QueueError
@@ -58,15 +60,19 @@ class ErrorFile:
                     texts[offset] = text
         return texts
 
-    def add(self, texts: Mapping[int, str | None], failed: Collection[int]) -> None:
-        """`failed` has the other offsets whose texts are still needed."""
-        with suppress(OSError), open(os.open(self._path, os.O_RDWR | os.O_NOFOLLOW), "r+b") as file:
-            if file.seek(0, os.SEEK_END) > (self._largest_size if failed else 0):
-                kept = _lines({offset: text for offset, text in self.read().items() if text and offset in failed})
-                file.seek(0)
-                file.truncate(file.write(kept))
-                self._largest_size = 2 * len(kept) + SLACK_BYTES
-            file.write(_lines(texts))
+    def add(self, texts: Mapping[int, str | None], is_needed: Callable[[int], bool]) -> None:
+        """`is_needed` tells the other offsets whose texts stay."""
+        if self._presence is None:
+            return
+        descriptor = self._presence.fd
+        try:
+            if (size := os.lseek(descriptor, 0, os.SEEK_END)) > (self._largest_size if texts else 0):
+                kept = _lines({offset: text for offset, text in self.read().items() if text and is_needed(offset)})
+                os.ftruncate(descriptor, size := os.pwrite(descriptor, kept, 0))
+                self._largest_size = 2 * size + SLACK_BYTES
+            os.pwrite(descriptor, _lines(texts), size)
+        except OSError:
+            return
 
     # --- workers ---
 
@@ -74,15 +80,15 @@ class ErrorFile:
         """Raises QueueError if this worker would take the others for dead, and so repeat their jobs."""
         byte = FIRST_QUEUE_BYTE + crc32(os.fsencode(os.path.basename(self._path)))
         with suppress(OSError):
-            presence = self._presence = open_for_lock(self._path)
-            set_rights(self._path, os.stat(self._queue_path))
+            presence = self._presence = open_for_lock(self._path, os.lstat(self._queue_path))
             if becomes_true(lambda: worker.share_byte(byte) or try_flock(presence.fd)):
                 fcntl.flock(presence.fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
                 return
             worker.leave()
             raise QueueError(
                 f"{self._queue_path} has workers on another mount or machine, whose locks of the directory do not show"
-                " here: let all workers use one mount of a local file system"
+                " here: let all workers use one mount of a local file system."
+                f" `findmnt -T {quote(self._queue_path)}` shows this one"
             )
 
     def close(self) -> None:
@@ -91,4 +97,7 @@ class ErrorFile:
 
 def _lines(texts: Mapping[int, str | None]) -> bytes:
     """Each line begins with its newline, so that it does not continue a torn one."""
-    return "".join(f"\n{json.dumps(each)}" for each in texts.items()).encode()
+    return "".join([f"\n[{offset}, {_as_json(text)}]" for offset, text in texts.items()]).encode()
+
+
+_as_json = lru_cache(16)(json.dumps)

@@ -2,19 +2,20 @@
 
 import logging
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.locks import has_posix_lock
+from kstore.embedded.queues.commands import command_for
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
 from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
 from kstore.embedded.reading.places import check_place
 from kstore.embedded.reading.readable import READER_NAME, is_reader_file
 from kstore.embedded.reading.source import Source
-from kstore.errors import CursorError, KafkaError, QueueError
-from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, LOCK_FILE, PARTITION_METADATA
+from kstore.errors import CursorError, KafkaError, OffsetOutOfRangeError, QueueError
+from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, LOCK_FILE, PARTITION_METADATA, RECOVERIES_FILE
 from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, offset_of
 from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -27,7 +28,20 @@ Reader: TypeAlias = str | os.PathLike[str]
 # The options of a log that deletes finished records by itself. Space returns in whole segments.
 DEFAULTS = {"segment_bytes": 16 * 1024 * 1024, "file_delete_delay_ms": 0}
 
-OWN_FILES = {LOCK_FILE, PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT, *CHECKPOINTS}
+CURSOR_MAGIC = b"kstore-cursor"
+OWN_FILES = {LOCK_FILE, PARTITION_METADATA, LEADER_EPOCH_CHECKPOINT, RECOVERIES_FILE, *CHECKPOINTS}
+
+
+class Need(NamedTuple):
+    """The records that one queue or cursor needs."""
+
+    path: str
+    unfinished_offset: int
+    failed: Sequence[int] = ()
+
+    @property
+    def offset(self) -> int:
+        return min([self.unfinished_offset, *self.failed[:1]])
 
 
 class NamedReaders:
@@ -46,17 +60,22 @@ class NamedReaders:
         directory, name = os.path.split(path := os.path.realpath(path))
         return path in self._readers or (directory in _directories(log) and is_reader_file(name))
 
-    def finished_offset(self, log: Source, *, least: int) -> int | None:
-        """An offset that no reader falls back behind, also after a power cut. None if it is below `least`."""
+    def finished_offset(self, log: Source, *, least: int, warning_bytes: int) -> int | None:
+        """An offset that no reader falls back behind, also after a power cut. None if it is below `least`.
+
+        It warns of failed jobs that keep at least `warning_bytes`.
+        """
         try:
             files = self._files(log)
-            if (offset := min(_needed_offset(log, path) for path in files)) < least:
+            needs = [_need_of(log, path) for path in files]
+            _warn_of_failed_jobs(log, needs, warning_bytes)
+            if (offset := min(each.offset for each in needs)) < least:
                 return None
             for directory, name in map(os.path.split, files):
                 DiskDirectory(directory).sync_file(name)
                 DiskDirectory(directory).sync()
             # A reader may have been created or reset during the fsyncs.
-            offset = min(offset, *(_needed_offset(log, path) for path in self._files(log)))
+            offset = min(offset, *(_need_of(log, path).offset for path in self._files(log)))
         except (OSError, KafkaError, QueueError, CursorError) as error:
             _rarely.log(log.path, logging.WARNING, "%s: finished records are kept: %s", log._topic_partition, error)
             return None
@@ -86,7 +105,7 @@ def _is_reader(file: os.DirEntry[str]) -> bool:
     if offset_of(file.name) >= 0 or file.name in OWN_FILES or file.name.endswith(".tmp"):
         return False
     with suppress(FileNotFoundError, PermissionError):
-        return not has_posix_lock(file.stat().st_ino) and first_words(file.path)[0] in (MAGIC, b"kstore-cursor")
+        return not has_posix_lock(file.stat().st_ino) and first_words(file.path)[0] in (MAGIC, CURSOR_MAGIC)
     return False
 
 
@@ -115,12 +134,46 @@ def _name_or_path(reader: object) -> str:
     return reader
 
 
-def _needed_offset(log: Source, path: str) -> int:
+def _need_of(log: Source, path: str) -> Need:
     if first_words(path)[0] == MAGIC:
-        queue = read_queue(path, log)
+        queue = read_queue(path, log).without_lost_records()
         queue.check_log()
-        return queue.needed_offset
+        return Need(path, queue.deliveries.start_offset, sorted(queue.failed))
     if (place := CursorFile(path, log._topic_partition).read()) is None:
-        return 0
+        return Need(path, 0)
     check_place(log, place)
-    return place.offset
+    return Need(path, place.offset)
+
+
+def first_unfinished_offset(log: Source) -> int:
+    """The lowest one among the queues and cursors in the directory that can be read."""
+    offsets = [log._bounds()[1]]
+    for path in reader_files(log):
+        with suppress(OSError, KafkaError, QueueError, CursorError):
+            offsets.append(_need_of(log, path).unfinished_offset)
+    return min(offsets)
+
+
+def kept_bytes(log: Source, failed_offset: int, unfinished_offset: int) -> int:
+    """The size of the finished records that a failed job keeps."""
+    first_offset = max(failed_offset, log._bounds()[0])
+    with suppress(OffsetOutOfRangeError, FileNotFoundError):  # Segments may be deleted meanwhile.
+        if first_offset < unfinished_offset:
+            return max(0, log._bytes_from(first_offset) - log._bytes_from(unfinished_offset))
+    return 0
+
+
+def describe_failed_jobs(log: Source, need: Need, size: int) -> str:
+    others = f", the first of {len(need.failed)}," if need.failed[1:] else ""
+    return (
+        f"{need.path}: the failed job at offset {need.failed[0]}{others} keeps {size} bytes of finished records from"
+        f" delete_finished. {command_for(log, need.path, 'discard', '--failed')} gives the failed jobs up, so that"
+        " delete_finished can free them. With `retry` in place of `discard` they run again"
+    )
+
+
+def _warn_of_failed_jobs(log: Source, needs: list[Need], least_bytes: int) -> None:
+    unfinished_offset = min(each.unfinished_offset for each in needs)
+    for need in needs:
+        if need.failed and (size := kept_bytes(log, need.failed[0], unfinished_offset)) >= least_bytes:
+            _rarely.log((need.path, need.failed[0]), logging.WARNING, "%s", describe_failed_jobs(log, need, size))

@@ -9,7 +9,7 @@ from itertools import chain
 
 from kstore._native.batches.record import Record
 from kstore._native.library.cursor_commit import checksum_of
-from kstore._native.queues.deliveries import ARCHIVED, Change
+from kstore._native.queues.deliveries import Change
 from kstore._native.queues.journal import last_record
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings
@@ -38,6 +38,10 @@ class JobReader:
         self._offset = LOST
         self.checksum = 0
 
+    def entry_for(self, offset: int) -> Change:
+        """The entry that names the record which was read last."""
+        return last_record(offset, self.checksum, self._file.known_recovery_id)
+
     def check_truncation(self, end_offset: int) -> bool:
         """Raises LogTruncatedError if this process has removed jobs that this reader has handed out last.
 
@@ -64,6 +68,7 @@ class JobReader:
             pass  # The queue may have passed the deleted records, or not have reached the truncated ones.
         self._progress = progress_from(self._log, self._file.place, self._settings.isolation, follows=True)
         self._file.check_log()
+        self._file.check_recovery()
         assert self._progress.watch is not None
         self._watch, self._piece = self._progress.watch, iter(())
         return self._deliver(end_offset)
@@ -100,6 +105,8 @@ class JobReader:
     def _read(self) -> Record | None:
         while (record := next(self._piece, None)) is None and (piece := self._progress.next_piece()) is not None:
             self._piece = piece
+            if self._log._may_be_kafkas:  # Its writer may have been killed and started again.
+                self._file.check_recovery()
         return record
 
     def _check_batches(self, offset: int, until: int) -> None:
@@ -113,7 +120,8 @@ class JobReader:
     def gap_error(self, offset: int) -> QueueError:
         return QueueError(
             f"{self._file.name} finds no record at offset {offset}. If the log is compacted, or its lost records"
-            " cannot be restored, open the queue with skip_gaps=True"
+            " cannot be restored, open the queue with skip_gaps=True, or run"
+            f" {self._file.command('discard', '--deleted')}"
         )
 
     def _pass_markers(self, end_offset: int) -> None:
@@ -125,5 +133,5 @@ class JobReader:
         passed = stored_at(self._log, offset - 1)
         self._watch.check(offset)
         if passed is not None:
-            self._file.store([last_record(passed.offset, checksum_of(passed))])
-        self._file.apply([Change(end_offset, offset - 1, ARCHIVED)])
+            self._file.store([last_record(passed.offset, checksum_of(passed), self._file.known_recovery_id)])
+        self._file.skip(end_offset, offset)

@@ -1,11 +1,12 @@
 """Queues: each record of a log is a job for one of many workers, and is done at least once."""
 
+import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from time import monotonic
 from types import TracebackType
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, TypeVar
 from weakref import WeakSet
 
 from kstore._native.batches.record import Record
@@ -15,17 +16,22 @@ from kstore.embedded.process.closing import Closable
 from kstore.embedded.queues.counting import Counter, DelayedJob, QueueCounts
 from kstore.embedded.queues.dispenser import Delivery, Dispenser
 from kstore.embedded.queues.error_file import text_of
-from kstore.embedded.queues.queue_file import QueueFile
+from kstore.embedded.queues.queue_file import QueueFile, RecoveryPendingError
 from kstore.embedded.queues.settings import Settings, whole_ms
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.source import Source
 from kstore.errors import ClosedError, JobLostError
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, seconds_of
+
+_rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 
 # An append wakes a waiting worker at once. It looks so often for jobs that have returned.
 POLL_S = 0.1
 USUAL_DELAY = -1
+
+Result = TypeVar("Result")
 
 
 class FailedJobFields(NamedTuple):
@@ -158,13 +164,20 @@ class Queue(Closable):
         """Creates the file, so that the deletion of jobs is noticed from now on."""
         return self._file.run(lambda: self)
 
+    def _run(self, function: Callable[..., Result], *arguments: object) -> Result:
+        """A second call finds the file loaded again, and so a recovery of the log taken into account."""
+        try:
+            return self._file.run(function, *arguments)
+        except RecoveryPendingError:
+            return self._file.run(function, *arguments)
+
     def __repr__(self) -> str:
         return f"<Queue of {self._log._topic_partition} in {self.path!r}>"
 
     @property
     def offset(self) -> int:
         """The queue needs no record below this offset: each job there is accepted or discarded. Raises QueueError."""
-        return self._file.run(self._dispenser.needed_offset)
+        return self._run(self._dispenser.needed_offset)
 
     def take(self, *, timeout_s: Duration | None = None) -> Job | None:
         """Waits for a job. None after `timeout_s` or `stop`. Raises QueueError if jobs would be skipped."""
@@ -180,11 +193,17 @@ class Queue(Closable):
             self._log._wait(end_offset, min(left_s, POLL_S), None, None)
         return None
 
-    def _take_now(self) -> Job | None:
+    def _take_now(self, is_again: bool = False) -> Job | None:
         if self._is_stopped:
             return None
         self._log._check_intact()
-        delivery = self._file.run(self._dispenser.take)
+        try:
+            delivery = self._file.run(self._dispenser.take)  # without the time of a call of `_run`
+        except RecoveryPendingError as error:
+            if not is_again:
+                return self._take_now(is_again=True)
+            _rarely.log(self.path, logging.WARNING, "%s", error)
+            return None
         return None if delivery is None else Job(self, delivery)
 
     def __iter__(self) -> Iterator[Job]:
@@ -202,16 +221,16 @@ class Queue(Closable):
 
     def counts(self) -> QueueCounts:
         """The numbers of waiting, running, delayed and failed jobs. It reads each waiting record once."""
-        return self._counter.counts(self._file.run(self._dispenser.state), self._clock.now_ms())
+        return self._counter.counts(self._run(self._dispenser.state), self._clock.now_ms())
 
     def delayed(self) -> list[DelayedJob]:
         """The jobs that wait for their `not_before` or for a retry, by offset."""
-        return list(self._counter.delayed(self._file.run(self._dispenser.state), self._clock.now_ms()))
+        return list(self._counter.delayed(self._run(self._dispenser.state), self._clock.now_ms()))
 
     def failed(self) -> list[FailedJob]:
         """The jobs that were rejected or have used up their deliveries, by offset."""
         jobs = []
-        for change, error in self._file.run(self._dispenser.failed):
+        for change, error in self._run(self._dispenser.failed):
             offset = change.first_offset
             jobs.append(job := FailedJob(offset, change.count, change.cause == REJECT, stored_at(self._log, offset)))
             job.error = error
@@ -219,18 +238,23 @@ class Queue(Closable):
 
     def put_back(self, *jobs: FailedJob | int) -> None:
         """Makes failed jobs, or the ones at these offsets, available with all their deliveries. Raises ValueError."""
-        self._file.run(self._dispenser.put_back, set(map(_offset_of, jobs)))
+        self._run(self._dispenser.put_back, set(map(_offset_of, jobs)))
         self._file.sync()
 
     def discard(self, *jobs: FailedJob | DelayedJob | int) -> None:
         """Gives up failed or delayed jobs, so that they keep no records. Raises ValueError."""
-        self._file.run(self._dispenser.discard, set(map(_offset_of, jobs)))
+        self._run(self._dispenser.discard, set(map(_offset_of, jobs)))
         self._file.sync()
 
     def skip_deleted(self) -> None:
         """Gives up the unfinished and failed jobs below the start of the log."""
         self._log._check_intact()
         self._file.run(self._dispenser.skip_deleted)
+        self._file.sync()
+
+    def _skip_missing(self) -> None:
+        """As `skip_deleted`, and also passes a gap of the log."""
+        self._file.run(self._dispenser.skip_missing)
         self._file.sync()
 
     def reset(self, offset: int | None = None) -> None:

@@ -16,37 +16,36 @@ import stat
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import NamedTuple
-from zlib import crc32
+from difflib import get_close_matches
+from shlex import quote
 
-from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change, Deliveries, merged
-from kstore._native.queues.journal import ENTRY_SIZE, encode_entries, last_record
+from kstore._native.queues.deliveries import ACQUIRED, ARCHIVED, AVAILABLE, Change, Deliveries
+from kstore._native.queues.journal import ENTRY_SIZE, last_record
 from kstore._native.queues.workers import Worker
-from kstore.embedded.paths.rights import set_rights
+from kstore._native.storage.new_files import open_file
+from kstore.embedded.paths.cached_file import CachedFile
 from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.locks import flock_holder
+from kstore.embedded.process.long_wait import LongWait
+from kstore.embedded.queues.commands import SUFFIX
 from kstore.embedded.queues.error_file import ErrorFile
-from kstore.embedded.queues.stored_queue import MAGIC, StoredQueue
-from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.places import is_replaced
+from kstore.embedded.queues.stored_queue import MAX_HEADER_BYTES, DamagedHeaderError, Snapshot, StoredQueue
+from kstore.embedded.reading.cursor_file import Place, place_after
+from kstore.embedded.reading.places import stored_at
+from kstore.embedded.reading.readable import is_reader_file
 from kstore.embedded.reading.source import Source
-from kstore.errors import QueueError
+from kstore.errors import KstoreError, QueueError
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERIES_FILE
+from kstore.log.recoveries import NO_RECOVERY, begin_recoveries, read_recoveries
 from kstore.log.storage.checkpoint_file import fsync_directory, install_temporary, open_temporary, write_and_close
 from kstore.log.storage.disk_space import NO_SPACE
+from kstore.model import LONG_MAX
 
 logger = logging.getLogger(__name__)
 
-MAX_HEADER_BYTES = 512
-SMALLEST_BYTES = 256 * 1024
 
-
-class Snapshot(NamedTuple):
-    header: bytes
-    entries: bytes
-    size: int
-
-    @property
-    def padded(self) -> bytes:
-        return (self.header + self.entries).ljust(self.size, b"\0")
+class RecoveryPendingError(QueueError):
+    """The queue goes on by itself once a writer has recovered the log, and the file is loaded again."""
 
 
 class QueueFile(Guard, StoredQueue):
@@ -59,54 +58,117 @@ class QueueFile(Guard, StoredQueue):
         Guard.__init__(self, f"the queue {path}")
         self._syncing = threading.RLock()
         self._synced_writes = self._synced_loads = self._loads = 0
+        self._long_wait = LongWait(self.name)
+        # The last recovery of the log that the state has been compared with.
+        self.known_recovery_id = NO_RECOVERY
+        # With it a file whose header is damaged begins anew at this place.
+        self.place_if_damaged: Place | None = None
+        self._last_recovery = CachedFile(
+            f"{log.path}/{RECOVERIES_FILE}", lambda: read_recoveries(log.path)[-1:], if_missing=[]
+        )
+
+    def _on_long_wait(self) -> None:
+        self._long_wait.on_refused(lambda: flock_holder(self.path), self.position)
+
+    def _last_recovery_id(self) -> int:
+        return next((each.id for each in self._last_recovery.get()), NO_RECOVERY)
+
+    def check_recovery(self) -> None:
+        """Raises RecoveryPendingError if the log has been recovered since the file was loaded."""
+        if self._last_recovery_id() != self.known_recovery_id:
+            raise RecoveryPendingError(f"{self.name}: the log has just been recovered, so repeat the call")
+
+    @property
+    def awaits_recovery(self) -> bool:
+        """True if the log may still be as a power cut has left it. Only a read-only worker can see it so."""
+        is_recovered = self.recovery_id != self._last_recovery_id()
+        if not self._log._may_be_kafkas or self.recovery_id == NO_RECOVERY or is_recovered:
+            return False
+        is_closed = os.path.exists(os.path.join(os.path.dirname(self._log.path), CLEAN_SHUTDOWN_FILE))
+        return not is_closed and self._log._bounds()[1] < self.deliveries.end_offset
 
     def apply(self, changes: list[Change]) -> None:
         for change in changes:
             self.deliveries.apply(change)
         self.store(changes)
 
+    def skip(self, start_offset: int, end_offset: int) -> None:
+        """Finishes offsets that have no records."""
+        self.store([last_record(self.record_offset, self.record_checksum, self.known_recovery_id)])
+        self.apply([Change(start_offset, end_offset - 1, ARCHIVED)])
+
     # --- loading and replacing ---
 
     def load(self, status: os.stat_result) -> None:
         if not stat.S_ISREG(status.st_mode):
-            raise QueueError(f"{self.path} is not a regular file")
+            raise QueueError(f"{self.path} is not a regular file: see `ls -l {quote(self.path)}`")
         self.errors.close()
         self.worker.appear()
         self._loads += 1
+        self._begin_recoveries()
+        self.known_recovery_id = self._last_recovery_id()
         # A full disk or a kill in `_overwrite` may leave a new file with a few zeros.
         if status.st_size < MAX_HEADER_BYTES and not any(self.read(status.st_size)):
             self._log._check_intact()
-            self.rewrite([], Place(self._log._bounds()[0]))
+            self._warn_of_similar_name()
+            self.rewrite([], Place(self._log._bounds()[0]), is_reset=True)
             return
-        is_whole = self.parse(self.read(MAX_HEADER_BYTES), lambda: self.read(status.st_size))
+        try:
+            is_whole = self.parse(self.read(MAX_HEADER_BYTES), lambda: self.read(status.st_size))
+        except DamagedHeaderError:
+            if self.place_if_damaged is None:
+                raise
+            self.rewrite([], self.place_if_damaged, is_reset=True)
+            return
         self.errors.meet_workers(self.worker)
         if not is_whole:
             logger.warning(
                 "%s: damaged entry, so the jobs of later entries return, position=%d", self.path, self.position
             )
             # A worker that is alive would hold a job for ever, if the entry of its end is lost.
-            self.rewrite([_without_owner(change) for change in self.open_changes()], self.place)
+            self.rewrite([_without_owner(change) for change in self.changes_below(LONG_MAX)], self.place)
+        else:
+            with suppress(KstoreError):  # A job may end after its log is closed. A read of the log reports the error.
+                self._forget_lost_records()
 
-    def open_changes(self) -> list[Change]:
-        """The unfinished and the failed jobs, by offset."""
-        unfinished = (change for change in self.deliveries.snapshot() if change.state != ACKNOWLEDGED)
-        failed = merged(self.failed[offset] for offset in sorted(self.failed))
-        return sorted([*unfinished, *failed], key=lambda change: change.first_offset)
+    def _begin_recoveries(self) -> None:
+        with suppress(KstoreError, OSError):
+            if self._last_recovery_id() == NO_RECOVERY and (epoch := self._log._leader_epoch()) is not None:
+                begin_recoveries(self._log.path, epoch)
+
+    def _forget_lost_records(self) -> None:
+        if (offset := self.lost_offset()) is None:
+            return
+        line = (
+            "%s: a power cut has removed unflushed records that the queue had read, so it goes on at offset %d, not %d"
+        )
+        logger.warning(line, self.path, offset, self.deliveries.end_offset)
+        self.rewrite(self.changes_below(offset), place_after(stored_at(self._log, offset - 1), offset), is_reset=True)
+
+    def _warn_of_similar_name(self) -> None:
+        directory, name = os.path.split(self.path)
+        others = [
+            each for each in os.listdir(directory) if each.endswith(SUFFIX) and is_reader_file(each) and each != name
+        ]
+        stems = [each.removesuffix(SUFFIX) for each in others]
+        if similar := get_close_matches(name.removesuffix(SUFFIX), stems, n=1, cutoff=0.8):
+            line = "%s: new queue beside %s. If the name is mistyped, delete this file, because it keeps all records"
+            logger.warning(line, self.path, similar[0])
 
     def compact(self) -> None:
         try:
-            self._replace(self._snapshot(self.open_changes(), self.place).padded)
+            self._replace(self._snapshot(self.changes_below(LONG_MAX), self.place).padded)
         except OSError as error:
             if error.errno not in NO_SPACE:
                 raise
             self.limit = self.position + 100 * ENTRY_SIZE  # `store` goes on until the file cannot grow.
 
     def compact_in_place(self) -> None:
-        self._overwrite(self._snapshot(self.open_changes(), self.place))
+        self._overwrite(self._snapshot(self.changes_below(LONG_MAX), self.place))
 
     def rewrite(self, changes: list[Change], place: Place, *, is_reset: bool = False) -> None:
         """Replaces the file durably. All other jobs below the place are finished. The call of `run` has to end then."""
-        snapshot = self._snapshot(changes, place, is_reset=is_reset)
+        snapshot = self._snapshot(changes, place, self._last_recovery_id() if is_reset else None)
         try:
             self._replace(snapshot.padded)
         except OSError as error:
@@ -115,19 +177,9 @@ class QueueFile(Guard, StoredQueue):
             self._overwrite(snapshot)
             self.forget_state()
 
-    def _snapshot(self, changes: list[Change], place: Place, *, is_reset: bool = False) -> Snapshot:
-        start_offset = changes[0].first_offset if changes else place.offset
-        if changes and changes[-1].last_offset < place.offset - 1:
-            changes = [*changes, Change(place.offset - 1, place.offset - 1, ACKNOWLEDGED)]
-        earlier = [each for each in self._landmarks(place) if not (is_reset and is_replaced(self._log, each))]
-        changes = [*(last_record(each.record_offset, each.record_checksum) for each in (*earlier, place)), *changes]
-        size = max(SMALLEST_BYTES, MAX_HEADER_BYTES + 2 * ENTRY_SIZE * len(changes))
-        line = b"%s 1 %s %d %d\n" % (MAGIC, self._log_name, start_offset, size)
-        return Snapshot(line + crc32(line).to_bytes(4), encode_entries(changes, crc32(line)), size)
-
     def _overwrite(self, snapshot: Snapshot) -> None:
         content = snapshot.header + snapshot.entries
-        with open(self.path, "r+b") as file:
+        with open(self.path, "r+b", opener=open_file) as file:
             try:
                 os.posix_fallocate(file.fileno(), 0, len(content))  # so that the write does not fail half-way
             except OSError as error:
@@ -149,18 +201,10 @@ class QueueFile(Guard, StoredQueue):
             self.refusal = f"{self.name} could not be flushed ({error}): close it, and open it again"
             raise
 
-    def _landmarks(self, place: Place) -> list[Place]:
-        """Earlier places at doubling distances. They limit the jobs that a truncation repeats."""
-        last = place.record_offset
-        earlier = reversed(self.records_read(self._header_size))
-        oldest = {(last - each[0]).bit_length(): each for each in earlier if 0 <= each[0] < last}
-        return [Place(offset + 1, offset, checksum) for offset, checksum in sorted(oldest.values())]
-
     def _replace(self, content: bytes) -> None:
         """Keeps the rights of the file, because its workers may be different users."""
         try:
-            write_and_close(open_temporary(self.path), content, sync=True)
-            set_rights(self.path + ".tmp", os.stat(self.path))
+            write_and_close(open_temporary(self.path, os.lstat(self.path)), content, sync=True)
             install_temporary(self.path)
         except OSError:
             with suppress(OSError):

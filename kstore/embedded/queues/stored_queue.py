@@ -4,19 +4,39 @@ import re
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from shlex import quote
+from typing import NamedTuple, Self
 from zlib import crc32
 
-from kstore._native.queues.deliveries import Deliveries
-from kstore._native.queues.journal import JournalCore
-from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.places import check_place, stored_at
+from kstore._native.queues.deliveries import ACKNOWLEDGED, Change, Deliveries, merged
+from kstore._native.queues.journal import ENTRY_SIZE, JournalCore, encode_entries, last_record
+from kstore.embedded.queues.commands import command_for
+from kstore.embedded.reading.cursor_file import Place, place_after
+from kstore.embedded.reading.places import check_place, is_replaced, stored_at
 from kstore.embedded.reading.source import Source
 from kstore.errors import QueueError
+from kstore.log.recoveries import NO_RECOVERY, lost_offset, read_recoveries
 
 MAGIC = b"kstore-queue"
 HEADER = re.compile(rb"(%s 1 (\S+) (\d+) (\d+)\n)(.{4})" % MAGIC, re.DOTALL)
 # A read without the lock may meet a write, which looks like damage.
 READS = 10
+MAX_HEADER_BYTES = 512
+SMALLEST_BYTES = 256 * 1024
+
+
+class Snapshot(NamedTuple):
+    header: bytes
+    entries: bytes
+    size: int
+
+    @property
+    def padded(self) -> bytes:
+        return (self.header + self.entries).ljust(self.size, b"\0")
+
+
+class DamagedHeaderError(QueueError):
+    """Nothing of the file can be used."""
 
 
 class StoredQueue(JournalCore):
@@ -31,13 +51,20 @@ class StoredQueue(JournalCore):
         """Loads the state. False if it ends at a damaged entry. Raises QueueError for the `start` of another file."""
         header = HEADER.match(start)
         if header is None or crc32(header[1]).to_bytes(4) != header[5]:
-            raise QueueError(f"{self.path} is damaged or is no queue file: delete it to get all jobs of the log again")
+            raise DamagedHeaderError(
+                f"{self.path} is damaged or is no queue file: delete it to get all jobs of the log again, or run"
+                f" {self.command('reset', '--to start')}"
+            )
         if header[2] != self._log_name:
             raise QueueError(
-                f"{self.path} is a queue of {header[2].decode()}, not of {self._log_name.decode()}: choose another file"
+                f"{self.path} is a queue of {header[2].decode()}, not of {self._log_name.decode()}: choose another"
+                f" file. `kstore log queues {quote(self._log.path)}` lists the queues of this log"
             )
         self._header_size = header.end()
         return self.begin(self._new_deliveries(int(header[3])), read_all(), header.end(), int(header[4]))
+
+    def command(self, verb: str, options: str) -> str:
+        return command_for(self._log, self.path, verb, options)
 
     @property
     def needed_offset(self) -> int:
@@ -60,6 +87,50 @@ class StoredQueue(JournalCore):
             place = next(known, place)._replace(offset=place.offset)
         check_place(self._log, place)
 
+    def lost_offset(self) -> int | None:
+        """The offset from which a power cut has removed records that this queue has read. Raises as a read does."""
+        self._log._bounds()  # first, because the first use of a shared log in a forked child may recover it
+        offset = lost_offset(read_recoveries(self._log.path), self.recovery_id, self.deliveries.end_offset)
+        if offset is None:
+            return None
+        kept = [each for each in self.earlier_places() if each.offset <= offset]
+        return None if kept and is_replaced(self._log, kept[-1]) else offset
+
+    def changes_below(self, offset: int) -> list[Change]:
+        """The unfinished and the failed jobs, by offset."""
+        unfinished = (change for change in self.deliveries.snapshot() if change.state != ACKNOWLEDGED)
+        failed = merged(self.failed[each] for each in sorted(self.failed))
+        changes = sorted([*unfinished, *failed], key=lambda change: change.first_offset)
+        return [clipped(change, 0, offset) for change in changes if change.first_offset < offset]
+
+    def _snapshot(self, changes: list[Change], place: Place, new_recovery_id: int | None = None) -> Snapshot:
+        """A reset has a `new_recovery_id`."""
+        is_reset = new_recovery_id is not None
+        start_offset = changes[0].first_offset if changes else place.offset
+        if changes and changes[-1].last_offset < place.offset - 1:
+            changes = [*changes, Change(place.offset - 1, place.offset - 1, ACKNOWLEDGED)]
+        earlier = [each for each in self._landmarks(place) if not (is_reset and is_replaced(self._log, each))]
+        recovery_id = self.recovery_id if new_recovery_id is None else new_recovery_id
+        places = (last_record(each.record_offset, each.record_checksum, recovery_id) for each in (*earlier, place))
+        changes = [*places, *changes]
+        size = max(SMALLEST_BYTES, MAX_HEADER_BYTES + 2 * ENTRY_SIZE * len(changes))
+        line = b"%s 1 %s %d %d\n" % (MAGIC, self._log_name, start_offset, size)
+        return Snapshot(line + crc32(line).to_bytes(4), encode_entries(changes, crc32(line)), size)
+
+    def _landmarks(self, place: Place) -> list[Place]:
+        """Earlier places at doubling distances. They limit the jobs that a truncation repeats."""
+        last = place.record_offset
+        earlier = reversed(self.records_read(self._header_size))
+        oldest = {(last - each[0]).bit_length(): each for each in earlier if 0 <= each[0] < last}
+        return [Place(offset + 1, offset, checksum) for offset, checksum in sorted(oldest.values())]
+
+
+def clipped(change: Change, start_offset: int, end_offset: int) -> Change:
+    first, last = max(change.first_offset, start_offset), min(change.last_offset, end_offset - 1)
+    if (first, last) == (change.first_offset, change.last_offset):
+        return change
+    return Change(first, last, change.state, change.count, change.cause, change.owner, change.until_ms)
+
 
 class QueueCopy(StoredQueue):
     """The content that a file had. It is never `run`."""
@@ -69,13 +140,31 @@ class QueueCopy(StoredQueue):
     def read(self, size: int) -> bytes:
         return self.content[:size]
 
+    def take_in(self, content: bytes) -> bool:
+        self.content = content
+        return self.parse(content, lambda: content)
 
-def read_queue(path: str, log: Source) -> QueueCopy:
-    """Reads a file that workers may be using, and holds up none of them. Raises QueueError, OSError."""
+    def without_lost_records(self) -> Self:
+        """The state that the next worker will have after a power cut."""
+        if (offset := self.lost_offset()) is not None:
+            place = place_after(stored_at(self._log, offset - 1), offset)
+            self.take_in(self._snapshot(self.changes_below(offset), place, NO_RECOVERY).padded)
+        return self
+
+
+def read_queue(path: str, log: Source, *, may_be_cut: bool = False) -> QueueCopy:
+    """Reads a file that workers may be using, and holds up none of them. Raises QueueError, OSError.
+
+    With `may_be_cut` a damaged entry ends the state, as it does for a worker.
+    """
     # The rules of the workers are not stored, and no decision is made here.
     copy = QueueCopy(path, log, partial(Deliveries, max_deliveries=1))  # type: ignore[abstract]
     for _ in range(READS):
-        copy.content = Path(path).read_bytes()
-        if copy.parse(copy.content, lambda: copy.content):
+        if copy.take_in(Path(path).read_bytes()):
             return copy
-    raise QueueError(f"{path} has a damaged entry at position {copy.position}")
+    if may_be_cut:
+        return copy
+    raise QueueError(
+        f"{path} has a damaged entry at position {copy.position}. The next worker repairs the file, and so does"
+        f" {copy.command('discard', '--deleted')}"
+    )

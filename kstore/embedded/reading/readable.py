@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
+from kstore._native.storage.new_files import check_link
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.reading.arguments import limit_of, offset_of
 from kstore.embedded.reading.cursor import Cursor
@@ -158,7 +159,10 @@ class ReadableLog(Source):
         """The absolute path of a cursor's or a queue's file. `kind` is one of these two words."""
         self._check()
         if path is not None:
-            return os.path.abspath(expand_home(path, os.path.isfile))
+            file = os.path.abspath(expand_home(path, os.path.isfile))
+            if os.path.realpath(os.path.dirname(file)) in (self.path, os.path.dirname(self.path)):
+                check_link(file)
+            return file
         if name is None:
             raise TypeError(
                 f'a {kind} needs a name or a file: log.{kind}("mailer") or log.{kind}(path="mailer.{kind}")'
@@ -171,7 +175,8 @@ class ReadableLog(Source):
                 f"the name of a {kind} must have 1 to 200 of the characters A-Z a-z 0-9 . _ -, not {name!r:.250};"
                 " pass a file as path="
             )
-        return os.path.join(directory, f"{name}.{kind}")
+        check_link(file := os.path.join(directory, f"{name}.{kind}"))
+        return file
 
     def scan(
         self,

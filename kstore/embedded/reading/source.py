@@ -1,5 +1,6 @@
 """The operations that a log gives to its readers, cursors and scans."""
 
+import os
 from abc import ABC, abstractmethod
 from math import ceil
 from weakref import ref
@@ -12,6 +13,7 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
+from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.log.storage.files import CONTROL
 from kstore.model import LONG_MAX, TopicPartition
 
@@ -67,6 +69,24 @@ class Source(ABC):
     @abstractmethod
     def _version(self) -> object:
         """A value that differs after each change of the committed records, except compaction. Raises ClosedError."""
+
+    def _leader_epoch(self) -> int | None:
+        """The epoch of new batches. None for a log that is only read."""
+        return None
+
+    def _retention_ms(self) -> int:
+        """The age at which records are deleted. -1 without a limit, or if it is unknown."""
+        return -1
+
+    def _bytes_from(self, offset: int) -> int:
+        """The size of the files from the batch with this offset on. Raises OffsetOutOfRangeError, OSError."""
+        first = self._fetch(offset, 1)
+        if isinstance(first, bytes):
+            return 0
+        first_name = os.path.basename(first.path)
+        with os.scandir(self.path) as entries:
+            files = [each for each in entries if each.name >= first_name and each.name.endswith(LOG_SUFFIX)]
+            return sum(each.stat().st_size for each in files) - first.position
 
     def _stable_end(self) -> int:
         """An offset below which `_committed_finder` finds the same records at any later time."""

@@ -18,13 +18,13 @@ from kstore._native.library.byte_locks import ByteLocks
 from kstore._native.library.file_lookup import FileLookup
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.embedded.paths.cached_file import CachedFile, changed_ns, is_settled
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
-from kstore.embedded.readonly.cached_file import CachedFile, changed_ns, is_settled
 from kstore.embedded.readonly.changes import changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan

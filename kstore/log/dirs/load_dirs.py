@@ -30,6 +30,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.recoveries import note_recovery
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
@@ -236,6 +237,9 @@ class LogDirLoader:
             )
             found.log_dir.record_lost_batches()
             log.recovered_from_crash = True
+        if log.recovered_from_crash or not found.clean_shutdown:
+            has_lost_flushed = found.clean_shutdown or log.log_end_offset < found.recovery_point
+            note_recovery(found.directory.path, log.log_end_offset, log.latest_epoch, has_lost_flushed=has_lost_flushed)
         if self._has_other_replicas and log.log_end_offset < (
             flushed := max(found.recovery_point, found.first_dirty_offset)
         ):

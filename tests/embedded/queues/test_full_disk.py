@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 import kstore
-from kstore.embedded.queues import queue_file
+from kstore.embedded.queues import stored_queue
 from tests.chaos.disk import small_disk, why_no_small_disk
 from tests.embedded.logs import open_log
 
@@ -19,7 +19,7 @@ def test_backlog_is_worked_off_after_a_restart(tmp_path, monkeypatch, caplog, re
     gc.disable()  # No file may stay open until a collection.
     request.addfinalizer(gc.enable)
     caplog.set_level("CRITICAL", "kstore")  # A captured error keeps files open.
-    monkeypatch.setattr(queue_file, "SMALLEST_BYTES", 8192)
+    monkeypatch.setattr(stored_queue, "SMALLEST_BYTES", 8192)
     with small_disk(tmp_path / "disk", 1) as disk:
         with suppress(kstore.KafkaStorageError), open_log(disk / "jobs", shared=shared) as log:
             log.queue("mailer").close()

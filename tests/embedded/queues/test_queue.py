@@ -263,6 +263,7 @@ def test_job_is_failed_when_its_last_lock_ends_and_stays_so_after_a_reset(writer
     queue = writer.queue("jobs", lock_s=1, max_deliveries=1)
     job = queue.take()
     writer._host.clock.advance(seconds=1)
+    queue.take().accept()
     assert failures(queue) == [(job.offset, 1, False)]
     writer.delete_before(1)
     queue.reset(2)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore.embedded.queues import queue_file
+from kstore.embedded.queues import queue_file, stored_queue
 from tests.embedded.host_program import Lines
 from tests.embedded.logs import fill, flip, open_log
 from tests.embedded.queues.jobs import drain, failures
@@ -22,8 +22,8 @@ from tests.marks import slow
 SECTOR = 512
 WORKER = """
 import os, sys, kstore
-from kstore.embedded.queues import queue_file
-queue_file.SMALLEST_BYTES = 2048
+from kstore.embedded.queues import stored_queue
+stored_queue.SMALLEST_BYTES = 2048
 log = kstore.Log.open(sys.argv[1], readonly=True)
 for job in log.queue(path=log.path + "/jobs.queue", max_deliveries=int(sys.argv[2])).follow():
     with job:
@@ -40,7 +40,7 @@ for job in log.queue(path=log.path + "/jobs.queue", max_deliveries=int(sys.argv[
 @pytest.fixture
 def log(monkeypatch):
     """In memory and with a small file, because the file is replaced thousands of times."""
-    monkeypatch.setattr(queue_file, "SMALLEST_BYTES", 2048)
+    monkeypatch.setattr(stored_queue, "SMALLEST_BYTES", 2048)
     with open_log(None) as log:
         yield log
 
@@ -139,7 +139,7 @@ def test_truncation_below_the_last_snapshot_repeats_few_jobs(log):
 def test_queue_goes_on_without_room_for_a_new_snapshot(log, monkeypatch):
     fill(log, 50)
     queue = log.queue("jobs")
-    monkeypatch.setattr(queue_file, "open_temporary", lambda path: os.open("/dev/full", os.O_WRONLY))
+    monkeypatch.setattr(queue_file, "open_temporary", lambda *_: os.open("/dev/full", os.O_WRONLY))
     assert (len(drain(queue)), log.queue("jobs").offset) == (50, 50)
 
 
@@ -175,10 +175,10 @@ def use(queue):
 
 @pytest.mark.parametrize("handler", [interrupt, slow(use), slow(kstore.Queue.close)])
 def test_signal_at_any_line_skips_no_job(log, handler, monkeypatch, request):
-    monkeypatch.setattr(queue_file, "SMALLEST_BYTES", 256)
+    monkeypatch.setattr(stored_queue, "SMALLEST_BYTES", 256)
     previous = signal.getsignal(signal.SIGUSR1)
     request.addfinalizer(lambda: signal.signal(signal.SIGUSR1, previous))
-    monkeypatch.setattr(queue_file, "MAX_HEADER_BYTES", 64)
+    monkeypatch.setattr(stored_queue, "MAX_HEADER_BYTES", 64)
     fill(log, 2)
 
     def work(queue, done):

@@ -74,6 +74,62 @@ def test_counts(log):
     assert queue.counts() == (2, 0, 0, 1, 3605)
 
 
+@pytest.mark.parametrize("end", ["its worker ends", "its lock expires", "it is dropped"])
+def test_looking_changes_nothing(log, end):
+    log.append("100 euros")
+    worker = log.queue("pay", max_deliveries=1, lock_s=1)
+    held = [worker.take()]
+    ends = {"its worker ends": worker.close, "its lock expires": lambda: log._clock().advance(seconds=1)}
+    ends.get(end, held.clear)()
+    before, viewer = Path(worker.path).read_bytes(), worker if end == "it is dropped" else log.queue("pay")
+    assert (viewer.counts()[:4], viewer.failed(), viewer.delayed(), viewer.offset) == ((1, 0, 0, 0), [], [], 0)
+    assert Path(worker.path).read_bytes() == before
+    assert (log.queue("pay", max_deliveries=1) if end == "its worker ends" else worker).take(timeout_s=0) is None
+    assert viewer.counts().failed == 1
+
+
+@pytest.mark.parametrize(("policy", "keys"), [("compact", 3), ("compact,delete", 0)])
+def test_delete_finished_keeps_the_table_of_a_log_that_is_only_compacted(tmp_path, shared, caplog, policy, keys):
+    options = {"shared": shared, "cleanup_policy": policy, "delete_finished": "mailer"}
+    with kstore.Log.open(tmp_path, **options) as log:
+        log.extend(kstore.Message("member", key) for key in "abc")
+        drain(log.queue("mailer"))
+        assert log.delete_finished("mailer") == 3 - keys
+        log.tend()
+    with kstore.Log.open(tmp_path, **options) as log:
+        assert len(log.table()) == keys
+    assert caplog.text.count("would also delete the current values") == bool(keys)
+
+
+def test_failed_job_that_keeps_a_segment_is_named_with_its_command(tmp_path, shared, caplog):
+    with open_log(tmp_path, shared=shared, delete_finished="mailer", segment_bytes=1000) as log:
+        queue = log.queue("mailer")
+        fill(log, 3)
+        queue.take().accept()
+        queue.take().reject()
+        log.tend()
+        assert not caplog.messages
+        fill(log, 30)
+        drain(queue)
+        log.tend()
+        log.tend()
+        kept = log.size_in_bytes - log._fetch(1, 1).position
+    [line] = caplog.messages
+    assert f"at offset 1 keeps {kept} bytes" in line
+    assert f"`kstore log discard {log.path} mailer --failed --execute`" in line
+
+
+def test_traps_are_named(tmp_path, caplog):
+    with open_log(tmp_path, retention_ms=1000) as log:
+        queue = log.queue("mailer", max_deliveries=1)
+        log.append("dropped")
+        log.append("too late", not_before=HOUR)
+        assert len(list(map(bool, queue))) == 1
+        log.queue("mailre")
+    for words in ("use `with job:`", "retention may delete a delayed job", "new queue beside mailer"):
+        assert words in caplog.text
+
+
 def test_failed_jobs_keep_their_errors(writer):
     fill(writer, 4)
     with writer.queue("jobs", max_deliveries=1) as queue:
@@ -83,6 +139,7 @@ def test_failed_jobs_keep_their_errors(writer):
         queue.take().reject()
         held = queue.take()
     queue = writer.queue("jobs", max_deliveries=1)
+    assert queue.take(timeout_s=0) is None
     errors = ["ZeroDivisionError: two\nlines ?", "\N{EURO SIGN}" * 100, None, "the worker ended while it had the job"]
     assert [job.error for job in queue.failed()] == errors
     for _ in range(100):

@@ -1,0 +1,136 @@
+"""The offsets at which a log has ended after crashes and truncations, for the queues of the library.
+
+A queue's file may reach the disk before the records that it has read. After a power cut new records get their offsets.
+The queue stores the id of the last line, so the later lines tell it exactly from which offset on its state is void.
+
+    00000000000000000980                 the end of the last fsync. It is never synced, so it is a lower bound
+    8305620417735108 begin 0 0;          id, kind, end offset, and a leader epoch that no later batch exceeds
+    1190377524401962 crash 1042 1;
+
+A line is durable before the next record is appended. Only the library begins the file, and a backup leaves it out. So a
+restored or replaced log knows none of a queue's ids.
+"""
+
+import logging
+import os
+import re
+from collections.abc import Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from kstore._native.storage.file import FileHandle, open_to_write
+from kstore._native.storage.new_files import open_file
+from kstore.log.file_table import RECOVERIES_FILE
+from kstore.log.storage.checkpoint_file import fsync_directory, read_file, replace_file
+from kstore.log.storage.disk_space import NO_SPACE
+from kstore.log.storage.files import Directory
+
+logger = logging.getLogger(__name__)
+
+LINE = re.compile(rb"^(\d{1,18}) (begin|crash|loss) (\d+) (\d+);$", re.MULTILINE)
+# The older half goes then. A queue that has not been opened for so many crashes keeps its error.
+MAX_LINES = 1000
+NO_RECOVERY = 0
+FLUSHED, FLUSHED_BYTES = b"%020d", 20
+
+
+class Kind(StrEnum):
+    BEGIN = "begin"
+    # At most unflushed records are gone.
+    CRASH = "crash"
+    # A truncation, a loss of flushed records, or a recovery by a program that writes no line.
+    LOSS = "loss"
+
+
+class Recovery(NamedTuple):
+    id: int
+    kind: str
+    end_offset: int
+    leader_epoch: int
+
+    def encode(self) -> bytes:
+        """The newline comes first, so that the line does not continue a torn one."""
+        return f"\n{self.id} {self.kind} {self.end_offset} {self.leader_epoch};".encode()
+
+
+def read_recoveries(directory: str) -> list[Recovery]:
+    """Raises OSError, like the functions that add a line."""
+    lines = LINE.findall(read_file(f"{directory}/{RECOVERIES_FILE}") or b"")
+    return [Recovery(int(number), kind.decode(), int(end), int(epoch)) for number, kind, end, epoch in lines]
+
+
+def lost_offset(recoveries: Sequence[Recovery], known_id: int, end_offset: int) -> int | None:
+    """The offset from which crashes have removed the records below `end_offset` since the line with `known_id`.
+
+    None if they have removed none, or if anything else may have.
+    """
+    for number, known in reversed(list(enumerate(recoveries))):
+        if known.id == known_id:
+            below = [
+                each for each in recoveries[number + 1 :] if each.kind != Kind.BEGIN and each.end_offset < end_offset
+            ]
+            return min(each.end_offset for each in below) if {each.kind for each in below} == {Kind.CRASH} else None
+    return None
+
+
+def begin_recoveries(directory: str, leader_epoch: int) -> None:
+    if not read_recoveries(directory):
+        _add(directory, [], Kind.BEGIN, 0, leader_epoch)
+        fsync_directory(directory)
+
+
+class FlushNotes:
+    """The checkpoint lags by up to a minute, so a loss of later records would look like a power cut."""
+
+    # The file of the last note stays open, because to open it would add a tenth to an fsync.
+    _last: tuple[Directory, FileHandle] | None = None
+
+    def note(self, directory: Directory, flushed_offset: int) -> None:
+        try:
+            if (last := self._last) is None or last[0] is not directory:
+                last = self._last = directory, open_to_write(f"{directory.path}/{RECOVERIES_FILE}")
+            os.pwrite(last[1].fd, FLUSHED % flushed_offset, 0)
+        except OSError:
+            self.close()
+
+    def close(self) -> None:
+        self._last = None
+
+
+def note_recovery(directory: str, end_offset: int, latest_epoch: int, *, has_lost_flushed: bool) -> None:
+    if not (known := read_recoveries(directory)):
+        return
+    flushed = (read_file(f"{directory}/{RECOVERIES_FILE}") or b"")[:FLUSHED_BYTES]
+    has_lost_flushed |= flushed.isdigit() and end_offset < int(flushed)
+    if latest_epoch > known[-1].leader_epoch:  # Another program has recovered the log, at an unknown offset.
+        _add(directory, known, Kind.LOSS, 0, latest_epoch + 1)
+    else:
+        _add(directory, known, Kind.LOSS if has_lost_flushed else Kind.CRASH, end_offset, known[-1].leader_epoch + 1)
+
+
+def note_truncation(directory: str, end_offset: int) -> None:
+    if known := read_recoveries(directory):
+        _add(directory, known, Kind.LOSS, end_offset, known[-1].leader_epoch)
+
+
+def _add(directory: str, known: list[Recovery], kind: Kind, end_offset: int, leader_epoch: int) -> None:
+    path = f"{directory}/{RECOVERIES_FILE}"
+    line = Recovery(1 + int.from_bytes(os.urandom(7)), kind, end_offset, leader_epoch).encode()
+    try:
+        if len(known) >= MAX_LINES:
+            replace_file(path, b"".join([FLUSHED % 0, *(each.encode() for each in known[MAX_LINES // 2 :]), line]))
+            return
+        with open(open_file(path, os.O_RDWR | os.O_CREAT), "r+b") as file:
+            file.write(FLUSHED % 0)
+            file.seek(0, os.SEEK_END)
+            file.write(line)
+            file.flush()
+            os.fsync(file.fileno())
+    except OSError as error:
+        if error.errno not in NO_SPACE:
+            raise
+        # A file that lacks a line could make a queue skip jobs.
+        if known:
+            logger.warning("%s: removed, because the disk is full. A queue may need a reset after this recovery", path)
+            os.unlink(path)
+            fsync_directory(directory)

@@ -1,0 +1,189 @@
+"""A queue whose file has reached the disk before its records goes on by itself (guarantee 9.5)."""
+
+import errno
+import os
+import random
+import shutil
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+import kstore
+from kstore.embedded.queues import stored_queue
+from kstore.embedded.queues.stored_queue import read_queue
+from kstore.log import recoveries
+from tests.embedded.logs import fill, first_segment, open_log
+from tests.embedded.queues.jobs import drain
+from tests.marks import amount
+
+
+class Machine(ExitStack):
+    """A crash copies the directory with its open log. A new record is the same as the lost one at its offset."""
+
+    def __init__(self, top, kind):
+        super().__init__()
+        self.top, self.kind, self.lives = top, kind, 0
+        self.start()
+
+    def start(self):
+        path = self.top / str(self.lives)
+        if self.kind == "store":
+            store = self.enter_context(kstore.LogStore.open(path, background=False, clock=kstore.ManualClock()))
+            store.create("log", exist_ok=True)
+            self.log = store.log("log")
+        else:
+            self.log = self.enter_context(open_log(path, shared=self.kind == "shared"))
+
+    def queue(self):
+        log = kstore.Log.open(self.log.path, readonly=True) if self.kind == "readonly" else self.log
+        return self.enter_context(log.queue(path=Path(self.log.path, "jobs.queue")))
+
+    def crash(self, end_offset, *, starts=True):
+        first = self.log._fetch(end_offset, 1)
+        size = first_segment(self.log).stat().st_size if isinstance(first, bytes) else first.position + 9
+        self.lives += 1
+        path = shutil.copytree(Path(self.log.path).parent, self.top / str(self.lives))
+        os.truncate(path / "log-0" / first_segment(self.log).name, size)
+        if starts:
+            self.start()
+        return path
+
+
+@pytest.fixture(params=["owned", "shared", "readonly", "store"])
+def machine(tmp_path, request, monkeypatch):
+    monkeypatch.setattr(stored_queue, "SMALLEST_BYTES", 2000)  # The file is rewritten often, and keeps few checksums.
+    with Machine(tmp_path, request.param) as machine:
+        yield machine
+
+
+@pytest.mark.parametrize("new", [0, 5, 90])
+def test_queue_goes_on_at_the_end_that_the_recovery_has_found(machine, caplog, new):
+    fill(machine.log, 100)
+    for job in (queue := machine.queue()):
+        job.reject() if job.offset in (7, 70) else job.accept()
+    machine.crash(37)
+    fill(machine.log, new)
+    queue = machine.queue()
+    assert (queue.counts()[:4], [job.offset for job in queue.failed()]) == ((new, 0, 0, 1), [7])
+    assert drain(queue) == list(range(37, 37 + new))
+    assert caplog.text.count("goes on at offset 37, not 100") == 1
+
+
+@pytest.mark.parametrize("seed", range(amount(2, long=50)))
+def test_each_record_is_one_job_through_kills_and_power_cuts(machine, seed):
+    chance, done = random.Random(seed), 0
+    machine.queue()
+    for _ in range(12):
+        fill(machine.log, chance.randrange(40))
+        if chance.random() < 0.6:
+            assert drain(machine.queue()) == list(range(done, machine.log.end_offset))
+            done = machine.log.end_offset
+        end_offset = chance.choice(
+            [machine.log.end_offset, chance.randint(machine.log.flushed_offset, machine.log.end_offset)]
+        )
+        machine.crash(end_offset)
+        done = min(done, end_offset)
+
+
+def test_readonly_worker_waits_for_the_writer(tmp_path, caplog):
+    with Machine(tmp_path, "readonly") as machine:
+        fill(machine.log, 10)
+        drain(machine.queue())
+        path = machine.crash(4, starts=False)
+        with kstore.Log.open(path, readonly=True).queue(path=path / "log-0/jobs.queue") as queue:
+            assert (queue.take(timeout_s=0), "It goes on when a writer" in caplog.text) == (None, True)
+            machine.start()
+            fill(machine.log, 8)
+            assert drain(queue) + drain(queue) == list(range(4, 12))
+
+
+def test_worker_and_monitor_that_have_opened_before_the_recovery(tmp_path):
+    with Machine(tmp_path, "readonly") as machine:
+        fill(machine.log, 10)
+        drain(machine.queue())
+        path = machine.crash(4, starts=False)
+        log = kstore.Log.open(path, readonly=True)
+        with log.queue(path=path / "log-0/jobs.queue") as queue, log.queue(path=queue.path) as monitor:
+            machine.start()
+            fill(machine.log, 8)
+            assert read_queue(queue.path, log).without_lost_records().deliveries.end_offset == 4
+            assert (monitor.counts().waiting, drain(queue)) == (8, list(range(4, 12)))
+
+
+@pytest.mark.parametrize("kind", ["owned", "shared", "store"])
+def test_loss_of_records_that_are_flushed_and_in_no_checkpoint_is_an_error(tmp_path, kind):
+    with Machine(tmp_path, kind) as machine:
+        fill(machine.log, 10)
+        drain(machine.queue())
+        machine.log.flush()
+        machine.crash(9)
+        with pytest.raises(kstore.QueueError, match="kstore log reset"):
+            machine.queue().take(timeout_s=0)
+
+
+def test_recovery_on_a_full_disk_leaves_no_list_that_lacks_it(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise OSError(errno.ENOSPC, "full")
+
+    with Machine(tmp_path, "owned") as machine:
+        fill(machine.log, 10)
+        drain(machine.queue())
+        monkeypatch.setattr(recoveries, "open_file", refuse)
+        machine.crash(4)
+        assert recoveries.read_recoveries(machine.log.path) == []
+
+
+def lose_flushed_records(machine):
+    machine.close()
+    os.truncate(first_segment(machine.log), 300)
+    machine.start()
+
+
+def truncate_and_crash(machine):
+    machine.crash(machine.log.truncate_to(4))
+
+
+def restore_backup(machine):
+    queue = Path(machine.log.path, "jobs.queue").read_bytes()
+    path = machine.crash(4, starts=False)
+    (path / "log-0/.kstore_recoveries").unlink()
+    machine.start()
+    Path(machine.log.path, "jobs.queue").write_bytes(queue)
+
+
+def recover_with_an_earlier_release(machine):
+    lines = Path(machine.log.path, ".kstore_recoveries").read_bytes()
+    machine.crash(4)
+    fill(machine.log, 2)
+    Path(machine.log.path, ".kstore_recoveries").write_bytes(lines)
+    machine.crash(6)
+
+
+@pytest.mark.parametrize(
+    "loss", [lose_flushed_records, truncate_and_crash, restore_backup, recover_with_an_earlier_release]
+)
+def test_other_losses_keep_their_error(tmp_path, loss):
+    with Machine(tmp_path, "owned") as machine:
+        fill(machine.log, 10)
+        drain(machine.queue())
+        loss(machine)
+        with pytest.raises(kstore.QueueError, match=r"`kstore log reset \S+/log-0 jobs --to \d --execute`"):
+            machine.queue().take(timeout_s=0)
+
+
+def test_cursor_keeps_its_error(tmp_path):
+    with Machine(tmp_path, "shared") as machine:
+        fill(machine.log, 10)
+        machine.log.cursor("reader").reset(10)
+        machine.crash(4)
+        with pytest.raises(kstore.CursorError):
+            machine.log.cursor("reader").read()
+
+
+def test_list_of_recoveries_stays_short(tmp_path, monkeypatch):
+    monkeypatch.setattr(recoveries, "MAX_LINES", 4)
+    with Machine(tmp_path, "owned") as machine:
+        for _ in range(9):
+            machine.crash(0)
+        assert 2 <= len(recoveries.read_recoveries(machine.log.path)) <= 4
