@@ -47,7 +47,24 @@ kstore log backup jobs /backup/jobs && restic backup /backup/jobs
 QUEUES_EXAMPLES = """
 kstore log queues jobs                          the queues in a directory
 kstore log queues jobs --failed                 their failed jobs, with the errors
+kstore log queues jobs --delayed                the jobs that wait for their time or for a retry
 kstore log queues jobs --file mailer.queue      a queue that was opened with path=
+"""
+
+RETRY_EXAMPLES = """
+kstore log retry jobs mailer 17 42              says what it would do
+kstore log retry jobs mailer --failed --execute
+"""
+
+DISCARD_EXAMPLES = """
+kstore log discard jobs mailer 17 --execute            a failed or a delayed job
+kstore log discard jobs mailer --failed --execute      lets delete_finished free their records
+kstore log discard jobs ./mailer.queue --deleted       a queue that was opened with path=
+"""
+
+RESET_EXAMPLES = """
+kstore log reset jobs mailer --to 1042
+kstore log reset jobs mailer --to start --execute      runs all jobs of the log again
 """
 
 
@@ -170,8 +187,32 @@ def add_queues(group: Commands) -> None:
     )
     queues.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
     queues.add_argument("--file", action="append", default=[], help="a queue's file elsewhere; may be repeated")
-    queues.add_argument("--failed", action="store_true", help="list the failed jobs instead")
+    views = queues.add_mutually_exclusive_group()
+    views.add_argument("--failed", action="store_true", help="list the failed jobs instead")
+    views.add_argument("--delayed", action="store_true", help="list the delayed jobs instead")
     add_json(queues)
+    retry = add_queue_change(group, "retry", "run failed jobs of a queue again", RETRY_EXAMPLES)
+    discard = add_queue_change(group, "discard", "give up failed or delayed jobs of a queue", DISCARD_EXAMPLES)
+    for parser in (retry, discard):
+        parser.add_argument("offsets", nargs="*", metavar="OFFSET", type=integer(0), help="the jobs")
+        parser.add_argument("--failed", action="store_true", help="all failed jobs")
+    discard.add_argument("--deleted", action="store_true", help="all jobs whose records are gone")
+    reset = add_queue_change(group, "reset", "make the records from an offset on new jobs", RESET_EXAMPLES)
+    reset.add_argument("--to", required=True, metavar="OFFSET", type=offset_or_start, help="an offset, or start")
+
+
+def add_queue_change(group: Commands, verb: str, summary: str, examples: str) -> argparse.ArgumentParser:
+    description = "Says what it will do, and does that with --execute. Writers and workers may go on."
+    parser = add_command(group, verb, run_queue_change, summary=summary, description=description, examples=examples)
+    parser.set_defaults(change=verb, deleted=False)
+    parser.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
+    parser.add_argument("queue", metavar="QUEUE", help="the name of a queue, or its file with a slash")
+    parser.add_argument("--execute", action="store_true", help="make the change")
+    return parser
+
+
+def offset_or_start(text: str) -> int | None:
+    return None if text == "start" else integer(0)(text)
 
 
 def offset_range(text: str) -> tuple[int, int]:
@@ -250,12 +291,33 @@ def run_backup(options: argparse.Namespace) -> int:
 
 
 def run_queues(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.queues import show_queues
+    from kstore.cli.logs.queues import View, show_queues
 
+    view = View.FAILED if options.failed else View.DELAYED if options.delayed else View.COUNTS
     try:
-        is_sound = show_queues(options.path, options.file, failed=options.failed, as_json=options.json)
+        is_sound = show_queues(options.path, options.file, view, as_json=options.json)
     except BrokenPipeError:
         raise
     except OSError as error:
         raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
     return 0 if is_sound else FAILED
+
+
+def run_queue_change(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.queue_changes import QueueChange
+
+    if options.change != "reset" and bool(options.offsets) + options.failed + options.deleted != 1:
+        raise UsageError(f"name the jobs by offsets, or with --failed{' or --deleted' * (options.change == 'discard')}")
+    try:
+        change = QueueChange(options.path, options.queue, executes=options.execute)
+        if options.change == "reset":
+            change.reset(options.to)
+        elif options.deleted:
+            change.discard_deleted()
+        else:
+            (change.retry if options.change == "retry" else change.discard)(sorted(set(options.offsets)) or None)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
+    return 0
