@@ -103,7 +103,7 @@ test-python: ## the tests of the library, the fixtures and TLS on the newest Pyt
 .PHONY: roll-test
 roll-test: peers ## a cluster under load from an earlier release to this code and back: FROM=its built checkout
 	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
-	FROM=$(FROM) $(BIN)/pytest -q -s tests/promises/roll.py
+	FROM=$(FROM) $(BIN)/pytest -q -s tests/promises/roll.py tests/promises/share.py
 
 ### Long searches
 
@@ -236,6 +236,11 @@ bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
 	$(BIN)/pytest benchmarks -o python_files='bench_$(or $(ONLY),*).py' -p no:cacheprovider --benchmark-only --benchmark-autosave \
 	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
 	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
+
+.PHONY: bench-release
+bench-release: $(VENV)/.bench ## the library beside an earlier release: FROM=its built checkout
+	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
+	$(BIN)/python -m benchmarks.library_releases $(FROM) $(ONLY)
 
 # Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
 # compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.

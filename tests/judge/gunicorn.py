@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 ROOT = Path(__file__).parents[2]
 
@@ -34,12 +34,12 @@ class Gunicorn(NamedTuple):
 
 
 @contextmanager
-def gunicorn(*arguments: str, environment: dict[str, str]) -> Iterator[Gunicorn]:
+def gunicorn(*arguments: str, environment: dict[str, str], stderr: IO[str] | None = None) -> Iterator[Gunicorn]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port, descriptor = listener.getsockname()[1], listener.fileno()
         options = ["--workers=4", "--log-level=warning", "--no-control-socket", f"--bind=fd://{descriptor}"]
         command = [sys.executable, "-m", "gunicorn", *options, *arguments]
-        server = subprocess.Popen(command, cwd=ROOT, env=os.environ | environment, pass_fds=[descriptor])
+        server = subprocess.Popen(command, cwd=ROOT, env=os.environ | environment, pass_fds=[descriptor], stderr=stderr)
     with server:
         try:
             yield Gunicorn(server.pid, port)
