@@ -48,8 +48,6 @@ logger = logging.getLogger(__name__)
 # (FetchRequest.java).
 CONSUMER = -1
 DEBUGGING_CONSUMER = -2
-# The fetch offset with which the controller asks a replica only for the end of an epoch.
-BEYOND_LOG_END = 2**62
 
 # Besides its batch, an append may write a leader epoch and an entry of the transaction index.
 COORDINATOR_LOAN_BYTES = 16 * 1024

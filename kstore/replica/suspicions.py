@@ -6,8 +6,8 @@ The partition pauses until the leader has answered. A kstore leader checks the s
 from kstore._native.batches.batch import RecordBatch
 from kstore.errors import TopicAuthorizationError
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
-from kstore.replica.copy_reads import CHECK_RACK, begins_with, read_request, result_in
-from kstore.replica.partition import BEYOND_LOG_END, Partition
+from kstore.replica.partition import Partition
+from kstore.replica.peer_questions import BEYOND_LOG_END, CHECK_RACK, begins_with, read_request, result_in
 
 
 class Suspicion:

@@ -4,15 +4,8 @@ The coordinator has sent them again on a later connection, so the producer may h
 transaction version 2 a late marker would end that one. A kstore coordinator numbers its connections in the client id.
 """
 
-import re
-
 from kstore.errors import NotLeaderOrFollowerError
-
-_CLIENT_ID = r"broker-(\d{1,10})-transactions-(\d{1,19})-(\d{1,19})"
-
-
-def client_id_of(broker_id: int, broker_epoch: int, number: int) -> str:
-    return f"broker-{broker_id}-transactions-{broker_epoch}-{number}"
+from kstore.replica.peer_questions import MARKER_CLIENT
 
 
 class MarkerConnections:
@@ -22,7 +15,7 @@ class MarkerConnections:
 
     def refusal(self, client_id: str | None) -> NotLeaderOrFollowerError | None:
         """Notes the connection of a request. Returns the error for its markers if it is not the latest."""
-        found = re.fullmatch(_CLIENT_ID, client_id or "")
+        found = MARKER_CLIENT.fullmatch(client_id or "")
         if found is None:
             return None
         broker_id, broker_epoch, number = map(int, found.groups())

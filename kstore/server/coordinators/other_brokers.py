@@ -12,7 +12,7 @@ from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableE
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
-from kstore.server.coordinators.marker_connections import client_id_of
+from kstore.replica.peer_questions import marker_client_id
 from kstore.server.replication.member import Member
 from kstore.server.replication.peers import NewClient
 
@@ -110,7 +110,7 @@ class OtherBrokers:
         if known is None or known.endpoint != endpoint:
             if known is not None:
                 known.client.close()
-            client_id = client_id_of(self._node_id, self._cluster.broker_epoch, next(self._link_numbers))
+            client_id = marker_client_id(self._node_id, self._cluster.broker_epoch, next(self._link_numbers))
             known = self._clients[purpose] = Link(endpoint, self._new_client(broker_id, endpoint, client_id))
         loop, timeout_ms = asyncio.get_running_loop(), self._timeouts_ms.get(purpose, FIRST_TIMEOUT_MS)
         began_s = loop.time()

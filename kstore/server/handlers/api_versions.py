@@ -20,9 +20,9 @@ from kstore.errors import (
 )
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from kstore.replica.peer_questions import WATCHDOG_CLIENT
 from kstore.server.apis import APIS, Served
 from kstore.server.context import Context
-from kstore.server.requests.hung_disks import WATCHDOG_CLIENT
 from kstore.server.responses.respond import respond
 
 # librdkafka uses compression only if version 0 of Produce is in the range (KAFKA-18659).

@@ -23,8 +23,8 @@ from kstore.errors import (
 )
 from kstore.log.segment.damaged_range import AwaitsRepairError, UnjudgedGapError
 from kstore.log.segment.page_cache_warmup import Warmup
-from kstore.replica.copy_reads import CHECK_RACK, READ_RACK
-from kstore.replica.partition import BEYOND_LOG_END, Partition
+from kstore.replica.partition import Partition
+from kstore.replica.peer_questions import BEYOND_LOG_END, CHECK_RACK, READ_RACK
 from kstore.replica.read_replica import SELECTORS, Selector
 from kstore.replica.throttle import is_listed
 from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
@@ -186,7 +186,7 @@ class FetchHandler(FetchHandlerCore):
 
 
 class CopyReads:
-    """Prepares the reads of `replica/copy_reads.py`. As a follower's, they need no Read and have no quota."""
+    """Prepares the reads of `replica/peer_questions.py`. As a follower's, they need no Read and have no quota."""
 
     is_for_broker = True
 

@@ -18,6 +18,7 @@ from kstore.errors import NONE, BrokerUnreachableError, InvalidRequestError, Ses
 from kstore.isolation import isolated
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.replica.peer_questions import WATCHDOG_CLIENT
 from kstore.replica.stalls import HANDOVER_MS, TICK_MS, DiskState, should_leave
 from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.context import Context
@@ -27,7 +28,6 @@ from kstore.server.hangs.watchdog_thread import WatchdogThread
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.network.listener import Listeners
 from kstore.server.replication.peers import client_to
-from kstore.server.requests.hung_disks import WATCHDOG_CLIENT
 
 log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)

@@ -6,7 +6,7 @@ from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, CorruptRecordError, InvalidRequestError, KstoreError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.protocol.messages.fetch import FetchResponse
-from kstore.replica.copy_reads import (
+from kstore.replica.peer_questions import (
     CHECK_RACK,
     FETCH_VERSION,
     READ_RACK,

@@ -18,7 +18,7 @@ from kstore.log.cleaner.confirmations import Question
 from kstore.model import TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.replica.partition import BEYOND_LOG_END
+from kstore.replica.peer_questions import has_records_below
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -160,15 +160,8 @@ class TombstoneGuard:
 def _request(polls: list[Poll]) -> FetchRequest:
     topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
     for poll in polls:
-        topics.setdefault(poll.topic_id, []).append(
-            FetchRequest.FetchPartition(
-                partition=poll.question.log.topic_partition.partition,
-                current_leader_epoch=poll.leader_epoch,
-                fetch_offset=BEYOND_LOG_END,
-                last_fetched_epoch=0,
-                log_start_offset=poll.question.offset,
-            )
-        )
+        index, offset = poll.question.log.topic_partition.partition, poll.question.offset
+        topics.setdefault(poll.topic_id, []).append(has_records_below(index, poll.leader_epoch, offset))
     return FetchRequest(topics=[FetchRequest.FetchTopic(topic_id=id, partitions=parts) for id, parts in topics.items()])
 
 

@@ -12,9 +12,6 @@ from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.replica.stalls import DiskState, LoopState, Standing, should_hand_over
 
-# The client id with which a watchdog asks whether another broker responds.
-WATCHDOG_CLIENT = "kstore-watchdog"
-
 
 class HungDisks:
     def __init__(self, replicas: ReplicaManager) -> None:

@@ -32,7 +32,7 @@ from kstore.protocol.messages.list_transactions import ListTransactionsRequest
 from kstore.protocol.messages.transaction_records import TransactionLogValue
 from kstore.protocol.messages.txn_offset_commit import TxnOffsetCommitRequest
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from kstore.server.coordinators.marker_connections import client_id_of
+from kstore.replica.peer_questions import marker_client_id
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.metrics.transaction_metrics import partition_transactions
 from tests.fix_broker import batch, produce_request
@@ -273,7 +273,7 @@ def test_marker_on_an_abandoned_connection_does_not_end_the_next_transaction(cli
     def send_abort_marker(connection_number):
         topics = [WriteTxnMarkersRequest.WritableTxnMarkerTopic(name="orders", partition_indexes=[0])]
         marker = WriteTxnMarkersRequest.WritableTxnMarker(producer_id=producer.id, topics=topics)
-        client.client_id = client_id_of(2, 30, connection_number)
+        client.client_id = marker_client_id(2, 30, connection_number)
         return client.ask(WriteTxnMarkersRequest(markers=[marker]), 1).markers[0].topics[0].partitions[0].error_code
 
     producer = TransactionalProducer(client)

@@ -24,7 +24,8 @@ from kstore.errors import (
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED, TopicPartition
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
-from kstore.replica.partition import BEYOND_LOG_END, DEBUGGING_CONSUMER
+from kstore.replica.partition import DEBUGGING_CONSUMER
+from kstore.replica.peer_questions import end_of_epoch
 from kstore.server.replication.peers import NewClient
 
 log = logging.getLogger(__name__)
@@ -174,11 +175,7 @@ async def _list_offsets(
 def _fetch_request(queries: Mapping[TopicPartition, LogEndQuery], epochs: Mapping[TopicPartition, int]) -> FetchRequest:
     topics: dict[bytes, list[FetchRequest.FetchPartition]] = {}
     for key, epoch in epochs.items():
-        topics.setdefault(queries[key].topic_id, []).append(
-            FetchRequest.FetchPartition(
-                partition=key.partition, fetch_offset=BEYOND_LOG_END, last_fetched_epoch=epoch, partition_max_bytes=1
-            )
-        )
+        topics.setdefault(queries[key].topic_id, []).append(end_of_epoch(key.partition, epoch))
     return FetchRequest(
         max_wait_ms=0,
         min_bytes=0,

@@ -1,8 +1,20 @@
-"""Reads from another replica that are no part of replication: for a repair, and to question odd batches.
+"""The private questions between brokers. Kafka's requests carry them, so Kafka and earlier releases answer too.
 
-Each is a consumer's Fetch, which leaders and followers of Kafka answer too, up to their high watermark (KIP-392). The
-rack tells a kstore broker its purpose.
+Rolling upgrades depend on each mark: add one, and change none.
+
+    question                        request       mark                          Kafka               kstore also
+    the records at an offset        Fetch         rack READ_RACK                reads (KIP-392)     fails at damage
+    the same, checked               Fetch         rack CHECK_RACK               reads               checks the segment
+    the end of an epoch             Fetch         offset BEYOND_LOG_END         names a divergence  needs no Read
+    do you have these tombstones?   Fetch         the same, and a log start     its high watermark  flushes up to there
+    do your disks work?             ApiVersions   client id WATCHDOG_CLIENT     always responds     may give an error
+    is this my latest connection?   markers       `marker_client_id`            takes all           refuses old ones
+
+The repair and `suspicions` ask the first two. The controller's `log_end_query` and `suspicions` ask the third, and
+`tombstone_guard`, `watchdog` and `other_brokers` the rest. A Fetch is a consumer's, which followers answer too.
 """
+
+import re
 
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch, iter_batches
 from kstore._native.checks.sound_part import sound_part
@@ -17,6 +29,29 @@ READ_RACK = ".kstore-read"
 # The read also fails until the segment has been checked.
 CHECK_RACK = ".kstore-check"
 MAX_BYTES = 1 << 20
+BEYOND_LOG_END = 2**62
+WATCHDOG_CLIENT = "kstore-watchdog"
+MARKER_CLIENT = re.compile(r"broker-(\d{1,10})-transactions-(\d{1,19})-(\d{1,19})")
+
+
+def marker_client_id(broker_id: int, broker_epoch: int, number: int) -> str:
+    return f"broker-{broker_id}-transactions-{broker_epoch}-{number}"
+
+
+def end_of_epoch(index: int, epoch: int) -> "FetchRequest.FetchPartition":
+    return FetchRequest.FetchPartition(
+        partition=index, fetch_offset=BEYOND_LOG_END, last_fetched_epoch=epoch, partition_max_bytes=1
+    )
+
+
+def has_records_below(index: int, leader_epoch: int, offset: int) -> "FetchRequest.FetchPartition":
+    return FetchRequest.FetchPartition(
+        partition=index,
+        current_leader_epoch=leader_epoch,
+        fetch_offset=BEYOND_LOG_END,
+        last_fetched_epoch=0,
+        log_start_offset=offset,
+    )
 
 
 def read_request(
