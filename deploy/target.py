@@ -13,7 +13,7 @@ from pathlib import Path
 from deploy.interpreters import Interpreter
 
 ARCHITECTURES = ("x86_64", "aarch64")
-GLIBC = "2.28"  # of wheels for the other architecture: Debian 10, Ubuntu 20.04, RHEL 8
+GLIBC = "2.28"  # the newest that a wheel may need: Debian 10, Ubuntu 20.04, RHEL 8
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@
 
 The machine's own compiler builds for its own architecture. `zig cc` (package ziglang) builds for the other one, because
 it contains glibc for every architecture. auditwheel finds the oldest glibc that a wheel works with, and names the wheel
-after it (manylinux_2_26_x86_64).
+after it (manylinux_2_26_x86_64). It refuses a wheel that needs a newer one than 2.28.
 
 `build/wheels` has the tools, one environment for each Python, and the source. The source is unpacked from an sdist, so
 that no file of an earlier build gets into a wheel.
@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from deploy.interpreters import Interpreter, UnusableError, find_interpreters, inspect
-from deploy.target import ARCHITECTURES, Target
+from deploy.target import ARCHITECTURES, GLIBC, Target
 
 ROOT = Path(__file__).resolve().parents[1]
 WORK = ROOT / "build/wheels"
@@ -133,8 +133,9 @@ def build_wheel(interpreter: Interpreter, target: Target, source: Path) -> Path:
     variables["DIST_EXTRA_CONFIG"] = str(settings)
     wheel = call_backend(python_of(environment), source, "build_wheel", unchecked, **variables)
     path = f"{TOOLS / 'bin'}:{os.environ['PATH']}"  # auditwheel looks for patchelf there
-    command: list[str | Path] = [TOOLS / "bin/auditwheel", "repair", "--wheel-dir", DIST, wheel]
-    run(command, f"auditwheel refuses {wheel.name}", PATH=path)
+    policy = f"manylinux_{GLIBC.replace('.', '_')}_{target.architecture}"
+    command: list[str | Path] = [TOOLS / "bin/auditwheel", "repair", "--plat", policy, "--wheel-dir", DIST, wheel]
+    run(command, f"auditwheel refuses {wheel.name}, which has to work with glibc {GLIBC}", PATH=path)
     wheel.unlink()
     return next(DIST.glob(pattern))
 

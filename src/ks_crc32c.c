@@ -49,7 +49,14 @@ uint32_t ks_crc32c_by_table(uint32_t before, const uint8_t *p, size_t size) {
 #include <nmmintrin.h>
 #include <wmmintrin.h>
 
-#define WITH_INSTRUCTIONS __attribute__((target("sse4.2")))
+/* For clang from version 14 on the instruction is a feature of its own, which earlier versions do not know.
+ */
+#if defined(__clang__) && __clang_major__ >= 14
+#define FEATURES "sse4.2,crc32"
+#else
+#define FEATURES "sse4.2"
+#endif
+#define WITH_INSTRUCTIONS __attribute__((target(FEATURES)))
 #define ADD_WORD _mm_crc32_u64
 #define ADD_HALF _mm_crc32_u32
 #define ADD_BYTE _mm_crc32_u8
@@ -61,7 +68,7 @@ bool ks_crc32c_has_instructions(void) {
 
 #elif defined(__aarch64__) && defined(__AARCH64EL__)
 
-#include <sys/auxv.h>
+#include "ks_system.h"
 
 /* Older versions of clang declare the functions of arm_acle.h only if the whole file may use them. */
 #if defined(__clang__)
@@ -79,7 +86,7 @@ bool ks_crc32c_has_instructions(void) {
 typedef uint32_t crc_register;
 
 bool ks_crc32c_has_instructions(void) {
-    return getauxval(AT_HWCAP) & HWCAP_CRC32; /* reads memory, without a system call */
+    return KS_HAS_ARM_CRC;
 }
 
 #else
@@ -116,7 +123,7 @@ WITH_INSTRUCTIONS static uint32_t by_instructions(uint32_t before, const uint8_t
 #endif
 
 #if defined(__x86_64__)
-#define WITH_MULTIPLICATION __attribute__((target("sse4.2,pclmul")))
+#define WITH_MULTIPLICATION __attribute__((target(FEATURES ",pclmul")))
 
 enum { STRIPE = 168 };
 /* x^(8 * n - 33) modulo the polynomial. The product of a CRC with it stands for that CRC after n zero bytes.

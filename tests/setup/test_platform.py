@@ -1,5 +1,6 @@
-"""The message of setup.py on other systems than Linux."""
+"""The systems that kstore is built for."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -7,10 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from deploy.target import GLIBC
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.parametrize("platform", ["darwin", "win32"])
+@pytest.mark.parametrize("platform", ["freebsd14", "win32"])
 def test_setup_names_linux_and_the_image_before_anything_else_fails(platform: str, tmp_path: Path) -> None:
     shutil.copy(ROOT / "setup.py", tmp_path)
     program = f"import sys; sys.platform = {platform!r}; exec(open('setup.py').read())"
@@ -18,5 +21,11 @@ def test_setup_names_linux_and_the_image_before_anything_else_fails(platform: st
     command = [sys.executable, "-I", "-S", "-c", program]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     assert done.returncode == 1
-    assert done.stderr.startswith("kstore needs Linux.")
+    assert done.stderr.startswith("kstore needs Linux or macOS. On Windows, use WSL")
     assert "docker build -t kstore ." in done.stderr
+
+
+def test_no_module_needs_a_newer_glibc_than_the_wheels_name() -> None:
+    modules = ROOT.glob("kstore/_native/**/*.so")
+    needs = {int(minor) for module in modules for minor in re.findall(rb"GLIBC_2\.(\d+)", module.read_bytes())}
+    assert max(needs) <= int(GLIBC.removeprefix("2."))

@@ -21,6 +21,7 @@ from deploy.bundle import bundle
 from deploy.lab.lab import choose_releases
 from deploy.target import ARCHITECTURES
 from deploy.wheels import build, parse_arguments
+from tests.docs.test_readme import blocks, commands
 from tests.judge.kstore import KstoreServer
 from tests.setup.emulation import emulated_python
 
@@ -115,6 +116,22 @@ def test_bundle_of_the_other_architecture_runs_under_qemu(tmp_path: Path) -> Non
         script.write_text(f'#!/bin/sh\ncd {environment} && exec {shlex.join([*python, "-S", "-c", code])} "$@"\n')
         script.chmod(0o755)
     check_broker(environment, tmp_path / "data", version_of(wheel))
+    check_readme(environment, python, tmp_path)
+
+
+def check_readme(environment: Path, python: list[str], directory: Path) -> None:
+    """Its first examples: the commands, the library and the test."""
+    pure = ["--platform", "any", "--only-binary", ":all:", "--target", str(environment)]
+    subprocess.run([sys.executable, "-m", "pip", "install", "--quiet", *pure, "pytest"], check=True)
+    with InstalledServer(environment, directory / "readme") as server:
+        for command, shown in commands(blocks("console")[0]):
+            variables = isolated(environment) | {"KSTORE_BOOTSTRAP_SERVER": server.bootstrap}
+            output = subprocess.check_output(["/bin/sh", "-c", command], env=variables, stderr=subprocess.STDOUT)
+            assert output.decode() == shown
+    library, test = blocks("python")[:2]
+    (directory / "test_order.py").write_text(test)
+    for words in (["-c", library], ["-m", "pytest", "-q", "test_order.py"]):
+        subprocess.run([*python, "-S", *words], cwd=directory, env={"PYTHONPATH": str(environment)}, check=True)
 
 
 @pytest.mark.parametrize("architecture", ARCHITECTURES)
