@@ -1,5 +1,6 @@
 """Builds the C core (one static library) and the Cython modules that link it.
 
+KSTORE_PORTABLE=1  the form in plain POSIX, which macOS always gets (docs/macos.md)
 KSTORE_STRICT=1    warnings are errors in our own C (set by the Makefile, not for users' compilers)
 KSTORE_SANITIZE=1  AddressSanitizer and UBSan in C and Cython (`make sanitize`)
 KSTORE_PROFILE=1   keep frame pointers, for perf
@@ -8,12 +9,14 @@ KSTORE_UNOPTIMIZED=1  -O0, for the fastest build (the simulator's mutants)
 
 import sys
 
-# This comes before the other imports, because they may fail too, for example in the old Python of macOS.
-if sys.platform != "linux":
+# This comes before the other imports, because they may fail too.
+if sys.platform not in ("linux", "darwin"):
     sys.exit(
-        "kstore needs Linux. On macOS and Windows, use its container image: run `docker build -t kstore .` in a clone, "
-        "and then `docker run -p 9092:9092 kstore` (docs/container.md)."
+        "kstore needs Linux or macOS. On Windows, use WSL or the container image: run `docker build -t kstore .` in a "
+        "clone, and then `docker run -p 9092:9092 kstore` (docs/container.md)."
     )
+if sys.version_info < (3, 11):  # noqa: UP036 - such as the Python that comes with macOS
+    sys.exit("kstore needs Python 3.11 or newer, not " + sys.version.split()[0])
 
 import gc
 import os
@@ -37,7 +40,8 @@ ARCHIVED_COMMIT = "$Format:%H %ct %f$"  # `git archive` writes the commit here (
 PACKAGED = ("kstore", "src", "setup.py", "pyproject.toml")
 VERSION_FILE = ROOT / "kstore/_version.py"
 
-CORES = len(os.sched_getaffinity(0))
+CORES = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+PORTABLE = sys.platform != "linux" or os.environ.get("KSTORE_PORTABLE") == "1"
 STRICT = os.environ.get("KSTORE_STRICT") == "1"
 SANITIZE = os.environ.get("KSTORE_SANITIZE") == "1"
 PROFILE = os.environ.get("KSTORE_PROFILE") == "1"
@@ -52,16 +56,20 @@ if UNOPTIMIZED:
 if PROFILE:
     optimize += ["-g", "-fno-omit-frame-pointer"]
 sanitizers = ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"] if SANITIZE else []
-core_flags = ["-std=c11", "-D_GNU_SOURCE", "-fPIC", "-fvisibility=hidden", *optimize, *sanitizers]
+system = ["-D_GNU_SOURCE", f"-DKS_PORTABLE={int(PORTABLE)}"]
+core_flags = ["-std=c11", *system, "-fPIC", "-fvisibility=hidden", *optimize, *sanitizers]
 if STRICT:
     core_flags += ["-Wall", "-Wextra", "-Wconversion", "-Werror"]
 # Most of the time goes into short calls of libpython, which -fno-plt makes direct.
-module_flags = ["-D_GNU_SOURCE", "-fno-plt", *optimize, *sanitizers]
+module_flags = [*system, *(["-fno-plt"] if sys.platform == "linux" else []), *optimize, *sanitizers]
 # These save the compiler's time and change no code: no garbage collection below 512 MiB, and no analysis for warnings.
 QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=524288", *([] if STRICT else ["-Wno-all"])]
 
 core_sources = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "src").glob("*.c"))
 core_headers = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "src").glob("*.h"))
+# Everything depends on this file, so that a change of KSTORE_PORTABLE compiles it again.
+FORM_FILE = "build/form"
+core_headers.append(FORM_FILE)
 
 
 def git(*arguments: str) -> str:
@@ -103,14 +111,15 @@ def find_version() -> str:
     return written[1] if written else UNKNOWN_COMMIT
 
 
-def write_version(version: str) -> None:
-    text = f'__version__ = "{version}"\n'
-    if not VERSION_FILE.exists() or VERSION_FILE.read_text() != text:
-        VERSION_FILE.write_text(text)
+def write_if_changed(file: Path, text: str) -> None:
+    if not file.exists() or file.read_text() != text:
+        file.parent.mkdir(exist_ok=True)
+        file.write_text(text)
 
 
 class BuildCore(build_clib):
     def run(self) -> None:
+        write_if_changed(ROOT / FORM_FILE, " ".join(system))
         # `ar` would keep the object of a source file that was removed.
         Path(self.build_clib, "libkstore_core.a").unlink(missing_ok=True)
         super().run()
@@ -224,7 +233,7 @@ helpers = [SHARED_HELPERS.replace(".", "/") + ".c"] if SHARED_HELPERS else []  #
 # Cython's worker processes may import this file again.
 if __name__ == "__main__":
     version = find_version()
-    write_version(version)
+    write_if_changed(VERSION_FILE, f'__version__ = "{version}"\n')
 
     setup(
         version=version,

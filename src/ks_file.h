@@ -13,10 +13,6 @@
  * into the cache. 1 if it is one, 0 if not, or -errno. */
 int64_t ks_file_check_cache(int fd);
 
-/* Opens a file that is there: the descriptor, -errno, or KS_ENOTCACHED when a directory or inode on the way
- * to it would have to be read from the disk; a kernel before 5.12 cannot tell and gets that answer always. */
-int64_t ks_file_open_cached(const char *path, int flags);
-
 /* Writes all of it at `position`. On failure the file is cut back to `position` (half a batch must not stay
  * behind on a full disk) and -errno returned; else `size`. */
 int64_t ks_file_append(int fd, const uint8_t *data, size_t size, int64_t position);
@@ -37,27 +33,12 @@ int64_t ks_file_send(int socket, int fd, int64_t position, int64_t size);
 enum { KS_CACHE_PROBE_STEP = 128 * 1024 };
 int64_t ks_file_is_cached(int fd, int64_t position, int64_t size);
 
-/* fdatasync. A failed one is not repeated: the kernel may have dropped the pages. One that was interrupted
- * is. */
-int64_t ks_file_sync(int fd);
-
 /* True if nothing has this name. */
 bool ks_file_is_missing(const char *path);
-
-/* Starts to write the dirty pages of a range, or with `wait` waits for the started ones. Size 0 means all.
- * Only a call that waits takes the report of a lost page from the next fsync. */
-int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bool wait);
 
 /* Brings the last page and the inode of a file with `size` bytes into memory. */
 void ks_file_warm_end(int fd, int64_t size);
 
 int64_t ks_file_truncate(int fd, int64_t size);
-
-/* Reserves blocks for `size` bytes without changing the file's length. File systems that cannot are forgiven.
- */
-int64_t ks_file_preallocate(int fd, int64_t size);
-
-/* The inode number of the file at the absolute `path`, or that of `fd` if the path is empty; or -errno. */
-int64_t ks_file_inode(int fd, const char *path);
 
 #endif

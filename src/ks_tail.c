@@ -9,6 +9,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "ks_system.h"
+
 #include "ks_batch.h"
 #include "ks_file.h"
 
@@ -32,7 +34,7 @@ int64_t ks_tail_prepare(int fd) {
         return -errno;
     /* mmap would write the access time, and hold the lock of all mappings while that waits for the disk. */
     int flags = fcntl(fd, F_GETFL);
-    return flags < 0 || fcntl(fd, F_SETFL, flags | O_NOATIME) != 0 ? -errno : KS_OK;
+    return flags < 0 || fcntl(fd, F_SETFL, flags | KS_NO_ACCESS_TIME) != 0 ? -errno : KS_OK;
 }
 
 void ks_tail_unmap(ks_tail *tail) {

@@ -176,3 +176,34 @@ def test_only_the_choice_of_the_back_end_knows_a_back_end(source: Path) -> None:
         assert packages <= {own.removeprefix(BACKENDS).split(".")[0], "in_cluster", "choice"}
     if not own.startswith((BACKENDS, "kstore.server.config.")):
         assert "zookeeper_connect" not in source.read_text(), "ask context.backend instead"
+
+
+SYSTEM_LAYER = KSTORE / "_native" / "system"
+OF_THE_IMAGE = [KSTORE / "cli/container/health.py", KSTORE / "server/config/environment/volume.py"]
+C_SOURCES = [each for each in sorted(KSTORE.parent.glob("src/*.[ch]")) if not each.name.startswith("ks_system")]
+PROSE = re.compile(r'""".*?"""|/\*.*?\*/|# [^\n]*', re.DOTALL)
+# Names that macOS lacks, or that mean something else there.
+OF_LINUX = re.compile(
+    r"/(proc|sys|dev/shm)\b|<(sys/(auxv|epoll|inotify|sendfile|syscall|vfs)|linux/\w+)\.h>|posix\.stat\b|sys\.platform"
+    r"|\b(EPOLL\w+|F_(OFD_\w+|[GS]ETLKW?)|MADV_\w+|MSG_(MORE|NOSIGNAL)|O_(DIRECT|NOATIME|PATH|TMPFILE)|RWF_\w+|EUCLEAN"
+    r"|SOCK_(CLOEXEC|NONBLOCK)|SYS_\w+|TCP_(KEEP\w+|CORK|QUICKACK|USER_TIMEOUT)|CLOCK_(MONOTONIC|BOOTTIME)|st_[acm]tim"
+    r"|l_(type|start|len)|renameat2|os\.(fsync|fdatasync|sendfile|splice|copy_file_range))\b"
+    r"|\b(epoll_\w+|eventfd|inotify_\w+|\w*f(allocate|advise)|\w*xattr|getauxval|lockf|memfd_create|pipe2|preadv2"
+    r"|pthread_getcpuclockid|sched_\w+|sendfile|sync_file_range|syscall|fdatasync)\("
+    r"|\bos\.(posix_f\w+|\w*xattr|sched_\w+)|from os import .*\b(fsync|fdatasync|posix_f\w+)\b"
+)
+
+
+def test_only_the_system_layer_needs_linux() -> None:
+    others = [each for each in SOURCES if SYSTEM_LAYER not in each.parents and each not in OF_THE_IMAGE] + C_SOURCES
+    found = {each.name: match[0] for each in others if (match := OF_LINUX.search(PROSE.sub("", each.read_text())))}
+    assert found == {}, "move it to kstore/_native/system or src/ks_system.h"
+
+
+def test_both_forms_of_the_system_layer_have_the_names_in_use() -> None:
+    from kstore._native.system import linux, posix
+
+    users = (each.read_text() for each in SOURCES if "kstore._native.system" in imports_of(each))
+    used = {name for text in users for name in re.findall(r"(?<![\w.])calls\.(\w+)", text)}
+    assert "sync" in used
+    assert used - set(vars(linux)) == used - set(vars(posix)) == set()

@@ -162,20 +162,24 @@ cdef extern from "ks_tail.h" nogil:
     int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position)
     void ks_tail_unmap(ks_tail *tail)
 
+cdef extern from "ks_system.h" nogil:
+    int64_t ks_file_open_cached(const char *path, int flags)
+    int64_t ks_file_inode(int fd, const char *path)
+    int64_t ks_file_sync(int fd)
+    int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bint wait)
+    int64_t ks_file_preallocate(int fd, int64_t size)
+    int64_t ks_file_changed_ns(int fd, const char *path)
+    void ks_prefer_large_pages(void *memory, size_t size)
+
 cdef extern from "ks_file.h" nogil:
     int64_t ks_file_append(int fd, const uint8_t *data, size_t size, int64_t position)
     int64_t ks_file_check_cache(int fd)
-    int64_t ks_file_open_cached(const char *path, int flags)
     int64_t ks_file_read(int fd, uint8_t *data, size_t size, int64_t position, bint wait)
     int64_t ks_file_send(int socket, int fd, int64_t position, int64_t size)
     int64_t ks_file_is_cached(int fd, int64_t position, int64_t size)
-    int64_t ks_file_inode(int fd, const char *path)
-    int64_t ks_file_sync(int fd)
     bint ks_file_is_missing(const char *path)
-    int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bint wait)
     void ks_file_warm_end(int fd, int64_t size)
     int64_t ks_file_truncate(int fd, int64_t size)
-    int64_t ks_file_preallocate(int fd, int64_t size)
 
 cdef extern from "ks_scan.h" nogil:
     struct ks_extent:

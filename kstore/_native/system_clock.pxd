@@ -1,4 +1,7 @@
-from posix.time cimport CLOCK_MONOTONIC, CLOCK_REALTIME, clock_gettime, clockid_t, timespec
+from posix.time cimport CLOCK_REALTIME, clock_gettime, clockid_t, timespec
+
+cdef extern from "ks_system.h" nogil:
+    const clockid_t KS_MONOTONIC
 
 
 cdef class SystemClock:
@@ -22,7 +25,7 @@ cdef inline long long milliseconds(clockid_t clock) noexcept:
 cdef inline long long now_ns() noexcept nogil:
     """The monotonic clock, for durations of code. The simulator does not control it."""
     cdef timespec now
-    clock_gettime(CLOCK_MONOTONIC, &now)
+    clock_gettime(KS_MONOTONIC, &now)
     return <long long>now.tv_sec * 1000000000 + now.tv_nsec
 
 
@@ -32,4 +35,4 @@ cdef inline long long now_ms_of(object clock) except? -1:
 
 
 cdef inline long long monotonic_ms_of(object clock) except? -1:
-    return milliseconds(CLOCK_MONOTONIC) if type(clock) is SystemClock else clock.monotonic_ms()
+    return milliseconds(KS_MONOTONIC) if type(clock) is SystemClock else clock.monotonic_ms()

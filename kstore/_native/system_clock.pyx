@@ -1,7 +1,7 @@
 """The clocks of the system. Every request reads them, so they cost no Python call."""
 
 cimport cython
-from posix.time cimport CLOCK_MONOTONIC, CLOCK_REALTIME
+from posix.time cimport CLOCK_REALTIME
 
 
 def monotonic_s():
@@ -14,7 +14,7 @@ cdef class SystemClock:
         return milliseconds(CLOCK_REALTIME)
 
     def monotonic_ms(self):
-        return milliseconds(CLOCK_MONOTONIC)
+        return milliseconds(KS_MONOTONIC)
 
 
 @cython.final

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Self, TypeAlias, cast
 
 from kstore._native.codec.client_connection import Requester, SeriesCore
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
+from kstore._native.system import calls
 from kstore._native.system_clock import LoopTime
 from kstore.client.addresses import open_any
 from kstore.client.connection import ClientConnection, Response
@@ -42,7 +43,7 @@ CurrentSecurity: TypeAlias = "Callable[[], ClientSecurity | None]"
 # For one address. Includes the TLS handshake, the login and the check of the peer, but not the look-up of the name.
 CONNECT_TIMEOUT_S = 10
 # Firewalls forget silent connections after a few minutes, and the system's first probe comes after two hours.
-KEEPALIVE = {socket.TCP_KEEPIDLE: 30, socket.TCP_KEEPINTVL: 10, socket.TCP_KEEPCNT: 3}
+KEEPALIVE = calls.keepalive_options(idle_s=30, interval_s=10, count=3)
 # The clock of an event loop may be coarse, so a timer may end a little early.
 CLOCK_MARGIN_S = 0.02
 # Value of SO_LINGER (on, for 0 seconds): close resets the connection, and the system sends nothing more.
@@ -206,7 +207,8 @@ class Link(asyncio.BufferedProtocol):
         assert self._transport is not None
         found = self._transport.get_extra_info("socket")
         if found is not None:
-            found.setsockopt(level, option, value)
+            with suppress(OSError):  # On macOS it fails after a reset, which the next read reports.
+                found.setsockopt(level, option, value)
 
     def close(self, reason: str) -> None:
         self.is_open = False

@@ -20,6 +20,7 @@ import uvloop
 from kstore._native.batches.record import Record
 from kstore._native.library.host import check_next_offset
 from kstore._native.signals import uninterrupted
+from kstore._native.system import calls
 from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
 from kstore.embedded.process.green_threads import refuse_green_threads
@@ -31,6 +32,7 @@ from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.app import App
+from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.requests.purgatory import FetchPurgatory
 
 logger = logging.getLogger(__name__)
@@ -74,6 +76,7 @@ class BrokerHost(Guard):
         """
         refuse_green_threads()
         super().__init__(name)
+        raise_descriptor_limit(calls.GUEST_DESCRIPTORS)
         limit_read_files(self)
         self.clock = app.clock
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)

@@ -131,7 +131,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
 
         with log.batch() as batch:
             pending = batch.append(b"value")
-        pending.result()    # its offset
+        pending.result()  # its offset
         """
         self._check()
         config, (lock, write) = self._config, self._batch_writer()

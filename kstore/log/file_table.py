@@ -20,6 +20,7 @@ KEEP_FILE = ".kstore_keep"
 RESERVE_FILE = ".kstore_reserve"
 PROBE_FILE = ".kstore_probe"
 SHARED_FILE = ".kstore_shared"
+APPENDS_FILE = ".kstore_appends"
 SNAPSHOT_OFFSETS_FILE = ".kstore_cut"
 BACKUP_FILE = ".kstore_backup"
 FAILED_FILE = ".kstore_failed"
@@ -96,6 +97,7 @@ FILES = {
             "locks and memory of a [shared log](library-details.md#shared-logs)",
             "made again. Never delete it while the log is open",
         ),
+        KnownFile(APPENDS_FILE, "empty; a lock of a shared log in [the portable build](macos.md)", "the same"),
         KnownFile(
             SNAPSHOT_OFFSETS_FILE,
             "a broker's offsets for a running [backup](backup.md#a-backup-without-a-stop)",
@@ -138,7 +140,7 @@ FILES = {
         ),
         KnownFile(
             COPY_FILE,
-            "while a compacted replica is [copied](limits.md#compaction-in-a-cluster) or added: its leader",
+            "while a compacted replica is [copied](compaction.md#in-a-cluster) or added: its leader",
             "deleted keys may return",
         ),
         KnownFile(

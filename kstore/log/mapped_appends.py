@@ -13,9 +13,10 @@ from typing import NamedTuple
 
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.mapped_tail import PIECE_BYTES
+from kstore._native.system import calls
+from kstore._native.system.build import IS_PORTABLE
 from kstore.errors import ConfigError
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.directory import file_system_of
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -37,12 +38,14 @@ ENDS_PER_ROUND = 16
 
 def check_support(log_dirs: Iterable[str]) -> None:
     """Raises ConfigError."""
+    if IS_PORTABLE:
+        raise ConfigError("--mapped-appends needs the ordinary build for Linux, not this portable one")
     release = os.uname().release
     if tuple(map(int, re.findall(r"\d+", release)[:2])) < OLDEST_LINUX:
         raise ConfigError(f"--mapped-appends needs Linux {OLDEST_LINUX[0]}.{OLDEST_LINUX[1]} or later, not {release}")
     for log_dir in log_dirs:
         path = Path(log_dir).absolute()
-        found = file_system_of(str(next(each for each in (path, *path.parents) if os.path.exists(each))))
+        found = calls.file_system_of(str(next(each for each in (path, *path.parents) if os.path.exists(each))))
         if found not in FILE_SYSTEMS:
             name = found.decode() or "another file system"
             raise ConfigError(f"--mapped-appends needs ext4 or XFS, but {log_dir} is on {name}")

@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from kstore._native.storage.file import FileHandle, open_to_write
 from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
 from kstore.log.file_table import RECOVERIES_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file, replace_file
 from kstore.log.storage.disk_space import NO_SPACE
@@ -125,7 +126,7 @@ def _add(directory: str, known: list[Recovery], kind: Kind, end_offset: int, lea
             file.seek(0, os.SEEK_END)
             file.write(line)
             file.flush()
-            os.fsync(file.fileno())
+            calls.sync(file.fileno())
     except OSError as error:
         if error.errno not in NO_SPACE:
             raise

@@ -9,10 +9,10 @@ import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 
+from kstore._native.system import calls
 from kstore.errors import ConfigError
 from kstore.security.cipher_suites import Warn, restrict
 from kstore.security.libssl import announce_authorities, disable_session_cache
-from kstore.security.memory_file import memory_file
 from kstore.security.stores import KEY, KEYSTORE, read_key_store, read_trust_store
 
 log = logging.getLogger(__name__)
@@ -61,7 +61,7 @@ class TlsConfig:
         restrict(context, self._settings, self._warn)
         if store := self.key_store:
             try:
-                with memory_file((store.key_pem + store.chain_pem).encode()) as path:
+                with calls.secret_file((store.key_pem + store.chain_pem).encode()) as path:
                     context.load_cert_chain(path, password="")
             except OSError as error:
                 raise ConfigError(f"{store.source}: {_describe_key_error(error)}") from None
@@ -85,7 +85,7 @@ class TlsConfig:
             self._warn("ssl.client.auth without a trust store accepts certificates of all public authorities")
             return
         is_small = len(self.trust_store.certificates) <= MAX_ANNOUNCED_AUTHORITIES
-        with memory_file(self.trust_store.pem.encode()) as path:
+        with calls.secret_file(self.trust_store.pem.encode()) as path:
             if not (is_small and announce_authorities(context, path)):
                 self._warn("clients are not told the trusted authorities: one with several keys may use the wrong one")
 
@@ -111,7 +111,7 @@ def describe_error(error: OSError) -> str:
 
 def _describe_key_error(error: OSError) -> str:
     if not isinstance(error, ssl.SSLError):
-        return f"cannot be passed to OpenSSL through /proc/self/fd: {error.strerror}"
+        return f"cannot be passed to OpenSSL as a file: {error.strerror}"
     if error.reason in ("KEY_VALUES_MISMATCH", "KEY_TYPE_MISMATCH", "NO_CERTIFICATE_ASSIGNED"):
         return "the private key does not belong to the first certificate"
     if error.reason in ("EE_KEY_TOO_SMALL", "CA_KEY_TOO_SMALL", "CA_MD_TOO_WEAK"):

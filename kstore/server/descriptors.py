@@ -5,10 +5,10 @@ so new clients and new partitions are refused before none is left.
 """
 
 import contextlib
-import os
 import resource
 
-PLENTY = 1 << 30
+from kstore._native.system import calls
+
 # Reserve 1/8 of the descriptor limit, at most 1024.
 KEPT_SHARE = 8
 KEPT_MOST = 1024
@@ -18,7 +18,7 @@ def limits() -> tuple[int, int]:
     """Returns the limit on file descriptors, and how many of them are reserved."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft == resource.RLIM_INFINITY:
-        soft = PLENTY
+        soft = calls.MOST_DESCRIPTORS
     return soft, min(soft // KEPT_SHARE, KEPT_MOST)
 
 
@@ -31,24 +31,20 @@ def is_kept(descriptor: int, clients: int) -> bool:
     limit, kept = limits()
     if descriptor < limit - kept:
         return False
-    files = count_open() - clients
+    files = calls.count_descriptors() - clients
     return descriptor >= limit - min(kept, max(limit - files, 0) // 2)
 
 
 def room_for_partitions() -> int:
     """The number of partitions that can still be created, with descriptors left for some more clients."""
     limit, kept = limits()
-    return max(limit - 2 * kept - count_open(), 0)
+    return max(limit - 2 * kept - calls.count_descriptors(), 0)
 
 
-def count_open() -> int:
-    # Linux 6.2 and later have the number in the size of the directory. Counting thousands takes milliseconds.
-    return os.stat("/proc/self/fd").st_size or len(os.listdir("/proc/self/fd"))
-
-
-def raise_descriptor_limit() -> None:
-    """Raises the soft limit to the hard limit."""
+def raise_descriptor_limit(most: int = calls.MOST_DESCRIPTORS) -> None:
+    """Raises the soft limit towards the hard limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if soft != hard:
+    wanted = most if hard == resource.RLIM_INFINITY else min(most, hard)
+    if soft != resource.RLIM_INFINITY and soft < wanted:
         with contextlib.suppress(ValueError, OSError):
-            resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+            resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))

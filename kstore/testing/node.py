@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from kstore._native.network.connection import Request
+from kstore._native.system import calls
 from kstore.cluster.image import ClusterImage
 from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.paths.memory_directory import memory_directory, remove_with
@@ -36,7 +37,9 @@ class Node:
         self._new_dispatcher = new_dispatcher
         self._host: BrokerHost | None = None
         with contextlib.ExitStack() as resources:
-            self._listeners = [_reserve(each, resources) for each in parse_endpoints(config["listeners"])]
+            wanted = parse_endpoints(config["listeners"])
+            self._holders = resources.enter_context(contextlib.ExitStack())
+            self._listeners = [each if each.port else _hold(each, self._holders) for each in wanted]
             given = {each.listener: each for each in parse_endpoints(config.get("advertised.listeners", ""))}
             self.advertised = [given.get(each.listener) or _reachable(each) for each in self._listeners]
             self.path = memory_directory()
@@ -86,6 +89,8 @@ class Node:
         except ConfigError as error:
             raise ConfigError(str(error).replace("--override: ", "")) from None  # a test has typed no such option
         app = App(parsed, zookeeper=zookeeper, new_dispatcher=self._new_dispatcher)
+        if not calls.BINDS_HELD_ADDRESS:
+            self._holders.close()  # for good, because macOS does not refuse a connection to a held port
         self._host = BrokerHost(f"broker {self.id}", app)
 
     def stop(self) -> None:
@@ -99,13 +104,11 @@ class Node:
             self.stop()
 
 
-def _reserve(endpoint: Endpoint, resources: contextlib.ExitStack) -> Endpoint:
+def _hold(endpoint: Endpoint, resources: contextlib.ExitStack) -> Endpoint:
     """Replaces port 0 by a free port, and holds it with a socket that does not listen.
 
     The broker can bind the port too, but the kernel gives it to no other program that asks for a free one.
     """
-    if endpoint.port:
-        return endpoint
     holder = resources.enter_context(socket.socket(socket.AF_INET6 if ":" in endpoint.host else socket.AF_INET))
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     holder.bind((endpoint.host, 0))

@@ -22,7 +22,7 @@ def leave_room(monkeypatch):
 
     def leave(room):
         monkeypatch.setattr(descriptors, "limits", lambda: (1_000_000 + room, 0))
-        monkeypatch.setattr(descriptors, "count_open", lambda: 1_000_000)
+        monkeypatch.setattr(descriptors.calls, "count_descriptors", lambda: 1_000_000)
 
     return leave
 
@@ -62,7 +62,7 @@ def test_clients_get_half_of_the_remaining_descriptors(monkeypatch, files, clien
     monkeypatch.setattr(descriptors, "limits", lambda: (1024, 128))
     taken = 0
     while files + taken < 1024:
-        monkeypatch.setattr(descriptors, "count_open", lambda: files + taken + 1)  # noqa: B023 - called at once
+        monkeypatch.setattr(descriptors.calls, "count_descriptors", lambda: files + taken + 1)  # noqa: B023 - called at once
         if descriptors.is_kept(files + taken, taken + 1):
             break
         taken += 1
@@ -70,13 +70,13 @@ def test_clients_get_half_of_the_remaining_descriptors(monkeypatch, files, clien
 
 
 def test_open_descriptors_are_counted(monkeypatch):
-    before = descriptors.count_open()
+    before = descriptors.calls.count_descriptors()
     with open(os.devnull), open(os.devnull):
-        assert descriptors.count_open() == before + 2
+        assert descriptors.calls.count_descriptors() == before + 2
         monkeypatch.setattr(os, "stat", lambda path: os.stat_result([0] * 10))  # as before Linux 6.2
-        assert descriptors.count_open() in (before + 2, before + 3)  # the list itself opens one
+        assert descriptors.calls.count_descriptors() in (before + 2, before + 3)  # the list itself opens one
     monkeypatch.undo()
-    assert descriptors.count_open() == before
+    assert descriptors.calls.count_descriptors() == before
 
 
 def test_clients_are_refused_before_files_run_out_of_descriptors(start_kstore):

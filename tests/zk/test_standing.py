@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.log.dirs.incarnation import read_boot_id
+from kstore._native.system import calls
 from kstore.log.file_table import INCARNATION_FILE
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.zk.admin_requests import elect, elected, json_at, znodes
@@ -38,7 +38,7 @@ def lose_the_page_cache(broker: Member) -> None:
         checkpoint.unlink()
     incarnation = broker.log_directory / INCARNATION_FILE
     if incarnation.exists():
-        incarnation.write_text(incarnation.read_text().replace(read_boot_id(), "an earlier start of the machine"))
+        incarnation.write_text(incarnation.read_text().replace(calls.boot_id(), "an earlier start of the machine"))
 
 
 @pytest.mark.parametrize("kind", ["kafka", "kstore"])

@@ -9,6 +9,8 @@ from kstore._native.batches.record cimport Record
 from kstore._native.storage.file cimport FileHandle, open_handle, read_bytes
 
 import os
+
+from kstore._native.system import calls
 from zlib import crc32
 
 cdef int FLAGS = os.O_RDWR | os.O_CLOEXEC
@@ -42,5 +44,5 @@ def overwrite(str path not None, bytes expected, bytes content not None, bint fl
         return False
     os.pwrite(handle.fd, content, 0)
     if flush:
-        os.fdatasync(handle.fd)
+        calls.sync_data(handle.fd)
     return True

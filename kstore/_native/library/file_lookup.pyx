@@ -8,8 +8,8 @@ Positions are only hints: a record counts if its batch has the right offsets and
 cimport cython
 from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t
 from posix.fcntl cimport O_CLOEXEC, O_RDONLY, open as open_file
-from posix.stat cimport fstat, stat, struct_stat
 
+from kstore._native.libkstore cimport ks_file_changed_ns
 from kstore._native.library.lookup cimport RecordFinder, Search
 from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.index cimport OffsetIndex
@@ -23,7 +23,7 @@ from kstore._native.signals import uninterrupted
 from kstore.errors import KstoreError
 
 cdef extern from "<fcntl.h>":
-    enum: O_NOFOLLOW
+    enum: AT_FDCWD, O_NOFOLLOW
 
 cdef enum:
     # Behind the last known position a search ends after so many bytes. The caller then notes more positions.
@@ -84,11 +84,6 @@ cdef class PositionsCore:
         return 0
 
 
-cdef inline int64_t changed_ns(int result, const struct_stat *status) noexcept nogil:
-    """The ctime that a call of stat has found, or 0."""
-    return 0 if result else <int64_t>status.st_ctim.tv_sec * 1_000_000_000 + status.st_ctim.tv_nsec
-
-
 @cython.final
 cdef class OpenFile:
     """A segment with its `positions`, or a directory. Its descriptor is -1 if it could not be opened."""
@@ -103,9 +98,8 @@ cdef class OpenFile:
             self.handle.fd = open_file(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW)
 
     cdef int64_t read_ns(self) noexcept:
-        cdef struct_stat status
         with nogil:
-            return changed_ns(fstat(self.handle.fd, &status), &status)
+            return ks_file_changed_ns(self.handle.fd, "")
 
 
 @cython.final
@@ -145,7 +139,6 @@ cdef class FileLookup:
     cdef bint has_same_start(self) except -1:
         """A new checkpoint changes the log directory, and so does the deletion of the partition."""
         cdef const char *checkpoint = self.checkpoint
-        cdef struct_stat status
         cdef int64_t found_ns
         cdef OpenFile root = self.kept.get(None)
         if root is not None and root.read_ns() == root.kept_ns:
@@ -155,7 +148,7 @@ cdef class FileLookup:
         root = None if self.looks % BURST else OpenFile(os.path.dirname(self.checkpoint), None)
         cdef bint may_keep = root is not None and self.note_time(root)
         with nogil:
-            found_ns = changed_ns(stat(checkpoint, &status), &status)
+            found_ns = ks_file_changed_ns(AT_FDCWD, checkpoint)
         if may_keep and found_ns == self.checkpoint_ns:
             self.keep(None, root)
         return found_ns == self.checkpoint_ns

@@ -7,7 +7,7 @@ cimport cython
 from libc.errno cimport EAGAIN, EINTR, errno
 
 from kstore._native.codec.client_connection cimport ClientConnectionCore, Transport
-from kstore._native.network.sockets cimport MSG_DONTWAIT, MSG_NOSIGNAL, receive_from, send_to
+from kstore._native.network.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, receive_from, send_to
 
 from os import strerror
 
@@ -94,7 +94,7 @@ cdef class PeerSocket(Transport):
     cdef bint send_plain(self) except -1:
         """False if the socket would block."""
         cdef const char *data = self.unsent
-        cdef Py_ssize_t size = len(self.unsent), sent = send_to(self.fd, data, size, MSG_DONTWAIT | MSG_NOSIGNAL)
+        cdef Py_ssize_t size = len(self.unsent), sent = send_to(self.fd, data, size, MSG_DONTWAIT | KS_NO_SIGNAL)
         self.unsent = b"" if sent == size else self.unsent[checked(sent) :]
         return sent == size
 

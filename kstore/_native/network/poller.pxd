@@ -3,12 +3,12 @@ from libc.stdint cimport uint32_t
 from kstore._native.network.connection cimport Turns
 from kstore._native.network.loop_timer cimport LoopTimer
 
-cdef extern from "<sys/epoll.h>" nogil:
-    ctypedef union epoll_data_t:
+cdef extern from "ks_system.h" nogil:
+    ctypedef union EventData:
         int fd
-    struct epoll_event:
+    ctypedef struct ks_event:
         uint32_t events
-        epoll_data_t data
+        EventData data
 
 cdef enum:
     MAX_EVENTS = 1024
@@ -29,8 +29,8 @@ cdef class Poller:
     # Runs in `serve`. None without metrics.
     cdef public LoopTimer timer
     cdef int epoll
-    # The events of the last epoll_wait.
-    cdef epoll_event events[MAX_EVENTS]
+    # The events of the last wait.
+    cdef ks_event events[MAX_EVENTS]
 
     cdef int watch(self, int fd, object reader, object writer) except -1
     cdef int handle_all(self, int count) except -1

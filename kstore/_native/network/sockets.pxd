@@ -1,10 +1,10 @@
 """Calls on sockets that never block. They keep the GIL unless they may copy much, because releasing it costs more."""
 
-cdef extern from "<sys/socket.h>" nogil:
+cdef extern from "ks_system.h" nogil:
     enum:
         MSG_DONTWAIT
-        MSG_NOSIGNAL
-        MSG_MORE
+        KS_NO_SIGNAL
+        KS_SEND_MORE
         SHUT_WR
     Py_ssize_t recv(int fd, void *buffer, size_t size, int flags)
     Py_ssize_t send(int fd, const void *buffer, size_t size, int flags)

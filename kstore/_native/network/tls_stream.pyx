@@ -15,7 +15,7 @@ from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport uint8_t, uintptr_t
 from libc.string cimport memcpy
 
-from kstore._native.network.sockets cimport MSG_DONTWAIT, MSG_NOSIGNAL, receive_from
+from kstore._native.network.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, receive_from
 
 from os import strerror
 from ssl import SSLError, SSLWantReadError
@@ -200,7 +200,7 @@ cdef class TlsStream:
         if not self.unsent:
             return True
         try:
-            sent = self.sock.sendmsg(self.unsent, (), MSG_DONTWAIT | MSG_NOSIGNAL)
+            sent = self.sock.sendmsg(self.unsent, (), MSG_DONTWAIT | KS_NO_SIGNAL)
         except BlockingIOError:
             return False
         while self.unsent and sent >= len(self.unsent[0]):

@@ -7,20 +7,16 @@ that lock with the process. The file itself would not do, because it is replaced
 """
 
 cimport cython
-from libc.errno cimport errno
 from libc.stdint cimport int64_t, uint32_t
-from libc.string cimport memset
-from posix.fcntl cimport F_RDLCK, F_UNLCK, F_WRLCK, fcntl, flock
+from posix.fcntl cimport F_RDLCK
 
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle, open_handle
+from kstore._native.system.byte_locks cimport is_byte_locked, set_lock
 
 import os
 
 from kstore._native.storage.new_files import open_file
-
-cdef extern from "<fcntl.h>":
-    enum: F_OFD_GETLK, F_OFD_SETLK
 
 
 cpdef int64_t worker_of(int64_t owner) noexcept:
@@ -74,13 +70,14 @@ cdef class Worker:
     def appear(self):
         """Locks the byte. A later call does so in the directory that has the name then."""
         cdef FileHandle handle = open_handle(self.directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        self.lock_byte(handle, F_OFD_SETLK, F_RDLCK, self.number)
+        raise_status(set_lock(handle.fd, F_RDLCK, self.number, 1), self.directory)
         self.handle = handle
 
     def share_byte(self, int64_t number):
         """Locks another byte until the next `appear`. True if another worker has locked it too."""
-        self.lock_byte(<FileHandle?>self.handle, F_OFD_SETLK, F_RDLCK, number)
-        return self.lock_byte(self.handle, F_OFD_GETLK, F_WRLCK, number) != F_UNLCK
+        cdef FileHandle handle = <FileHandle?>self.handle
+        raise_status(set_lock(handle.fd, F_RDLCK, number, 1), self.directory)
+        return self.is_locked(number)
 
     def leave(self):
         self.handle = None
@@ -95,14 +92,12 @@ cdef class Worker:
         """The owners whose workers have ended."""
         cdef set alive = {self.number}
         for number in {worker_of(owner) for owner in owners} - alive:
-            if self.lock_byte(<FileHandle?>self.handle, F_OFD_GETLK, F_WRLCK, number) != F_UNLCK:
+            if self.is_locked(number):
                 alive.add(number)
         return [owner for owner in owners if worker_of(owner) not in alive]
 
-    cdef int lock_byte(self, FileHandle handle, int command, short kind, int64_t number) except -1:
-        cdef flock request
-        memset(&request, 0, sizeof(request))
-        request.l_type, request.l_start, request.l_len = kind, number, 1
-        if fcntl(handle.fd, command, &request) != 0:
-            raise_status(-errno, self.directory)
-        return request.l_type
+    cdef bint is_locked(self, int64_t number) except -1:
+        cdef int status = is_byte_locked((<FileHandle?>self.handle).fd, number)
+        if status < 0:
+            raise_status(status, self.directory)
+        return status

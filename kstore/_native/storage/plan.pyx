@@ -33,6 +33,7 @@ from kstore._native.libkstore cimport (
     ks_plan_records,
     ks_share,
     ks_siphash128,
+    ks_prefer_large_pages,
 )
 from kstore._native.status cimport raise_status
 from kstore._native.storage.chunks cimport Chunk, RecordRuns, Run, bad_batch
@@ -90,7 +91,7 @@ cdef class Plan:
         )
         if entries == mman.MAP_FAILED:
             raise MemoryError
-        mman.madvise(entries, size, mman.MADV_HUGEPAGE)  # searches go all over the map
+        ks_prefer_large_pages(entries, size)  # searches go all over the map
         self.c.map.entries = <ks_key *> entries
         self.c.map.order = KS_BY_PIECE
         self.use_slots(self.all_slots)

@@ -3,6 +3,7 @@
 import math
 import socket
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.terminal.errors import CommandError, UsageError
@@ -54,7 +55,8 @@ class BrokerConnection:
         self._renewal_due_s = math.inf
         self._connection = ClientConnection("kstore-cli")
         self._socket = socket.create_connection(address, timeout)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with suppress(OSError):  # On macOS it fails after a reset, which the next read reports.
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
             if security is not None:
                 self._authenticate(address.host, security)

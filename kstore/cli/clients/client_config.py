@@ -4,11 +4,11 @@ import os
 import sys
 from pathlib import Path
 
+from kstore._native.system import calls
 from kstore.cli.clients.librdkafka_file import LibrdkafkaFile, is_of_librdkafka, parse_settings
 from kstore.cli.terminal.errors import UsageError
 from kstore.errors import ConfigError
 from kstore.security.client_security import client_security
-from kstore.security.memory_file import memory_file
 from kstore.security.stores import read_key_store, read_trust_store
 from kstore.security.tls import IDENTIFICATION
 from kstore.server.config.mistakes.values import mistakes_in
@@ -40,8 +40,8 @@ def read_client_file(path: str, *, is_for_librdkafka: bool) -> "ClientProperties
 
 
 def _properties_of_pipe(path: str, data: bytes) -> list[Property]:
-    """A pipe can be read only once. Its copy stays in memory, because it has passwords. Raises ConfigError."""
-    with memory_file(data) as copy:
+    """A pipe can be read only once. Its copy counts as a secret, because it has passwords. Raises ConfigError."""
+    with calls.secret_file(data) as copy:
         try:
             return [each._replace(origin=each.origin.replace(copy, path)) for each in read_properties(copy)]
         except ConfigError as error:

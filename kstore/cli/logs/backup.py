@@ -1,23 +1,20 @@
 """`kstore log backup`: `kstore.backup` with a progress bar."""
 
 import os
-import resource
-from contextlib import suppress
 
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, print_json, size_text
 from kstore.cli.terminal.progress import Progress
 from kstore.embedded.backups.backup import backup
 from kstore.errors import KstoreError
+from kstore.server.descriptors import raise_descriptor_limit
 
 
 def back_up(sources: list[str], target: str, *, as_json: bool, quiet: bool) -> None:
     for source in sources:
         if not os.path.isdir(source):
             raise UsageError(f"{source} is no directory")
-    with suppress(OSError, ValueError):  # Each segment stays open until it is copied.
-        _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-        resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    raise_descriptor_limit()  # Each segment stays open until it is copied.
     progress = Progress("copying", 0, enabled=not quiet, has_bar=True)
 
     def show(done: int, total: int) -> None:

@@ -1,14 +1,14 @@
 """Asks a running broker for snapshot offsets. `server/backends/standalone/snapshot_offsets.py` has the protocol."""
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from time import monotonic, sleep
 
+from kstore._native.system.byte_locks import SHARED, UNLOCKED, locked_range, try_lock
 from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError
 from kstore.errors import BackupError
-from kstore.log.dirs.dir_lock import is_locked, locked_range, try_lock
+from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import META_PROPERTIES
 from kstore.server.backends.standalone.snapshot_offsets import (
     ANSWERING_BYTE,
@@ -33,7 +33,7 @@ class SnapshotClient:
         self._length += 1
         self._asked_s = monotonic()
         request, deadline = (self._start, self._length), self._asked_s + PATIENCE_S
-        try_lock(self._descriptor, fcntl.F_RDLCK, *request)
+        try_lock(self._descriptor, SHARED, *request)
         while (offsets := read_snapshot_offsets(self._directory)) is None or offsets.request != request:
             if not self.has_broker:
                 raise ChangedError(f"the broker on {self._directory} has stopped")
@@ -61,4 +61,4 @@ def broker_of(directory: str | None) -> Iterator[SnapshotClient | None]:
         try:
             yield client if client.has_broker else None
         finally:
-            try_lock(file.fileno(), fcntl.F_UNLCK)
+            try_lock(file.fileno(), UNLOCKED)

@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.storage.file_records import FileRecords
+from kstore._native.system import calls
 from kstore.embedded.backups.pins import ChangedError, Pin
 from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
@@ -31,10 +32,10 @@ def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, adv
     with pin.opened() as descriptor, open(path, "xb") as file:
         for position in range(0, pin.size, CHUNK_BYTES):
             if position and position % SYNC_BYTES == 0:
-                os.fdatasync(file.fileno())
+                calls.sync_data(file.fileno())
             advance(file.write(os.pread(descriptor, min(CHUNK_BYTES, pin.size - position), position)))
         file.flush()
-        os.fsync(file.fileno())
+        calls.sync(file.fileno())
     try:
         size = _check(log, pin, following, FileRecords(path, writable=False))
     except KafkaError as error:

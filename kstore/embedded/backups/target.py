@@ -5,8 +5,6 @@ DST/.kstore_backup         the manifest
 .DST.kstore-backup/old     the previous one, between two renames on a file system that cannot exchange them
 """
 
-import ctypes
-import errno
 import json
 import os
 import shutil
@@ -15,6 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from kstore._native.system import calls
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.locks import try_flock
 from kstore.embedded.readonly.log import partitions_in
@@ -22,8 +21,6 @@ from kstore.errors import BackupError
 from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import BACKUP_FILE, LOCK_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
-
-AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 
 class Manifest(NamedTuple):
@@ -103,7 +100,7 @@ class Target:
         replace_file(f"{self.new}/{BACKUP_FILE}", json.dumps(manifest._asdict()).encode())
         if self.previous() is None:
             os.rename(self.new, self.path)
-        elif not _exchange(self.new, self.path):
+        elif not calls.exchange(self.new, self.path):
             os.rename(self.path, self._old)
             os.rename(self.new, self.path)
         fsync_directory(self._parent)
@@ -116,15 +113,3 @@ def _list_files(directory: str) -> dict[str, str]:
             status = path.lstat()
             found[name] = "" if path.is_dir() else f"{status.st_size} {status.st_mtime_ns}"
     return found
-
-
-def _exchange(one: str, other: str) -> bool:
-    """False if the C library or the file system cannot do it."""
-    rename = getattr(ctypes.CDLL(None, use_errno=True), "renameat2", None)
-    if rename is None:
-        return False
-    if rename(AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE) == 0:
-        return True
-    if (number := ctypes.get_errno()) not in (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP):
-        raise OSError(number, os.strerror(number), other)
-    return False

@@ -10,10 +10,10 @@ import tempfile
 import weakref
 from contextlib import suppress
 
+from kstore._native.system import calls
 from kstore.log.dirs.dir_lock import is_locked
 
-SHARED_MEMORY = "/dev/shm"
-PREFIX = "kstore-memory"
+PREFIX = "kstore-memory"  # `src/ks_system_posix.c` knows it too.
 
 # Minimum free space. A container may have only 64 MB; then the temporary directory is used.
 LEAST_ROOM = 256 * 1024 * 1024
@@ -43,9 +43,9 @@ def _remove(directory: str, pid: int) -> None:
 
 def _parent() -> str:
     with suppress(OSError):
-        room = os.statvfs(SHARED_MEMORY)
-        if os.access(SHARED_MEMORY, os.W_OK) and room.f_bavail * room.f_frsize >= LEAST_ROOM:
-            return SHARED_MEMORY
+        room = os.statvfs(calls.MEMORY_DIRECTORY)
+        if os.access(calls.MEMORY_DIRECTORY, os.W_OK) and room.f_bavail * room.f_frsize >= LEAST_ROOM:
+            return calls.MEMORY_DIRECTORY
     return tempfile.gettempdir()
 
 

@@ -24,5 +24,5 @@ def limit_read_files(broker: Monitor | None = None) -> None:
     hosts = (reference() for reference in _brokers.valuerefs())
     has_broker = any(host is not None and host.refusal is None for host in hosts)
     limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    share = MAX_READ_FILES if limit < 0 else max(1, limit // 8)
+    share = MAX_READ_FILES if limit == resource.RLIM_INFINITY else max(1, limit // 8)
     limit_open_files(share if has_broker else min(share, MAX_READ_FILES))

@@ -6,9 +6,9 @@ from contextlib import suppress
 from sys import is_finalizing
 from time import monotonic
 
+from kstore._native.system import calls
 from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.late_logging import AT_ONCE
-from kstore.embedded.process.locks import is_stopped
 from kstore.embedded.process.threads import start_thread
 from kstore.errors import FrozenThreadError, ReentrantCallError
 from kstore.log.dirs.dir_lock import describe_process
@@ -41,7 +41,7 @@ class LongWait:
         if is_finalizing():  # The holder may be a frozen thread of this process.
             raise FrozenThreadError
         pid = find_holder()
-        if pid is not None and is_stopped(pid):
+        if pid is not None and calls.is_stopped(pid):
             advice = f"It is stopped, as by Ctrl-Z: resume it with `kill -CONT {pid}`, or end it with `kill -9 {pid}`"
         elif only_if_stopped:
             return

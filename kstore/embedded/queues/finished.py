@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple, TypeAlias
 
+from kstore._native.system import calls
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.process.locks import has_posix_lock
 from kstore.embedded.queues.commands import command_for
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
 from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
@@ -105,7 +105,7 @@ def _is_reader(file: os.DirEntry[str]) -> bool:
     if offset_of(file.name) >= 0 or file.name in OWN_FILES or file.name.endswith(".tmp"):
         return False
     with suppress(FileNotFoundError, PermissionError):
-        return not has_posix_lock(file.stat().st_ino) and first_words(file.path)[0] in (MAGIC, CURSOR_MAGIC)
+        return not calls.has_posix_lock(file.stat().st_ino) and first_words(file.path)[0] in (MAGIC, CURSOR_MAGIC)
     return False
 
 

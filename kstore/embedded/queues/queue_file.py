@@ -23,9 +23,9 @@ from kstore._native.queues.deliveries import ACQUIRED, ARCHIVED, AVAILABLE, Chan
 from kstore._native.queues.journal import ENTRY_SIZE, last_record
 from kstore._native.queues.workers import Worker
 from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
 from kstore.embedded.paths.cached_file import CachedFile
 from kstore.embedded.process.guard import Guard
-from kstore.embedded.process.locks import flock_holder
 from kstore.embedded.process.long_wait import LongWait
 from kstore.embedded.queues.commands import SUFFIX
 from kstore.embedded.queues.error_file import ErrorFile
@@ -36,7 +36,7 @@ from kstore.embedded.reading.readable import is_reader_file
 from kstore.embedded.reading.source import Source
 from kstore.errors import KstoreError, QueueError
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERIES_FILE
-from kstore.log.recoveries import NO_RECOVERY, begin_recoveries, read_recoveries
+from kstore.log.recoveries import NO_RECOVERY, Recovery, begin_recoveries, read_recoveries
 from kstore.log.storage.checkpoint_file import fsync_directory, install_temporary, open_temporary, write_and_close
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
@@ -63,12 +63,12 @@ class QueueFile(Guard, StoredQueue):
         self.known_recovery_id = NO_RECOVERY
         # With it a file whose header is damaged begins anew at this place.
         self.place_if_damaged: Place | None = None
-        self._last_recovery = CachedFile(
+        self._last_recovery: CachedFile[list[Recovery]] = CachedFile(
             f"{log.path}/{RECOVERIES_FILE}", lambda: read_recoveries(log.path)[-1:], if_missing=[]
         )
 
     def _on_long_wait(self) -> None:
-        self._long_wait.on_refused(lambda: flock_holder(self.path), self.position)
+        self._long_wait.on_refused(lambda: calls.flock_holder(self.path), self.position)
 
     def _last_recovery_id(self) -> int:
         return next((each.id for each in self._last_recovery.get()), NO_RECOVERY)
@@ -181,7 +181,7 @@ class QueueFile(Guard, StoredQueue):
         content = snapshot.header + snapshot.entries
         with open(self.path, "r+b", opener=open_file) as file:
             try:
-                os.posix_fallocate(file.fileno(), 0, len(content))  # so that the write does not fail half-way
+                calls.allocate(file.fileno(), 0, len(content))  # so that the write does not fail half-way
             except OSError as error:
                 error.add_note(f"{self.name} needs {len(content)} bytes for its unfinished and failed jobs")
                 raise

@@ -11,8 +11,8 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from kstore._native.library.inotify import open_inotify, watch_once
 from kstore._native.signals import uninterrupted
+from kstore._native.system.inotify import open_inotify, watch_once
 
 # struct inotify_event: watch, mask, cookie, size of the name that follows.
 EVENT = struct.Struct("iIII")

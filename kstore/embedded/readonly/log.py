@@ -14,7 +14,7 @@ from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
-from kstore._native.library.byte_locks import ByteLocks
+from kstore._native.library.directory_locks import ByteLocks
 from kstore._native.library.file_lookup import FileLookup
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION

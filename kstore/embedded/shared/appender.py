@@ -23,10 +23,10 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
+from kstore._native.system import calls
 from kstore.clock import Clock
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.guard import Guard
-from kstore.embedded.process.locks import flock_holder
 from kstore.embedded.process.long_wait import LongWait
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
@@ -133,7 +133,9 @@ class Appender(Guard, AppenderCore):
         return self._log_dir.sync_error(doing, error)
 
     def _on_long_wait(self) -> None:
-        self._long_wait.on_refused(lambda: flock_holder(os.path.join(self.root, SHARED_FILE)), self.page.end_offset)
+        self._long_wait.on_refused(
+            lambda: calls.flock_holder(os.path.join(self.root, SHARED_FILE)), self.page.end_offset
+        )
 
     def _write_error(self, number: int) -> KafkaStorageError:
         error = OSError(number, os.strerror(number))

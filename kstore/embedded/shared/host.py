@@ -129,7 +129,7 @@ class SharedHost(Appender):
                 with suppress(RuntimeError):  # Without a thread `close` does overdue work.
                     self._maintenance = MaintenanceThread(self)
             self._synced_offset, self._synced_ms = page[FLUSHED_OFFSET], self.clock.now_ms()
-            self._lock_descriptor, self._page = membership.descriptor, page
+            self._lock_descriptor, self._page = membership.appends_descriptor, page
         finally:
             if self._page is None:
                 membership.close()

@@ -1,8 +1,8 @@
 """The locks of one process on a shared log. The system ends them with the process.
 
     .lock             a shared lock, which keeps out Kafka and all other exclusive owners. It ends before OLD_RELEASE,
-                      so a lock there is that of release 0.3.0. A member also has a shared flock, which shows it even
-                      if the other file was deleted
+                      so a lock there is that of release 0.3.0. A member also has the byte PRESENT, and for 0.3.0 a
+                      shared flock. These show it even if the other file was deleted
     .kstore_shared    [ SharedPage | the options of the members, as JSON ], and these locks:
 
     flock                     the appender that changes the end of the log
@@ -14,6 +14,8 @@
 
 Release 0.3.0 knows no regions, and joins only if it has the stored options. So a member with other ones is refused
 beside it, and otherwise stores SEVERAL in their place.
+
+The portable build takes no flock beside byte locks: none on `.lock`, and that of appenders on `.kstore_appends`.
 """
 
 import errno
@@ -29,22 +31,28 @@ from zlib import crc32
 from kstore._native.library.shared_page import HAS_SEVERAL_OPTIONS, PAGE_BYTES, SharedPage
 from kstore._native.monitor import Monitor, after_fork
 from kstore._native.storage.new_files import make_log_directory, open_file
+from kstore._native.system import calls
+from kstore._native.system.byte_locks import (
+    EXCLUSIVE,
+    SHARED,
+    UNLOCKED,
+    locked_range,
+    try_lock,
+)
 from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.embedded.shared.terms import Subject, Terms
 from kstore.errors import ConfigError, InvalidConfigError
-from kstore.log.dirs.dir_lock import holder_of, in_use, locked_range, pid_in, process_number, try_lock
-from kstore.log.file_table import LOCK_FILE, SHARED_FILE
+from kstore.log.dirs.dir_lock import holder_of, in_use, pid_in, process_number
+from kstore.log.file_table import APPENDS_FILE, LOCK_FILE, SHARED_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory
-from kstore.log.storage.directory import file_system_of
 
 logger = logging.getLogger(__name__)
 
 TURN, KEEPER, MEMBER = range(3)
 REGION = 2**56
 OLD_RELEASE = 2**62
+PRESENT = OLD_RELEASE + 1
 SEVERAL = "(several)"
-# It rises when a release cannot share the page or the locks with earlier ones.
-FORMAT = 1
 NETWORK_FILE_SYSTEMS = (b"nfs", b"nfs4", b"cifs", b"smb3", b"ceph", b"afs", b"lustre", b"fuse.sshfs", b"fuse.glusterfs")
 
 _memberships: "WeakSet[Membership]" = WeakSet()
@@ -61,7 +69,7 @@ class Membership:
         self._terms = terms
         self._files: list[FileIO] = []
         self._opened: dict[str, os.stat_result] = {}
-        self.descriptor = -1
+        self.descriptor = self.appends_descriptor = -1
         _memberships.add(self)
 
     def open(self) -> None:
@@ -69,13 +77,15 @@ class Membership:
         if not os.path.isdir(self._root):
             make_log_directory(self._root)
             fsync_directory(os.path.dirname(self._root))
-        if (kind := file_system_of(self._root)) in NETWORK_FILE_SYSTEMS:
+        if (kind := calls.file_system_of(self._root)) in NETWORK_FILE_SYSTEMS:
             raise ConfigError(f"{self._root}: shared=True needs a local file system, not {kind.decode()}")
         path = os.path.join(self._root, LOCK_FILE)
         descriptor = _forks.run_locked(self._open_file, path)
-        if not try_lock(descriptor, fcntl.F_RDLCK, 0, OLD_RELEASE):
+        if not try_lock(descriptor, SHARED, 0, OLD_RELEASE):
             raise in_use(path, holder_of(descriptor))
-        self.descriptor = _forks.run_locked(self._open_file, self._path)
+        self.descriptor = self.appends_descriptor = _forks.run_locked(self._open_file, self._path)
+        if not calls.KEEPS_LOCKS_APART:
+            self.appends_descriptor = _forks.run_locked(self._open_file, os.path.join(self._root, APPENDS_FILE))
 
     def _open_file(self, path: str) -> int:
         self._files.append(FileIO(open_file(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW), "r+"))
@@ -95,14 +105,14 @@ class Membership:
 
     def take(self, byte: int) -> bool:
         """False if another process has the byte."""
-        if not try_lock(self.descriptor, fcntl.F_WRLCK, byte, 1):
+        if not try_lock(self.descriptor, EXCLUSIVE, byte, 1):
             return False
-        try_lock(self.descriptor, fcntl.F_RDLCK, (1 + byte) * REGION + process_number(), 1)
+        try_lock(self.descriptor, SHARED, (1 + byte) * REGION + process_number(), 1)
         return True
 
     def release(self, byte: int) -> None:
-        try_lock(self.descriptor, fcntl.F_UNLCK, (1 + byte) * REGION, REGION)
-        try_lock(self.descriptor, fcntl.F_UNLCK, byte, 1)
+        try_lock(self.descriptor, UNLOCKED, (1 + byte) * REGION, REGION)
+        try_lock(self.descriptor, UNLOCKED, byte, 1)
 
     def holder_of(self, byte: int) -> int | None:
         """The process that has the byte, if it is known."""
@@ -111,9 +121,16 @@ class Membership:
 
     def become_member(self) -> None:
         for subject in Subject:
-            try_lock(self.descriptor, fcntl.F_RDLCK, self._byte_for(subject), 1)
-        try_lock(self.descriptor, fcntl.F_RDLCK, MEMBER, 1)
-        fcntl.flock(self._files[0], fcntl.LOCK_SH)
+            try_lock(self.descriptor, SHARED, self._byte_for(subject), 1)
+        try_lock(self.descriptor, SHARED, MEMBER, 1)
+        try_lock(self._files[0].fileno(), SHARED, PRESENT, 1)
+        if calls.KEEPS_LOCKS_APART:
+            fcntl.flock(self._files[0], fcntl.LOCK_SH)
+
+    def _is_no_member_present(self) -> bool:
+        found = locked_range(descriptor := self._files[0].fileno(), PRESENT, 1)
+        # A lock of the whole file may be that of a process of 0.3.0 which waits for the TURN.
+        return found != (PRESENT, 1) and try_flock(descriptor) if calls.KEEPS_LOCKS_APART else found is None
 
     @property
     def is_alone(self) -> bool:
@@ -132,7 +149,7 @@ class Membership:
 
     def create_page(self) -> SharedPage:
         """Overwrites the file, which needs no new block on a full disk."""
-        if not becomes_true(lambda: try_flock(self._files[0].fileno())):
+        if not becomes_true(self._is_no_member_present):
             raise ConfigError(f"{self._path} was deleted or replaced: close the log in all processes")
         self._write(0, bytes(PAGE_BYTES))
         self._store(self._terms.options)
@@ -172,16 +189,25 @@ class Membership:
             stored = json.loads(os.pread(self.descriptor, status.st_size, PAGE_BYTES))
         except ValueError:
             stored = {}
-        if stored.get("format") != FORMAT:
-            raise ConfigError(f"{self._path} is damaged or of another release: close the log in all processes")
+        if stored.get("format") != calls.SHARED_FORMAT:
+            raise ConfigError(
+                f"{self._path} is damaged, or of another release or build: close the log in all processes"
+            )
         if stored["device"] != status.st_dev:
             raise ConfigError(f"{self._root} is shared through another mount: all processes have to use the same one")
+        if stored.get("appends", self._appends_inode) != self._appends_inode:
+            raise ConfigError(f"{self._root}/{APPENDS_FILE} was deleted or replaced: close the log in all processes")
         return dict(stored["options"])
+
+    @property
+    def _appends_inode(self) -> int:
+        return os.fstat(self.appends_descriptor).st_ino
 
     def _store(self, options: dict[str, str]) -> None:
         """Spaces cover a longer text, so that a kill cannot come between a write and a truncation."""
         status = os.fstat(self.descriptor)
-        text = json.dumps({"format": FORMAT, "device": status.st_dev, "options": options})
+        files = {"device": status.st_dev, "appends": self._appends_inode}
+        text = json.dumps({"format": calls.SHARED_FORMAT, **files, "options": options})
         self._write(PAGE_BYTES, text.ljust(status.st_size - PAGE_BYTES).encode())
 
     def _write(self, position: int, content: bytes) -> None:
@@ -206,11 +232,11 @@ class Membership:
             # Closing is not enough while a child that was just forked still has the file.
             with suppress(OSError):
                 fcntl.flock(file, fcntl.LOCK_UN)
-                try_lock(file.fileno(), fcntl.F_UNLCK)
+                try_lock(file.fileno(), UNLOCKED)
         _forks.run_locked(self.close_files)
 
     def close_files(self) -> None:
-        self.descriptor = -1
+        self.descriptor = self.appends_descriptor = -1
         while self._files:
             self._files.pop().close()
 

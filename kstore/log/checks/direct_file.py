@@ -7,6 +7,7 @@ import os
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 
+from kstore._native.system import calls
 from kstore.log.segment.health import Place
 
 BLOCK = 4096
@@ -29,7 +30,7 @@ class DirectFile:
     def __init__(self, path: str, pace: Pace) -> None:
         flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
         try:
-            self._descriptor = os.open(path, flags | os.O_DIRECT)
+            self._descriptor = os.open(path, flags | calls.DIRECT_READS)
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise
@@ -58,12 +59,12 @@ class DirectFile:
 
     def _align_otherwise(self) -> bool:
         """Tries larger sectors, and then the page cache. False if nothing is left to try."""
-        if not (flags := fcntl.fcntl(self._descriptor, fcntl.F_GETFL)) & os.O_DIRECT:
+        if not (flags := fcntl.fcntl(self._descriptor, fcntl.F_GETFL)) & calls.DIRECT_READS:
             return False
         self._block *= 2
         if self._block > LARGEST_BLOCK:
             self._block = BLOCK
-            fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags & ~os.O_DIRECT)
+            fcntl.fcntl(self._descriptor, fcntl.F_SETFL, flags & ~calls.DIRECT_READS)
         return True
 
     def read(self, position: int, size: int) -> bytes:

@@ -11,15 +11,14 @@ A reader of the owner's process registers a `Hold`. A read-only reader writes no
 Equal hashes and larger offsets only hold back more than is needed.
 """
 
-import fcntl
 import logging
 import os
-import struct
 from errno import EMFILE, ENFILE, ENOMEM
 from typing import NamedTuple
 from weakref import ref
 from zlib import crc32
 
+from kstore._native.system.byte_locks import locked_range
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX, TopicPartition
 
@@ -28,8 +27,6 @@ logger = logging.getLogger(__name__)
 END, CLEAN = 0, 1
 OFFSETS = 2**40
 HASHES = 2**22
-# struct flock: type, whence, start, len, pid.
-FLOCK = struct.Struct("hhqqi4x")
 FIRST_WARNING_MS = 600_000
 NEXT_WARNING_MS = 3_600_000
 
@@ -117,9 +114,8 @@ def _lowest_lock(descriptor: int, first_byte: int) -> int:
     """The kernel names any one lock of a range, so the range shrinks until it has none."""
     lowest = LONG_MAX
     while lowest > 0:
-        asked = FLOCK.pack(fcntl.F_WRLCK, os.SEEK_SET, first_byte, min(lowest, OFFSETS), 0)
-        kind, _, start, length, _ = FLOCK.unpack(fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, asked))
-        if kind == fcntl.F_UNLCK or length == 0:  # A lock without an end is not a reader's.
+        start, length = locked_range(descriptor, first_byte, min(lowest, OFFSETS)) or (0, 0)
+        if length == 0:  # A lock without an end is not a reader's.
             break
         lowest = max(0, start - first_byte)
     return lowest

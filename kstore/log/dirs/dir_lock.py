@@ -12,20 +12,25 @@ has the locks of this process.
 """
 
 import errno
-import fcntl
 import os
-import struct
 import threading
 from contextlib import suppress
 from weakref import WeakValueDictionary
 
 from kstore._native.monitor import Monitor, after_fork
 from kstore._native.storage.new_files import note_log_directory, open_file
+from kstore._native.system import calls
+from kstore._native.system.byte_locks import (
+    EXCLUSIVE,
+    UNLOCKED,
+    find_lock,
+    locked_range,
+    try_lock,
+    try_lock_as_process,
+)
 from kstore.errors import DirectoryInUseError
 from kstore.log.file_table import LOCK_FILE
 
-# struct flock: type, whence, start, len, pid (fcntl(2); 64 bit Linux).
-FLOCK = struct.Struct("hhqqi4x")
 # Above every process id (PID_MAX_LIMIT).
 PIDS = 2**22
 NOT_SUPPORTED = (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
@@ -45,63 +50,28 @@ os.register_at_fork(before=_registry.hold, after_in_parent=_registry.let_go)
 after_fork(_after_fork)
 
 
-def _pid_namespace() -> int:
-    """The number of this process's pid namespace, or 0 if it is unknown."""
-    try:
-        return os.stat("/proc/self/ns/pid").st_ino % 2**32
-    except OSError:
-        return 0
-
-
 def process_number() -> int:
     """A number below 2**54 that names this process, also to other pid namespaces."""
-    return _pid_namespace() * PIDS + os.getpid()
+    return calls.pid_namespace() * PIDS + os.getpid()
 
 
 def pid_in(number: int) -> int | None:
     """The process with a `process_number`. None if it is in another pid namespace."""
-    return number % PIDS if number // PIDS == _pid_namespace() else None
-
-
-def _flock(kind: int, start: int, length: int) -> bytes:
-    return FLOCK.pack(kind, os.SEEK_SET, start, length, 0)
-
-
-def try_lock(descriptor: int, kind: int, start: int = 0, length: int = 0) -> bool:
-    """Sets a lock of the open file, by default on all of it. False if another lock excludes it. Raises OSError."""
-    try:
-        fcntl.fcntl(descriptor, fcntl.F_OFD_SETLK, _flock(kind, start, length))
-    except (BlockingIOError, PermissionError):
-        return False
-    return True
-
-
-def locked_range(descriptor: int, start: int, length: int) -> tuple[int, int] | None:
-    """Start and length of a lock that another open file has in a range. Length 0 has no end. Raises OSError."""
-    found = fcntl.fcntl(descriptor, fcntl.F_OFD_GETLK, _flock(fcntl.F_WRLCK, start, length))
-    kind, _, start, length, _ = FLOCK.unpack(found)
-    return None if kind == fcntl.F_UNLCK else (start, length)
+    return number % PIDS if number // PIDS == calls.pid_namespace() else None
 
 
 def holder_of(descriptor: int) -> int | None:
     """The process that has locked an open file. None if it is not locked, or locked from another pid namespace."""
-    kind, pid = lock_on(descriptor)
-    return pid if kind != fcntl.F_UNLCK and pid > 0 else None
+    return lock_on(descriptor) or None
 
 
-def lock_on(descriptor: int) -> tuple[int, int]:
-    """Type and process of the lock that excludes this process. The type is F_UNLCK if there is none.
-
-    The process is 0 or -1 if it is in another pid namespace. Raises OSError.
-    """
-    for asked in (1, 0):  # the first byte, then the whole file
-        found = fcntl.fcntl(descriptor, fcntl.F_GETLK, _flock(fcntl.F_WRLCK, 0, asked))
-        kind, _, start, length, pid = FLOCK.unpack(found)
-        if kind != fcntl.F_UNLCK:
-            break
-    if kind != fcntl.F_UNLCK and start == 1:
-        pid = pid_in(length) or pid
-    return kind, pid
+def lock_on(descriptor: int) -> int | None:
+    """The process whose lock excludes this one: 0 if it is unknown, None without a lock. Raises OSError."""
+    found = find_lock(descriptor, 0, 1, as_process=True) or find_lock(descriptor, as_process=True)
+    if found is None:
+        return None
+    start, length, pid = found
+    return (pid_in(length) if start == 1 else None) or max(pid, 0)
 
 
 def is_locked(directory: str) -> bool:
@@ -118,7 +88,7 @@ def _is_locked(path: str) -> bool:
     except FileNotFoundError:
         return False
     try:
-        return lock_on(descriptor)[0] != fcntl.F_UNLCK
+        return lock_on(descriptor) is not None
     finally:
         os.close(descriptor)
 
@@ -146,16 +116,9 @@ def in_use(path: str, pid: int | None) -> DirectoryInUseError:
 def describe_process(pid: int | None) -> str:
     if pid == os.getpid():
         return "this process"
-    return "another process" if pid is None else f"process {pid}{_name_of(pid)}"
-
-
-def _name_of(pid: int) -> str:
-    """The name of a process as ` (command)`, as in ps, or an empty string if it cannot be read."""
-    try:
-        with open(f"/proc/{pid}/comm", encoding="utf-8", errors="replace") as file:
-            return f" ({file.read().strip()})"
-    except OSError:
-        return ""
+    if pid is None:
+        return "another process"
+    return f"process {pid} ({name})" if (name := calls.name_of_process(pid)) else f"process {pid}"
 
 
 class DirLock:
@@ -177,19 +140,16 @@ class DirLock:
         if _held.setdefault(self.path, self) is not self:
             raise in_use(self.path, self._pid)
         self._descriptor = open_file(self.path, os.O_RDWR | os.O_CREAT)
-        try:
-            fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1)
-            self._lock_open_file()
-        except (BlockingIOError, PermissionError):
-            raise in_use(self.path, holder_of(self._descriptor)) from None
+        if not (try_lock_as_process(self._descriptor, 0, 1) and self._lock_open_file()):
+            raise in_use(self.path, holder_of(self._descriptor))
 
-    def _lock_open_file(self) -> None:
-        length = process_number()
+    def _lock_open_file(self) -> bool:
         try:
-            fcntl.fcntl(self._descriptor, fcntl.F_OFD_SETLK, _flock(fcntl.F_WRLCK, 1, length))
+            return try_lock(self._descriptor, EXCLUSIVE, 1, process_number())
         except OSError as error:
             if error.errno not in NOT_SUPPORTED:
                 raise
+        return True
 
     def id_in(self, boot_id: str) -> str:
         """An id of this lock in one boot of the machine. Only one live process can have it, because a copy of the
@@ -206,7 +166,7 @@ class DirLock:
         if self._descriptor >= 0 and self._pid == os.getpid():
             # Closing is not enough while a child that was just forked still has the file.
             with suppress(OSError):
-                fcntl.fcntl(self._descriptor, fcntl.F_OFD_SETLK, _flock(fcntl.F_UNLCK, 0, 0))
+                try_lock(self._descriptor, UNLOCKED)
         descriptor, self._descriptor = self._descriptor, -1
         if _held.get(self.path) is self:
             del _held[self.path]

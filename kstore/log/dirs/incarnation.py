@@ -41,14 +41,7 @@ from kstore.model import random_uuid, uuid_from_text, uuid_to_text
 log = logging.getLogger(__name__)
 
 VERSION = "1"
-BOOT_ID = "/proc/sys/kernel/random/boot_id"
 NO_EPOCH = -1
-
-
-def read_boot_id() -> str:
-    """The id of this boot of the machine. Raises OSError."""
-    with open(BOOT_ID, encoding="ascii") as file:
-        return file.read().strip()
 
 
 class Proof(NamedTuple):

@@ -15,6 +15,7 @@ from tempfile import SpooledTemporaryFile
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
 from kstore.log.checks.direct_file import BLOCK, PIECE, DirectFile
 from kstore.log.checks.epochs import agrees
 from kstore.log.checks.scan import SegmentInfo
@@ -130,7 +131,7 @@ class SegmentWriter:
     def sync(self) -> None:
         with suppress(PermissionError):
             os.utime(self._descriptor, ns=(self._status.st_atime_ns, self._status.st_mtime_ns))
-        os.fsync(self._descriptor)
+        calls.sync(self._descriptor)
 
     def holds(self, piece: bytes, position: int) -> bool:
         with closing(DirectFile(self.path, lambda _: None)) as file:

@@ -14,6 +14,7 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 
 from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
 from kstore.errors import CorruptIndexError, CorruptRecordError
 from kstore.log.storage.file_checksum import Checksum, read_checksum, write_checksum
 from kstore.model import LONG_MAX, TopicPartition
@@ -80,7 +81,7 @@ def fsync_directory(directory: str) -> None:
     """
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(descriptor)
+        calls.sync(descriptor)
     except OSError as error:
         if error.errno not in NO_DIRECTORY_SYNC:
             raise
@@ -112,7 +113,7 @@ def write_and_close(descriptor: int, content: bytes, *, sync: bool) -> None:
             view = view[os.write(descriptor, view) :]
         write_checksum(descriptor, Checksum().extended(content))
         if sync:
-            os.fsync(descriptor)
+            calls.sync(descriptor)
     finally:
         os.close(descriptor)
 

@@ -25,6 +25,7 @@ from kstore._native.storage.file import modified_ns
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore._native.storage.new_files import check_link, make_directory, open_file
+from kstore._native.system import calls
 from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX as TXN_INDEX_SUFFIX
 from kstore.log.storage.checkpoint_file import (
     fsync_directory,
@@ -160,7 +161,7 @@ class DiskDirectory:
         except FileNotFoundError:
             return
         try:
-            os.fsync(descriptor)
+            calls.sync(descriptor)
         finally:
             os.close(descriptor)
 
@@ -283,13 +284,3 @@ def parse_partition_metadata(content: bytes) -> bytes | None:
         return uuid_from_text(topic_id.removeprefix("topic_id: "))
     except ValueError:
         return None
-
-
-def file_system_of(path: str) -> bytes:
-    """The type of the file system, or nothing if it is unknown. Raises OSError."""
-    device = os.stat(path).st_dev
-    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
-        for line in mounts:
-            if line.split()[2] == b"%d:%d" % (os.major(device), os.minor(device)):
-                return line.partition(b" - ")[2].split()[0]
-    return b""

@@ -15,6 +15,7 @@ from threading import Lock
 
 from kstore._native.log.fields import DiskSpaceCore
 from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
 from kstore.log.file_table import PROBE_FILE, RESERVE_FILE
 
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
@@ -140,7 +141,7 @@ class DiskSpace(DiskSpaceCore):
             start = size if size == os.fstat(descriptor).st_size else 0
             while step >= BLOCK_BYTES:
                 try:
-                    os.posix_fallocate(descriptor, start, size + step - start)
+                    calls.reserve(descriptor, start, size + step - start)
                 except OSError as error:
                     if error.errno not in NO_SPACE:
                         raise
@@ -154,7 +155,7 @@ class DiskSpace(DiskSpaceCore):
         try:
             with self._opened(PROBE_FILE) as descriptor:
                 os.unlink(os.path.join(self._path, PROBE_FILE))
-                os.posix_fallocate(descriptor, 0, size)
+                calls.reserve(descriptor, 0, size)
         except OSError as error:
             return error.errno in NO_SPACE
         return False

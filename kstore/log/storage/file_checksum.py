@@ -14,6 +14,8 @@ from struct import Struct
 from typing import NamedTuple
 from zlib import crc32
 
+from kstore._native.system import calls
+
 ATTRIBUTE = "user.kstore.crc32"
 FORMAT = Struct(">QI")
 
@@ -31,7 +33,7 @@ class Checksum(NamedTuple):
 
 def read_checksum(file: int | str) -> Checksum:
     try:
-        stored = os.getxattr(file, ATTRIBUTE)
+        stored = calls.read_attribute(file, ATTRIBUTE)
     except OSError:
         stored = b""
     return Checksum(*FORMAT.unpack(stored)) if len(stored) == FORMAT.size else Checksum()
@@ -39,7 +41,7 @@ def read_checksum(file: int | str) -> Checksum:
 
 def write_checksum(file: int | str, checksum: Checksum) -> None:
     with suppress(OSError):  # The file system may have no attributes, or no space.
-        os.setxattr(file, ATTRIBUTE, FORMAT.pack(*checksum))
+        calls.write_attribute(file, ATTRIBUTE, FORMAT.pack(*checksum))
 
 
 def extend_checksum(descriptor: int, content: bytes, position: int) -> None:

@@ -11,6 +11,7 @@ import os
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.log.fields import LogDirCore
+from kstore._native.system import calls
 from kstore.errors import KafkaStorageError
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
@@ -60,7 +61,15 @@ TRANSIENT_ERRNOS = (
     errno.ETXTBSY,
 )
 # Errors of a broken or missing disk. If a deletion fails with another error, it is only retried.
-DISK_FAILURE_ERRNOS = (errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV, errno.EUCLEAN, errno.ENOTCONN, errno.ESTALE)
+DISK_FAILURE_ERRNOS = (
+    errno.EIO,
+    errno.EROFS,
+    errno.ENXIO,
+    errno.ENODEV,
+    errno.ENOTCONN,
+    errno.ESTALE,
+    *calls.DAMAGE_ERRNOS,
+)
 
 
 class DeletedFiles(NamedTuple):

@@ -10,6 +10,7 @@ import os
 from contextlib import suppress
 
 from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
 from kstore.log.file_table import FAILED_FILE
 
 logger = logging.getLogger(__name__)
@@ -42,7 +43,7 @@ def restore_lost_pages(path: str, position: int) -> None:
         descriptor, restored = file.fileno(), 0
         # Dirty pages cannot be dropped. The comparison finds what an error of this call has lost.
         with suppress(OSError):
-            os.fdatasync(descriptor)
+            calls.sync_data(descriptor)
         for start in range(position - position % CHUNK_BYTES, os.fstat(descriptor).st_size, CHUNK_BYTES):
             cached = os.pread(descriptor, CHUNK_BYTES, start)
             if cached != _read_from_disk(descriptor, start):
@@ -50,12 +51,13 @@ def restore_lost_pages(path: str, position: int) -> None:
                 restored += file.write(cached)
                 file.flush()
         if restored:
-            os.fdatasync(descriptor)
+            calls.sync_data(descriptor)
             logger.warning("%s: wrote %d bytes again, because an earlier write had failed", path, restored)
 
 
 def _read_from_disk(descriptor: int, start: int) -> bytes | None:
-    os.posix_fadvise(descriptor, start, CHUNK_BYTES, os.POSIX_FADV_DONTNEED)
+    if not calls.drop_pages(descriptor, start, CHUNK_BYTES):
+        return None
     try:
         return os.pread(descriptor, CHUNK_BYTES, start)
     except OSError:

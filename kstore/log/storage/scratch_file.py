@@ -5,6 +5,7 @@ import os
 from contextlib import suppress
 from tempfile import TemporaryFile
 
+from kstore._native.system import calls
 from kstore.log.storage.disk_space import FileSystemSize
 
 WRITEBACK_BYTES = 1024 * 1024
@@ -28,7 +29,7 @@ class DiskScratchFile:
         if self._size - self._written_back >= WRITEBACK_BYTES:
             # This starts to write the pages. Many dirty ones would make the kernel hold back appends to all logs.
             start, self._written_back = self._written_back, self._size
-            os.posix_fadvise(self._file.fileno(), start, self._size - start, os.POSIX_FADV_DONTNEED)
+            calls.drop_pages(self._file.fileno(), start, self._size - start)
 
     def read(self, position: int, size: int) -> bytes:
         self._check_room(0)  # producers may need the space by now

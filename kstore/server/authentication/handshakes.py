@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
+from kstore._native.system.build import NO_SIGNAL
 from kstore.security.libssl import addresses_of
 from kstore.server.authentication.places import Place
 from kstore.server.lazy_threads import LazyThreads
@@ -83,7 +84,7 @@ class Handshakes:
             place.is_computing = False
             if step.error is not None:
                 with suppress(OSError):
-                    client.send(outgoing.read(), socket.MSG_NOSIGNAL)  # the alert with the reason
+                    client.send(outgoing.read(), NO_SIGNAL)  # the alert with the reason
                 # Free OpenSSL's memory now. The error refers to this frame, which would keep it until a garbage
                 # collection.
                 del session

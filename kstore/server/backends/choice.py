@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from kstore._native.system import calls
+from kstore.errors import ConfigError
 from kstore.server.context import Context
 from kstore.server.metadata.backend import MetadataBackend
 
@@ -14,6 +16,10 @@ def choose_backend(
     context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None", on_failure: Callable[[str], None]
 ) -> MetadataBackend:
     """`on_failure` stops the broker."""
+    is_real_cluster = context.config.controllers is not None or (context.config.zookeeper_connect and zookeeper is None)
+    if is_real_cluster and not calls.JOINS_REAL_CLUSTERS:
+        key = "zookeeper.connect" if context.config.controllers is None else "process.roles=broker"
+        raise ConfigError(f"{key}: a broker of a cluster needs the ordinary build for Linux, not this portable one")
     if context.config.controllers is not None:
         from kstore.server.backends.kraft.backend import KraftBackend
 

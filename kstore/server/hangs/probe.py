@@ -8,6 +8,7 @@ import os
 from contextlib import suppress
 
 from kstore._native.storage.new_files import open_file
+from kstore._native.system import calls
 from kstore.log.file_table import PULSE_FILE
 
 BLOCK = bytes(4096)
@@ -20,6 +21,6 @@ def probe(directory: str) -> None:
         descriptor = open_file(os.path.join(directory, PULSE_FILE), flags)
         try:
             os.pwrite(descriptor, BLOCK, 0)
-            os.fdatasync(descriptor)
+            calls.sync_data(descriptor)
         finally:
             os.close(descriptor)

@@ -7,6 +7,8 @@ import time
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 
+from kstore._native.system import calls
+
 log = logging.getLogger(__name__)
 
 MAX_LINES = 100
@@ -20,7 +22,7 @@ class WatchdogThread:
         self._broker_thread = threading.current_thread()
         # Log lines that wait for the broker's loop.
         self._lines: dict[logging.LogRecord, None] = {}
-        self._cpu_clock = time.pthread_getcpuclockid(threading.get_ident())
+        self._cpu_clock = calls.cpu_clock_of(threading.get_ident())
         self._runner = asyncio.Runner(loop_factory=asyncio.SelectorEventLoop)
         self._thread = threading.Thread(target=self._serve, name="watchdog", daemon=True)
         self._has_ended = asyncio.Event()

@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from kstore._native.system import calls
 from kstore.log.checks.direct_file import PIECE, Pace, is_any_readable
 from kstore.log.checks.scan import SegmentInfo, scan
 from kstore.log.partition.partition_log import PartitionLog
@@ -160,4 +161,4 @@ class Healer:
 def _drop_pages(path: str) -> None:
     """The disk is sound, so the damage that a reader has met may be in the page cache."""
     with suppress(OSError), open(path, "rb", buffering=0) as file:
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        calls.drop_pages(file.fileno(), 0, 0)

@@ -124,8 +124,9 @@ def _bind_all(addresses: list[Address], port: int, prepare: Prepare) -> list[soc
 
 def _bind(address: Address, port: int, prepare: Prepare) -> socket.socket:
     family = socket.AF_INET6 if address.is_ipv6 else socket.AF_INET
-    listening = socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    listening = socket.socket(family, socket.SOCK_STREAM)
     try:
+        listening.setblocking(False)
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if address.is_ipv6:
             listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, int(not address.serves_both))

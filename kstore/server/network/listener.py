@@ -23,6 +23,7 @@ from kstore._native.durations import Durations
 from kstore._native.network.connection import Connection, Request, Turns
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
+from kstore._native.system import calls
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import HIGHEST_API_KEY
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -112,8 +113,8 @@ class Listeners:
         return self._budget.used
 
     def poller(self) -> Poller | None:
-        """The poller for the sockets of clients and followers. None once the listeners are closed."""
-        if self._poller is None and not self._is_closed:
+        """The poller for the sockets of clients and followers. None after the close, and in the portable build."""
+        if self._poller is None and not self._is_closed and calls.HAS_POLLER:
             self._poller = Poller(self._loop, self._turns)
             if isinstance(self._loop, BrokerLoop):
                 self._loop.sleep_in(self._poller)
@@ -265,7 +266,7 @@ class Listeners:
                     return
                 # The client disconnected before it was accepted.
                 continue
-            if self.is_refusing:
+            if self.is_refusing or address is None:  # macOS has no address of a connection that was reset.
                 client.close()
                 continue
             if is_kept(client.fileno(), self._limits.total + 1):
@@ -304,8 +305,12 @@ class Listeners:
             client.close()
             return
         client.setblocking(False)
-        client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        try:
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        except OSError:  # On macOS the client has reset the connection.
+            client.close()
+            return
         self._limits.opened(ip, endpoint.listener)
         if self.config.protocols[endpoint.listener] == "PLAINTEXT":
             self.add_connection(client, (ip, port), endpoint.listener).open()

@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Sequence
 from functools import partial
 
+from kstore._native.system import calls
 from kstore.isolation import isolated
 from kstore.log.storage.back_pressure import Resume
-from kstore.log.storage.dirty_limit import background_dirty_bytes
 from kstore.log.storage.log_dir import LogDir
 from kstore.log.storage.writeback import Writeback
 from kstore.server.requests.disk_threads import resolve
@@ -19,7 +19,7 @@ class HeldWriters:
         self._loop = loop
         self.writebacks: dict[LogDir, Writeback] = {}
         for log_dir in log_dirs:
-            dirty_bytes = partial(background_dirty_bytes, log_dir.path, directories=len(log_dirs))
+            dirty_bytes = partial(calls.background_dirty_bytes, log_dir.path, directories=len(log_dirs))
             log_dir.writeback = self.writebacks[log_dir] = Writeback(dirty_bytes, log_dir.fail)
         self.holds = 0
         self._watched: set[Writeback] = set()

@@ -11,11 +11,14 @@ from random import Random
 import pytest
 
 import kstore
+from kstore._native.system.byte_locks import (
+    EXCLUSIVE,
+    try_lock,
+)
 from kstore.embedded.backups import building, pins
 from kstore.embedded.backups import target as target_module
 from kstore.embedded.paths.memory_directory import discard, memory_directory
 from kstore.errors import CorruptIndexError, CorruptMetadataError
-from kstore.log.dirs.dir_lock import try_lock
 from kstore.server.metadata import tiered
 from tests.embedded.host_program import Lines
 from tests.embedded.logs import fill, first_segment, flip, offsets, open_log, wait_for
@@ -47,7 +50,7 @@ def saved(root):
 @pytest.mark.parametrize("can_exchange", [True, False])
 def test_second_run_copies_only_changes_and_readers_go_on(root, log, monkeypatch, can_exchange):
     if not can_exchange:
-        monkeypatch.setattr(target_module, "_exchange", lambda *_: False)
+        monkeypatch.setattr(target_module.calls, "exchange", lambda *_: False)
     back_up(root)
     sealed = sorted(Path(log.path).glob("*.log"))[:-1]
     drain(log.queue(path=root / "source" / "jobs"))
@@ -173,7 +176,7 @@ def test_program_keeps_its_lock_on_a_file_in_the_source(root, log):
     with (root / "source" / "app.db").open("w") as file:
         fcntl.lockf(file, fcntl.LOCK_EX)
         back_up(root)
-        assert not try_lock(file.fileno(), fcntl.F_WRLCK)
+        assert not try_lock(file.fileno(), EXCLUSIVE)
 
 
 @pytest.mark.parametrize("size", [7, 70])
@@ -235,7 +238,7 @@ def test_transactions_are_refused_under_the_lock_of_kafka_but_not_in_a_store(roo
         store.log("__transaction_state").append("state", key="id")
         assert back_up(root).partitions == 1
     with (root / "source" / ".lock").open("w") as file:
-        assert try_lock(file.fileno(), fcntl.F_WRLCK)
+        assert try_lock(file.fileno(), EXCLUSIVE)
         with pytest.raises(kstore.BackupError, match="half of a transaction"):
             back_up(root)
 

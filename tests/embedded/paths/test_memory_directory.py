@@ -16,7 +16,7 @@ NO_PROCESS = 2**22 + 1
 @pytest.fixture
 def memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The system's memory file system, as this test has it."""
-    monkeypatch.setattr(memory_directory, "SHARED_MEMORY", str(tmp_path))
+    monkeypatch.setattr(memory_directory.calls, "MEMORY_DIRECTORY", str(tmp_path))
     monkeypatch.setattr(memory_directory, "LEAST_ROOM", 0)
     return tmp_path
 

@@ -34,7 +34,11 @@ CALLS = {
 }
 
 
-@pytest.mark.parametrize("name", CALLS)
+# Only Linux names the holder of a flock.
+MARKS = {"end": [pytest.mark.linux], "queue": [pytest.mark.linux]}
+
+
+@pytest.mark.parametrize("name", [pytest.param(name, marks=MARKS.get(lock, [])) for name, (lock, _) in CALLS.items()])
 def test_warning_names_the_stopped_process(tmp_path, monkeypatch, caplog, name):
     monkeypatch.setattr(long_wait, "WARN_AFTER_S", 0.1)
     monkeypatch.setattr(long_wait, "REPEAT_S", 0.1)

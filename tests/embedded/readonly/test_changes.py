@@ -46,6 +46,7 @@ def first_new_record(tmp_path, monkeypatch, read, pause_s, **options):
 
 @pytest.mark.parametrize("read", [follow, follow_in_a_task])
 @pytest.mark.parametrize("segment_bytes", [100, 10_000])
+@pytest.mark.linux
 def test_append_wakes_a_reader_that_does_not_poll(tmp_path, monkeypatch, read, segment_bytes):
     assert first_new_record(tmp_path, monkeypatch, read, 60, segment_bytes=segment_bytes).offset == 1
 
@@ -60,6 +61,7 @@ def test_reader_polls_if_inotify_is_refused(tmp_path, monkeypatch, read):
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+@pytest.mark.linux
 def test_forked_child_is_woken_too(tmp_path):
     def is_woken(name):
         woken = threading.Event()

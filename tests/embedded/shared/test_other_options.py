@@ -1,6 +1,5 @@
 """Members with different options, as during a reload (guarantee 9.9)."""
 
-import fcntl
 import json
 from contextlib import ExitStack
 
@@ -8,8 +7,8 @@ import pytest
 
 import kstore
 from kstore._native.library.shared_page import PAGE_BYTES
+from kstore._native.system.byte_locks import SHARED, try_lock
 from kstore.embedded.process import locks
-from kstore.log.dirs.dir_lock import try_lock
 from kstore.log.storage.directory import DiskDirectory
 from tests.embedded.logs import fill, offsets, open_log
 from tests.embedded.queues.jobs import drain
@@ -77,7 +76,7 @@ def test_release_0_3_shares_a_log_only_with_its_own_options(tmp_path, monkeypatc
     monkeypatch.setattr(locks, "LOOKS", 2)
     with open_shared(tmp_path, flush_ms=1) as first:
         with (tmp_path / ".lock").open() as old:
-            assert try_lock(old.fileno(), fcntl.F_RDLCK)
+            assert try_lock(old.fileno(), SHARED)
             open_shared(tmp_path, flush_ms=1).close()
             with pytest.raises(kstore.InvalidConfigError, match=r"flush_ms: .* value 1, not 2, .*0\.3\.0"):
                 open_shared(tmp_path, flush_ms=2)

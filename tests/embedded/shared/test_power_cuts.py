@@ -24,7 +24,7 @@ class Disk:
             def flush(self):
                 note(self.fileno())
 
-        monkeypatch.setattr(os, "fsync", note)
+        monkeypatch.setattr(directory.calls, "sync", note)
         monkeypatch.setattr(directory, "FileRecords", NotedRecords)
 
     def note_sync(self, descriptor):

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 import kstore
+from kstore._native.system.build import IS_PORTABLE
 from kstore.cli.logs.verify import verify
 from kstore.embedded import tending
 from kstore.embedded.process import locks
@@ -171,7 +172,7 @@ def test_event_loop_goes_on_while_another_process_has_the_lock(tmp_path):
         async with kstore.AsyncLog.open(tmp_path, shared=True) as log:
             following = log.follow()
             await log.append("first")
-            with (tmp_path / ".kstore_shared").open() as file:
+            with (tmp_path / (".kstore_appends" if IS_PORTABLE else ".kstore_shared")).open() as file:
                 fcntl.flock(file, fcntl.LOCK_EX)
                 appends = asyncio.gather(*(log.extend(iter([str(number)])) for number in range(5)))
                 assert (await anext(following)).value == b"first"

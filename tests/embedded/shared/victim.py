@@ -13,8 +13,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import kstore
+from kstore._native.system import calls as system
 from kstore.cli.logs.verify import verify
-from kstore.security.memory_file import memory_file
 from tests.embedded.logs import open_log
 from tests.embedded.system_calls_victim import calls, in_a_child
 
@@ -48,7 +48,7 @@ def compare(log, returned):
 
 def run(directory, failure, *, is_alone):
     shutil.rmtree(directory, ignore_errors=True)
-    with memory_file(b"") as path:
+    with system.secret_file(b"") as path:
         returned = os.open(path, os.O_RDWR)
     survivor = None if is_alone else open_log(directory, **OPTIONS)
     told = in_a_child(lambda: life(directory, returned, failure))

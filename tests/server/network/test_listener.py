@@ -99,6 +99,20 @@ def test_clients_whose_machine_is_gone_are_noticed(start_broker, monkeypatch):
     assert options == [1]
 
 
+def test_connection_that_is_reset_before_its_options_are_set_is_dropped(start_broker, monkeypatch, caplog):
+    """On macOS setsockopt fails then."""
+
+    def refuse(*_):
+        raise OSError(errno.EINVAL, "reset")
+
+    broker = start_broker()
+    with monkeypatch.context() as patch:
+        patch.setattr(socket.socket, "setsockopt", refuse)
+        with socket.create_connection(("127.0.0.1", broker.port), timeout=30) as client:
+            assert client.recv(1) == b""
+    assert (broker.call(lambda app: app.listeners._limits.total), "Traceback" in caplog.text) == (0, False)
+
+
 def test_an_address_that_is_taken_is_named(start_broker, tmp_path):
     port = start_broker(tmp_path / "first").port
     with pytest.raises(OSError, match=f"127.0.0.1:{port}") as refused:

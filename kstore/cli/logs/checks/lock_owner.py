@@ -4,7 +4,6 @@
 The lock is only queried and never taken, so a broker can start at the same time.
 """
 
-import fcntl
 import os
 
 from kstore.log.dirs.dir_lock import lock_on
@@ -19,9 +18,8 @@ def process_using(log_dir: str) -> int | None:
     except OSError:
         return None
     try:
-        kind, pid = lock_on(descriptor)
+        return lock_on(descriptor)
     except OSError:
         return None
     finally:
         os.close(descriptor)
-    return None if kind == fcntl.F_UNLCK else max(pid, 0)

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
 
+from kstore._native.system import calls
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import (
     BROKER_RESOURCE,
@@ -21,7 +22,7 @@ from kstore.cluster.image import (
 )
 from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, CoordinatorLoadInProgressError, NotControllerError
-from kstore.log.dirs.incarnation import Incarnation, read_boot_id
+from kstore.log.dirs.incarnation import Incarnation
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.model import TopicPartition
 from kstore.protocol.api_keys import Api
@@ -88,7 +89,7 @@ class KraftBackend(ClusterBackend):
         super().__init__(context, member, ReplicaFetchers(context, member))
         self._alter_partitions = AlterPartitionManager(context, member)
         self._directories = Directories(context, member, FullDisks(context, member, self._fetchers))
-        self._boot_id = boot_id or read_boot_id()
+        self._boot_id = boot_id or calls.boot_id()
         # The image that has taken effect, and the stores that follow it.
         self._applied = ClusterImage()
         self._stores: list[FollowedAcls | FollowedQuotas] = []

@@ -10,13 +10,12 @@ The broker answers in `.kstore_cut`. It replaces and deletes no segment until th
 remove records of the snapshot in favour of later ones. A restore then equals a kill at the moment of the snapshot.
 """
 
-import fcntl
 import os
 from contextlib import suppress
 from io import FileIO
 from typing import NamedTuple
 
-from kstore.log.dirs.dir_lock import locked_range, try_lock
+from kstore._native.system.byte_locks import SHARED, UNLOCKED, locked_range, try_lock
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES, SNAPSHOT_OFFSETS_FILE
 from kstore.log.storage.checkpoint_file import read_file, replace_file
@@ -62,7 +61,7 @@ class SnapshotService:
         self._file = FileIO(os.path.join(metadata_dir.path, META_PROPERTIES))
         self._has_locks = False
         with suppress(OSError):
-            self._has_locks = try_lock(self._file.fileno(), fcntl.F_RDLCK, ANSWERING_BYTE, 1)
+            self._has_locks = try_lock(self._file.fileno(), SHARED, ANSWERING_BYTE, 1)
 
     def poll(self, monotonic_ms: int) -> bool:
         """Takes or withdraws a snapshot. True if its file has to change."""
@@ -124,5 +123,5 @@ class SnapshotService:
     def close(self) -> None:
         self._offsets = None
         with suppress(OSError, ValueError), self._file:
-            try_lock(self._file.fileno(), fcntl.F_UNLCK)  # A forked child may have the file too.
+            try_lock(self._file.fileno(), UNLOCKED)  # A forked child may have the file too.
             self.write()

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore._native.system import calls
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
@@ -23,7 +24,7 @@ from kstore.errors import (
     CorruptMetadataError,
     SessionLostError,
 )
-from kstore.log.dirs.incarnation import NO_EPOCH, Incarnation, read_boot_id
+from kstore.log.dirs.incarnation import NO_EPOCH, Incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.model import TopicPartition
@@ -73,7 +74,7 @@ class ClusterMember:
         zookeeper: "KazooClient | None" = None,
     ) -> None:
         assert config.zookeeper_connect is not None
-        self._boot_id = boot_id or read_boot_id()
+        self._boot_id = boot_id or calls.boot_id()
         # Id of the data on the disks: it changes when unflushed records may have been lost.
         self._incarnation_id = ""
         # Ids of the locks of the log directories, which no other process has while this one lives.

@@ -1,13 +1,12 @@
 """A broker holds its segments only for a backup that has its cut, and only until the deadline."""
 
-import fcntl
 from contextlib import ExitStack, closing
 
 import pytest
 
+from kstore._native.system.byte_locks import SHARED, try_lock
 from kstore.embedded.backups import broker_offsets
 from kstore.embedded.backups.pins import ChangedError
-from kstore.log.dirs.dir_lock import try_lock
 from kstore.log.file_table import SNAPSHOT_OFFSETS_FILE
 from kstore.server.backends.standalone.snapshot_offsets import LONGEST_HOLD_MS, SnapshotService, read_snapshot_offsets
 from tests.embedded.logs import fill, open_log
@@ -30,7 +29,7 @@ def service(tmp_path, log):
 def ask(tmp_path):
     def ask(start):
         file = files.enter_context((tmp_path / "meta.properties").open())
-        assert try_lock(file.fileno(), fcntl.F_RDLCK, start, 1)
+        assert try_lock(file.fileno(), SHARED, start, 1)
         return file
 
     with ExitStack() as files:

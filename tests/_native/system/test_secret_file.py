@@ -3,14 +3,15 @@ from pathlib import Path
 
 import pytest
 
-from kstore.security.memory_file import memory_file
+from kstore._native.system import calls
 
 
+@pytest.mark.linux
 @pytest.mark.parametrize("lacks_function", [False, True])
 def test_secret_is_in_memory_and_not_inherited(monkeypatch, lacks_function):
     if lacks_function:
         monkeypatch.delattr(os, "memfd_create", raising=False)
-    with memory_file(b"secret") as name:
+    with calls.secret_file(b"secret") as name:
         path = Path(name)
         assert path.read_bytes() == b"secret"
         assert path.readlink().name.startswith("memfd:")

@@ -5,18 +5,14 @@ KeyboardInterrupt, and because no other thread or signal handler may come betwee
 """
 
 cimport cython
-from libc.errno cimport errno
 from libc.stdint cimport int64_t
-from libc.string cimport memset
-from posix.fcntl cimport F_RDLCK, F_UNLCK, fcntl, flock
+from posix.fcntl cimport F_RDLCK, F_UNLCK
 
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle, open_handle
+from kstore._native.system.byte_locks cimport set_lock
 
 import os
-
-cdef extern from "<fcntl.h>":
-    enum: F_OFD_SETLK
 
 # (device, inode) -> the LockedDirectory, while it has a lock.
 cdef dict directories = {}
@@ -30,11 +26,8 @@ cdef class LockedDirectory:
     # Byte -> the number of its holders.
     cdef dict counts
 
-    cdef int set_lock(self, short kind, int64_t byte) noexcept:
-        cdef flock request
-        memset(&request, 0, sizeof(request))
-        request.l_type, request.l_start, request.l_len = kind, byte, 1
-        return 0 if self.handle is None or fcntl(self.handle.fd, F_OFD_SETLK, &request) == 0 else -errno
+    cdef int set_byte(self, short kind, int64_t byte) noexcept:
+        return 0 if self.handle is None else set_lock(self.handle.fd, kind, byte, 1)
 
 
 @cython.final
@@ -58,7 +51,7 @@ cdef class ByteLocks:
         for byte in numbers:
             directory.counts[byte] = directory.counts.get(byte, 0) + 1
         for byte in numbers:
-            raise_status(directory.set_lock(F_RDLCK, byte), path)
+            raise_status(directory.set_byte(F_RDLCK, byte), path)
 
     def __dealloc__(self):
         cdef LockedDirectory directory = self.directory
@@ -68,7 +61,7 @@ cdef class ByteLocks:
             directory.counts[byte] -= 1
             if not directory.counts[byte]:
                 del directory.counts[byte]
-                directory.set_lock(F_UNLCK, byte)
+                directory.set_byte(F_UNLCK, byte)
         if not directory.counts:
             directories.pop(directory.key, None)
 

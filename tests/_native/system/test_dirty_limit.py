@@ -2,7 +2,7 @@ import os
 
 import pytest
 
-from kstore.log.storage.dirty_limit import ASSUMED_BYTES, background_dirty_bytes
+from kstore._native.system.dirty_limit import ASSUMED_BYTES, background_dirty_bytes
 
 MACHINE = {"proc/vmstat": f"nr_dirty 5\nnr_dirty_background_threshold {(1 << 30) // os.sysconf('SC_PAGESIZE')}\n"}
 SERVICE = MACHINE | {"proc/self/cgroup": "0::/system/kstore\n", "sys/fs/cgroup/system/kstore/memory.max": "max\n"}

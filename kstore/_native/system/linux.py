@@ -1,0 +1,181 @@
+"""The calls of the ordinary build. `posix` has the same names. Functions raise OSError unless they say otherwise."""
+
+import errno
+import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from kstore._native.system.dirty_limit import background_dirty_bytes as background_dirty_bytes
+
+# The members of a shared log need the same one. It rises when a release cannot share the page or the locks.
+SHARED_FORMAT: int | str = 1
+# False if a flock excludes the byte locks of its file.
+KEEPS_LOCKS_APART = True
+# A socket may bind an address that another one holds without listening.
+BINDS_HELD_ADDRESS = True
+HAS_POLLER = True
+JOINS_REAL_CLUSTERS = True
+MEMORY_DIRECTORY = "/dev/shm"
+DIRECT_READS = os.O_DIRECT
+DAMAGE_ERRNOS: tuple[int, ...] = (errno.EUCLEAN,)
+# The number of descriptors that stands for no limit, and the one that a broker within a program asks for.
+MOST_DESCRIPTORS, GUEST_DESCRIPTORS = 1 << 30, 0
+
+AT_FDCWD, RENAME_EXCHANGE, MFD_CLOEXEC = -100, 2, 1
+
+
+# --- files ---
+
+
+def sync(descriptor: int) -> None:
+    os.fsync(descriptor)
+
+
+def sync_data(descriptor: int) -> None:
+    os.fdatasync(descriptor)
+
+
+def allocate(descriptor: int, start: int, size: int) -> None:
+    os.posix_fallocate(descriptor, start, size)
+
+
+def reserve(descriptor: int, start: int, size: int) -> None:
+    """As `allocate`, but only if that is cheap."""
+    os.posix_fallocate(descriptor, start, size)
+
+
+def drop_pages(descriptor: int, start: int, size: int) -> bool:
+    """Starts to write the dirty pages of a range, and drops the others from the cache. False if it cannot.
+
+    Size 0 means all.
+    """
+    os.posix_fadvise(descriptor, start, size, os.POSIX_FADV_DONTNEED)
+    return True
+
+
+def read_attribute(file: int | str, name: str) -> bytes:
+    return os.getxattr(file, name)
+
+
+def write_attribute(file: int | str, name: str, value: bytes) -> None:
+    os.setxattr(file, name, value)
+
+
+def exchange(one: str, other: str) -> bool:
+    """Swaps two names in one step. False if the C library or the file system cannot do it."""
+    import ctypes
+
+    rename = getattr(ctypes.CDLL(None, use_errno=True), "renameat2", None)
+    if rename is None:
+        return False
+    if rename(AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE) == 0:
+        return True
+    if (number := ctypes.get_errno()) not in (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP):
+        raise OSError(number, os.strerror(number), other)
+    return False
+
+
+def file_system_of(path: str) -> bytes:
+    """The type of the file system, or nothing if it is unknown."""
+    device = os.stat(path).st_dev
+    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
+        for line in mounts:
+            if line.split()[2] == b"%d:%d" % (os.major(device), os.minor(device)):
+                return line.partition(b" - ")[2].split()[0]
+    return b""
+
+
+@contextmanager
+def secret_file(content: bytes) -> Iterator[str]:
+    """A path for code that reads only paths, valid in this process until the block ends. It reaches no file system."""
+    with open(_create_in_memory(), "wb") as file:
+        file.write(content)
+        file.flush()
+        yield f"/proc/self/fd/{file.fileno()}"
+
+
+def _create_in_memory() -> int:
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create("kstore")
+    # A Python that was built for an old glibc, such as conda's, lacks the function although the system has it.
+    import ctypes
+
+    descriptor: int = ctypes.CDLL(None, use_errno=True).memfd_create(b"kstore", MFD_CLOEXEC)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
+
+
+# --- this machine and this process ---
+
+
+def boot_id() -> str:
+    with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:
+        return file.read().strip()
+
+
+def count_descriptors() -> int:
+    # Linux 6.2 and later have the number in the size of the directory. Counting thousands takes milliseconds.
+    return os.stat("/proc/self/fd").st_size or len(os.listdir("/proc/self/fd"))
+
+
+def cpu_clock_of(thread_id: int) -> int:
+    return time.pthread_getcpuclockid(thread_id)
+
+
+def keepalive_options(idle_s: int, interval_s: int, count: int) -> dict[int, int]:
+    from _socket import TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL
+
+    return {TCP_KEEPIDLE: idle_s, TCP_KEEPINTVL: interval_s, TCP_KEEPCNT: count}
+
+
+# --- processes and their locks. These raise nothing. ---
+
+
+def pid_namespace() -> int:
+    """The number of this process's pid namespace, or 0 if it is unknown."""
+    try:
+        return os.stat("/proc/self/ns/pid").st_ino % 2**32
+    except OSError:
+        return 0
+
+
+def name_of_process(pid: int) -> str:
+    """As in ps, or empty if it is unknown."""
+    return _read(f"/proc/{pid}/comm").decode(errors="replace").strip()
+
+
+def is_stopped(pid: int) -> bool:
+    return _read(f"/proc/{pid}/stat").rpartition(b") ")[2][:1] in (b"T", b"t")
+
+
+def has_posix_lock(inode: int) -> bool:
+    """True if this process has one now, as SQLite does. To close any descriptor of that file would end it."""
+    return bool(_find_locks(rb" POSIX .* %d \w+:\w+:%d " % (os.getpid(), inode)))
+
+
+def flock_holder(path: str) -> int | None:
+    """The process with the exclusive flock of a file. None if it is unknown, as in another pid namespace."""
+    try:
+        status = os.stat(path)
+    except OSError:
+        return None
+    found = _find_locks(rb"(?m)^\d+: FLOCK +\w+ +WRITE +([1-9]\d*) (\w+:\w+):%d " % status.st_ino)
+    # btrfs and overlayfs show another device here than in stat.
+    device = b"%02x:%02x" % (os.major(status.st_dev), os.minor(status.st_dev))
+    return int(max(found, key=lambda each: each[1] == device)[0]) if found else None
+
+
+def _find_locks(pattern: bytes) -> list[tuple[bytes, ...]]:
+    import re
+
+    return re.findall(pattern, _read("/proc/locks"))
+
+
+def _read(path: str) -> bytes:
+    try:
+        with open(path, "rb") as file:
+            return file.read()
+    except OSError:
+        return b""
