@@ -16,8 +16,14 @@ SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/
 .DEFAULT_GOAL := build
 .PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
+DAILY := build run test-fast lint test
+
 help: ## this list
-	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "make %-18s %s\n", $$1, $$2}' Makefile
+	@echo "Every day"
+	@for target in $(DAILY); do awk -F ':.*## ' "/^$$target:/"'{printf "make %-20s %s\n", $$1, $$2}' Makefile; done
+	@echo; echo "Other"
+	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} \
+	    /^[a-z0-9-]+:.*## / && !index(" $(DAILY) ", " " $$1 " "){printf "make %-20s %s\n", $$1, $$2}' Makefile
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -83,22 +89,41 @@ test-slow: export KSTORE_KAFKA_4 ?= 4.3.0
 test-slow: judges ## the tests that `make test` leaves out, except those of `make wheel-test`
 	$(PARALLEL_PYTEST) -m slow --ignore tests/setup/test_wheels.py
 
-# The loop while you write code: under a minute, without Kafka, ZooKeeper or other processes.
-test-fast: $(VENV)/.test ## the unit tests, in under a minute
+QUICK_OF_UPPER_LAYERS := tests/server/config tests/server/test_dispatch.py tests/security/test_sasl.py \
+    tests/embedded/test_log.py tests/embedded/queues/test_queue.py tests/testing/test_topics.py tests/cli/test_output.py
+
+# The loop while you write code: under a minute, without Kafka or ZooKeeper.
+test-fast: $(VENV)/.test ## quick tests of each package, in under a minute
 	$(BIN)/pytest -q -n 2 --dist worksteal -m "not (full or slow or kafka or kcat or fuse)" \
 	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
-	    tests/replica tests/test_*.py
+	    tests/replica tests/test_*.py $(QUICK_OF_UPPER_LAYERS)
 
-# In a copy with its own environment. NEWEST=/path/to/python chooses another one than the newest on the PATH.
-NEWEST ?= $(shell for minor in $$(seq 30 -1 11); do python3.$$minor -c '' 2> /dev/null && echo python3.$$minor && break; done)
+# The tracked files and Cython's translations, in another directory. Their times stay, so only changes are compiled.
+copy_to = mkdir -p $(1) && git ls-files -z | xargs -0 cp -pRu --parents -t $(1) $(wildcard build/cython)
 
-.PHONY: test-python
-test-python: ## the tests of the library, the fixtures and TLS on the newest Python
-	$(NEWEST) --version
-	rm -rf build/python && mkdir -p build/python && git ls-files -z | xargs -0 cp --parents -t build/python
-	$(MAKE) -C build/python PYTHON=$(NEWEST) $(VENV)/.test
-	cd build/python && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py \
-	    tests/server/authentication/test_secured_listeners.py tests/server/test_app.py
+# Each in a copy with its own environment. PYTHONS="/path/to/python ..." names other ones than those on the PATH.
+PYTHONS ?= python3.11 python3.12 python3.13 python3.14
+
+.PHONY: test-python test-portable test-preview
+test-python: ## the tests of the library, the fixtures and TLS on each Python from 3.11 to 3.14
+	@for python in $(PYTHONS); do $$python --version || exit; done
+	for python in $(PYTHONS); do \
+	    copy=build/$$($$python -c 'import sys; print(sys.implementation.cache_tag)') && $(call copy_to,$$copy) && \
+	    $(MAKE) -C $$copy PYTHON=$$python $(VENV)/.test && \
+	    (cd $$copy && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py \
+	        tests/server/authentication/test_secured_listeners.py tests/server/test_app.py) || exit; \
+	done
+
+test-portable: $(VENV)/.test ## links the portable build for macOS, and tests it here under some rules of macOS
+	$(call copy_to,build/portable)
+	$(BIN)/python -m tests.portable.check build/portable
+
+# It needs no other tool than pip does, so it is meant to work on a Mac.
+test-preview: ## installs kstore as a user does, and tries each feature of the portable build once
+	$(PYTHON) -m venv build/preview
+	KSTORE_PORTABLE=1 build/preview/bin/pip install --quiet '.[cli,console]' pytest pytest-timeout
+	cp tests/portable/test_preview.py build/preview
+	cd build/preview && bin/pytest -c /dev/null --noconftest --rootdir . --timeout 120 test_preview.py
 
 .PHONY: roll-test
 roll-test: peers ## a cluster under load from an earlier release to this code and back: FROM=its built checkout
@@ -183,8 +208,13 @@ stubs: $(VENV)/.built ## renews the stubs of the messages
 	$(BIN)/python -m tests.setup.message_stubs
 
 # Renews the tables of the manual that come from the code.
-docs: $(VENV)/.built ## renews the generated tables of the manual
+docs: $(VENV)/.test ## renews the generated tables and the reference of the manual
 	$(BIN)/python docs/generate.py
+	$(BIN)/python docs/reference.py
+
+.PHONY: pictures
+pictures: ## draws the pictures of the manual, with Graphviz
+	for picture in docs/images/*.dot; do dot -Tsvg $$picture -o $${picture%.dot}.svg || exit; done
 
 lint: $(VENV)/.lint ## linters and the type checker
 	$(BIN)/ruff check .
