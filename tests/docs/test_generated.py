@@ -2,7 +2,7 @@
 
 import pytest
 
-from docs import generate
+from docs import generate, reference
 
 
 @pytest.mark.parametrize("name", generate.PAGES)
@@ -14,3 +14,8 @@ def test_page_is_up_to_date(name: str) -> None:
 def test_every_table_is_on_one_page() -> None:
     text = "".join((generate.DOCS / name).read_text() for name in generate.PAGES)
     assert sorted(place[1] for place in generate.PLACE.findall(text)) == sorted(generate.TABLES)
+
+
+def test_reference_is_up_to_date() -> None:
+    for name in reference.PAGES:
+        assert (generate.DOCS / name).read_text() == reference.page(name), f"docs/{name}: run `make docs`"
