@@ -28,10 +28,10 @@ def test_links_lead_to_files_and_headings(page: Path) -> None:
         assert not heading or heading in anchors(found.read_text()), target
 
 
-def test_every_page_of_the_manual_is_in_the_readme() -> None:
-    readme = (ROOT / "README.md").read_text()
-    pages = [str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md")]
-    assert [page for page in pages if f"]({page})" not in readme] == []
+def test_every_page_of_the_manual_is_in_its_index() -> None:
+    readme = (ROOT / "docs/README.md").read_text()
+    pages = [str(page.relative_to(ROOT / "docs")) for page in (ROOT / "docs").rglob("*.md")]
+    assert [page for page in pages if f"]({page})" not in readme] == ["README.md"]
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))

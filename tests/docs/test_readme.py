@@ -10,7 +10,7 @@ import kstore
 from tests.fix_kstore import StartKstore
 
 ROOT = Path(__file__).parents[2]
-README = (ROOT / "README.md").read_text()
+README = (ROOT / "README.md").read_text() + (ROOT / "docs/more-examples.md").read_text()
 
 
 def blocks(language: str) -> list[str]:
@@ -86,3 +86,7 @@ def test_every_make_target_that_is_named_exists() -> None:
     assert named
     missing = {target for target in named if not re.search(rf"^{target}:", makefile, re.MULTILINE)}
     assert missing == set()
+
+
+def test_readme_stays_short() -> None:
+    assert len((ROOT / "README.md").read_text().splitlines()) <= 120
