@@ -77,6 +77,14 @@ def test_secret_is_private_and_removed():
     assert not os.path.exists(name)
 
 
+def test_secret_of_a_killed_process_is_removed_by_the_next_one():
+    program = "import os; from kstore._native.system import calls\nwith calls.secret_file(b''): os.kill(os.getpid(), 9)"
+    with subprocess.Popen([sys.executable, "-c", program]) as killed:
+        assert killed.wait() == -9
+    with calls.secret_file(b"") as name:
+        assert list(Path(name).parent.glob(f"kstore-secret-{killed.pid}-*")) == []
+
+
 def test_broker_returns_on_its_port():
     with EphemeralBroker() as broker:
         broker.faults.stop_broker()

@@ -57,10 +57,17 @@ def background_dirty_bytes(directory: str, *, directories: int = 1) -> int:
 
 @contextmanager
 def secret_file(content: bytes) -> Iterator[str]:
-    """The file has the mode 0600, and is removed at the end of the block."""
-    from tempfile import NamedTemporaryFile
+    """The file has the mode 0600. It is removed at the end of the block, or after a kill by the next call."""
+    from glob import escape, glob
+    from tempfile import NamedTemporaryFile, gettempdir
 
-    with NamedTemporaryFile(prefix="kstore-secret-") as file:
+    for path in glob(f"{escape(gettempdir())}/kstore-secret-*-*"):
+        with suppress(OSError, ValueError, OverflowError):
+            try:
+                os.kill(int(os.path.basename(path).split("-")[2]), 0)
+            except ProcessLookupError:
+                os.unlink(path)
+    with NamedTemporaryFile(prefix=f"kstore-secret-{os.getpid()}-") as file:
         file.write(content)
         file.flush()
         yield file.name

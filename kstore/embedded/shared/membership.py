@@ -190,9 +190,8 @@ class Membership:
         except ValueError:
             stored = {}
         if stored.get("format") != calls.SHARED_FORMAT:
-            raise ConfigError(
-                f"{self._path} is damaged, or of another release or build: close the log in all processes"
-            )
+            state = "in use by another release or build" if "format" in stored else "damaged"
+            raise ConfigError(f"{self._path} is {state}: close the log in all processes")
         if stored["device"] != status.st_dev:
             raise ConfigError(f"{self._root} is shared through another mount: all processes have to use the same one")
         if stored.get("appends", self._appends_inode) != self._appends_inode:
