@@ -63,7 +63,11 @@ FILES = {
             "made again; in a cluster the broker counts as one that lost data",
             is_copied=True,
         ),
-        KnownFile(LOCK_FILE, "locked while a broker or the library uses the directory", "made again"),
+        KnownFile(
+            LOCK_FILE,
+            "locked while a broker or the library uses the directory",
+            "made again. Never delete it while the directory is in use",
+        ),
         KnownFile(CLEAN_SHUTDOWN_FILE, "the last stop was in order", "the next start recovers the logs"),
         KnownFile(
             BOOTSTRAP_CHECKPOINT,
