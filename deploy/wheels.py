@@ -4,7 +4,7 @@
 
 The machine's own compiler builds for its own architecture. `zig cc` (package ziglang) builds for the other one, because
 it contains glibc for every architecture. auditwheel finds the oldest glibc that a wheel works with, and names the wheel
-after it (manylinux_2_26_x86_64). It refuses a wheel that needs a newer one than 2.28.
+after it (manylinux_2_26_x86_64). The build fails if that is newer than 2.28.
 
 `build/wheels` has the tools, one environment for each Python, and the source. The source is unpacked from an sdist, so
 that no file of an earlier build gets into a wheel.
@@ -13,6 +13,7 @@ that no file of an earlier build gets into a wheel.
 import argparse
 import os
 import platform
+import re
 import shutil
 import subprocess
 import sys
@@ -133,11 +134,19 @@ def build_wheel(interpreter: Interpreter, target: Target, source: Path) -> Path:
     variables["DIST_EXTRA_CONFIG"] = str(settings)
     wheel = call_backend(python_of(environment), source, "build_wheel", unchecked, **variables)
     path = f"{TOOLS / 'bin'}:{os.environ['PATH']}"  # auditwheel looks for patchelf there
-    policy = f"manylinux_{GLIBC.replace('.', '_')}_{target.architecture}"
-    command: list[str | Path] = [TOOLS / "bin/auditwheel", "repair", "--plat", policy, "--wheel-dir", DIST, wheel]
-    run(command, f"auditwheel refuses {wheel.name}, which has to work with glibc {GLIBC}", PATH=path)
+    command: list[str | Path] = [TOOLS / "bin/auditwheel", "repair", "--wheel-dir", DIST, wheel]
+    run(command, f"auditwheel refuses {wheel.name}", PATH=path)
     wheel.unlink()
-    return next(DIST.glob(pattern))
+    return check_glibc(next(DIST.glob(pattern)))
+
+
+def check_glibc(wheel: Path) -> Path:
+    """auditwheel takes a limit only for the architecture of this machine, so the name that it has given is checked."""
+    minor = min(map(int, re.findall(r"manylinux_2_(\d+)", wheel.name)))
+    if minor > int(GLIBC.removeprefix("2.")):
+        wheel.unlink()
+        raise BuildError(f"{wheel.name} needs glibc 2.{minor}, but has to work with {GLIBC}")
+    return wheel
 
 
 def inspect_wanted(word: str) -> Interpreter:

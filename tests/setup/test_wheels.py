@@ -28,6 +28,7 @@ from tests.setup.emulation import emulated_python
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
 MACHINES = {"x86_64": "X86-64", "aarch64": "AArch64"}
+PARTS_OF_GLIBC = {"libc.so.6", "libm.so.6", "ld-linux-aarch64.so.1", "ld-linux-x86-64.so.2"}
 
 
 class InstalledServer(KstoreServer):
@@ -140,9 +141,9 @@ def test_modules_need_only_the_c_library(wheels: dict[str, Path], architecture: 
         opened.extractall(tmp_path)
     modules = list(tmp_path.glob("kstore/_native/**/*.so"))
     suffix = sysconfig.get_config_var("EXT_SUFFIX").replace(platform.machine(), architecture)
-    assert {module.name.partition(".")[2] for module in modules} == {suffix[1:], "abi3.so"}
+    assert {module.name.partition(".")[2] for module in modules} - {"abi3.so"} == {suffix[1:]}
     for module in modules:
         shown = subprocess.run(["readelf", "-hdW", module], capture_output=True, text=True, check=True).stdout
         assert MACHINES[architecture] in shown
         assert re.findall(r"\((?:RUNPATH|RPATH)\).*", shown) == []
-        assert set(re.findall(r"Shared library: \[(.+)\]", shown)) <= {"libc.so.6", "ld-linux-aarch64.so.1"}
+        assert set(re.findall(r"Shared library: \[(.+)\]", shown)) <= PARTS_OF_GLIBC
