@@ -288,10 +288,10 @@ bench-shares: peers ## a share group, beside Kafka 4.4
 
 .PHONY: bench-page bench-compaction bench-volume bench-volume-cluster
 
-# As root, on a quiet machine. SHORT=1 only tries the loads.
-bench-page: build peers ## measures docs/performance.md and the README's table
+# 40 minutes, as root, on a quiet machine. SHORT=1 only tries the loads, and ONLY="busy-max tls-none" selects rows.
+bench-page: build peers $(VENV)/.bench ## measures docs/performance.md; with FROM=a built release, its loads beside that
 	@$(PYTHON) tests/setup/prepare.py fuse jmx-exporter
-	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short)
+	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short) $(if $(FROM),--against $(FROM)) $(if $(ONLY),--only $(ONLY))
 
 # As root. ONLY="steady burst compaction quiet" selects loads, FS=xfs the other file system, and FS=local no model.
 bench-volume: $(VENV)/.test ## a small producer beside a large client on a cloud volume, beside Kafka 4.4

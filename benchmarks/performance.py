@@ -1,29 +1,38 @@
-"""`make bench-page`: measures the tables of docs/performance.md and README.md, all rows in one run of one commit."""
+"""`make bench-page`: measures the tables of docs/performance.md and README.md, all rows in one run of one commit.
+
+With `--against` an earlier release takes Kafka's place. No page is written then, and a row that is worse fails the run.
+"""
 
 import argparse
 import re
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
 from benchmarks.cloud_volume import compaction
+from benchmarks.ratio_chart import Bar, draw
 from benchmarks.side_by_side import cells, cluster_cells, contests, workloads
+from benchmarks.side_by_side.brokers import CHECKOUT
 from benchmarks.side_by_side.cells import Figure
 from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import describe
 from benchmarks.side_by_side.partitions import contest as partitions
 from benchmarks.side_by_side.report import number, ratio_text
+from benchmarks.side_by_side.statistics import ratio_of_pairs
 from benchmarks.side_by_side.workloads import SIDES
 from kstore import __version__
 from tests.judge.home import REPOSITORY
 
 MEASURED = re.compile(r"(?<=<!-- measured -->\n).*(?=<!-- end of measured -->)", re.DOTALL)
+WORSE = 1.1
 Runs = Mapping[str, Mapping[str, list[Run]]]
 
-PAGE = """`make bench-page` measures this table in one run. The peer is Kafka 4.4 for one broker, and 3.9.1 for the
+PAGE = """![The ratios of the table below](images/ratios.svg)
+
+`make bench-page` measures this chart and its table in one run. The peer is Kafka 4.4 for one broker, and 3.9.1 for the
 cluster, which runs on ZooKeeper.
 
 {}
@@ -64,7 +73,7 @@ ROWS = (
     Row("busy-steady-memory", "cluster at 25,000 records/s: memory of a broker", "MB", is_in_readme=True),
     Row("busy-low", "cluster at 1,000 records/s: CPU per record", "us", is_in_readme=True),
     Row("busy-steady", "cluster at 25,000 records/s: CPU per record", "us", is_in_readme=True),
-    Row("busy-monitored", "the same with a scrape and a lag exporter: CPU per record", "us"),
+    Row("busy-monitored", "cluster at 25,000 records/s, monitored: CPU per record", "us"),
     Row("busy-max", "cluster at full speed: CPU per record", "us"),
     Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
     Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", ""),
@@ -80,27 +89,37 @@ ROWS = (
 )
 
 
-def measure(workplace: Path, *, is_short: bool) -> tuple[dict[str, Figure], Runs]:
-    kafka, wanted = compaction.KAFKA, [row.figure.removesuffix("-rate") for row in ROWS]
-    costs = compaction.measure(compaction.Load(keys=1_000_000) if is_short else compaction.Load(), 1 if is_short else 3)
-    figures = [
-        Figure(f"compaction-{name}", "", "", *([getattr(cost, name) for cost in side] for side in costs.values()))
-        for name in compaction.Cost._fields
-    ]
+def measure(
+    workplace: Path, names: Collection[str], release: str | None, *, is_short: bool
+) -> tuple[dict[str, Figure], Runs]:
+    """The figures with these names, beside `release` or else beside Kafka."""
+    alone, in_cluster = release or compaction.KAFKA, release or contests.KAFKA_WITH_ZOOKEEPER
+    wanted = [name.removesuffix("-rate").removesuffix("-memory") for name in names]
+    figures = []
+    if any(name.startswith("compaction") for name in names):
+        load = compaction.Load(keys=1_000_000) if is_short else compaction.Load()
+        costs = compaction.measure(load._replace(sides=(alone, "kstore")), 1 if is_short else 3)
+        figures += [
+            Figure(f"compaction-{name}", "", "", *([getattr(cost, name) for cost in side] for side in costs.values()))
+            for name in compaction.Cost._fields
+        ]
     scale = cells.SHORT if is_short else cells.FULL._replace(pairs=5, gigabytes=0.5, restarts=5)
-    figures.append(cells.empty_start(kafka, workplace, scale))
     cluster_scale = cluster_cells.SHORT if is_short else cluster_cells.FULL._replace(catch_ups=3)
+    if release:  # has no JIT compilers
+        scale, cluster_scale = scale._replace(warm_up_seconds=5), cluster_scale._replace(warm_up_seconds=5)
+    if "start-empty" in names:
+        figures.append(cells.empty_start(alone, workplace, scale))
     runs: dict[str, dict[str, list[Run]]] = {}
     for contest, peer, its_scale in (
-        (contests.contest_with_tls, kafka, scale),
-        (contests.workload_contest, kafka, workloads.SHORT if is_short else workloads.FULL),
-        (contests.partition_contest, contests.KAFKA_WITH_ZOOKEEPER, partitions.SHORT if is_short else partitions.BUSY),
-        (contests.cluster_contest, contests.KAFKA_WITH_ZOOKEEPER, cluster_scale),
+        (contests.contest_with_tls, alone, scale),
+        (contests.workload_contest, alone, workloads.SHORT if is_short else workloads.FULL),
+        (contests.partition_contest, in_cluster, partitions.SHORT if is_short else partitions.BUSY),
+        (contests.cluster_contest, in_cluster, cluster_scale),
     ):
         its_figures, its_runs, _ = contest(peer, workplace, its_scale, wanted)
         figures += its_figures
         runs |= its_runs
-    return {figure.name: figure for figure in figures}, runs
+    return {figure.name: figure for figure in figures if figure.name in names}, runs
 
 
 def latency_text(runs: Mapping[str, list[Run]] | None) -> str:
@@ -109,10 +128,10 @@ def latency_text(runs: Mapping[str, list[Run]] | None) -> str:
     return " / ".join(number(median(run.latency_us["p99"] for run in runs[side]) / 1000) for side in SIDES) + " ms"
 
 
-def table(figures: Mapping[str, Figure], runs: Runs, *, is_whole: bool) -> str:
-    lines = [["", "Kafka", "kstore", "kstore / Kafka", "p99: Kafka / kstore", "limit"], ["---"] * 6]
+def table(figures: Mapping[str, Figure], runs: Runs, *, is_whole: bool, peer: str = "Kafka") -> str:
+    lines = [["", peer, "kstore", f"kstore / {peer}", f"p99: {peer} / kstore", "limit"], ["---"] * 6]
     for row in ROWS:
-        if not is_whole and not row.is_in_readme:
+        if row.figure not in figures or not (is_whole or row.is_in_readme):
             continue
         figure = figures[row.figure]
         values = (f"{number(median(side))} {row.unit}".strip() for side in (figure.kafka, figure.kstore))
@@ -121,24 +140,40 @@ def table(figures: Mapping[str, Figure], runs: Runs, *, is_whole: bool) -> str:
     return "".join(f"| {' | '.join(line if is_whole else line[:-1])} |\n" for line in lines)
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--short", action="store_true", help="only tries the loads, and writes no page")
-    is_short = parser.parse_args().short
-    if not is_short and __version__.endswith(("changed", "unknown")):
-        sys.exit(f"bench-page: kstore {__version__} is not the build of a commit")
-    with contests.prepared(REPOSITORY / "build" / "bench") as workplace:
-        figures, runs = measure(workplace, is_short=is_short)
-    facts = "; ".join(f"{key}: {value}" for key, value in describe().items())
-    whole = f"{table(figures, runs, is_whole=True)}\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{facts}.\n"
-    print(whole)
-    if is_short:
-        return
+def is_worse(figure: Figure) -> bool:
+    ratio = ratio_of_pairs(figure.kafka, figure.kstore).median
+    return (1 / ratio if figure.is_more_better else ratio) > WORSE
+
+
+def write_pages(root: Path, figures: Mapping[str, Figure], runs: Runs, whole: str) -> None:
     summary = SUMMARY.format(table(figures, runs, is_whole=False))
     for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
-        path = REPOSITORY / name
-        before, after = MEASURED.split(path.read_text())
-        path.write_text(f"{before}\n{text}\n{after}")
+        before, after = MEASURED.split((root / name).read_text())
+        (root / name).write_text(f"{before}\n{text}\n{after}")
+    draw([Bar.of(row.title, figures[row.figure]) for row in ROWS], root / "docs/images/ratios.svg")
+
+
+def main() -> None:
+    names = [row.figure for row in ROWS]
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--short", action="store_true", help="only tries the loads, and writes no page")
+    parser.add_argument("--against", type=Path, help="the built checkout of an earlier release")
+    parser.add_argument("--only", nargs="+", choices=names, help="measures these rows, and writes no page")
+    options = parser.parse_args()
+    release = options.against and f"{CHECKOUT}{options.against.resolve()}"
+    is_for_page = not (options.short or release or options.only)
+    if is_for_page and __version__.endswith(("changed", "unknown")):
+        sys.exit(f"bench-page: kstore {__version__} is not the build of a commit")
+    with contests.prepared(REPOSITORY / "build" / "bench") as workplace:
+        figures, runs = measure(workplace, options.only or names, release, is_short=options.short)
+    facts = "; ".join(f"{key}: {value}" for key, value in describe().items())
+    whole = table(figures, runs, is_whole=True, peer="release" if release else "Kafka")
+    whole += f"\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{facts}.\n"
+    print(whole)
+    if is_for_page:
+        write_pages(REPOSITORY, figures, runs, whole)
+    if release and (worse := [name for name, figure in figures.items() if is_worse(figure)]):
+        sys.exit(f'bench-page: more than 10 % worse than the release; measure again with ONLY="{" ".join(worse)}"')
 
 
 if __name__ == "__main__":
