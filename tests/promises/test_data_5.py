@@ -38,11 +38,12 @@ def test_cursor_warns_of_the_removed_tombstone(directory, caplog):
 
 
 @pytest.mark.kafka
-def test_compacted_replica_keeps_its_records_with_zookeeper(zookeeper, tmp_path):
-    restore_znodes(zookeeper, FORMAT_5, "/format-5")
-    member = shutil.copytree(FORMAT_5 / "member-1", tmp_path / "member-1")
+@pytest.mark.parametrize("name", ["format-5", "format-6"])
+def test_compacted_replica_keeps_its_records_with_zookeeper(zookeeper, tmp_path, name):
+    restore_znodes(zookeeper, FORMAT_5.with_name(name), f"/{name}")
+    member = shutil.copytree(FORMAT_5.with_name(name) / "member-1", tmp_path / "member-1")
     with KstoreServer(
-        member, overrides={"broker.id": "1", "zookeeper.connect": f"{zookeeper.connect}/format-5"}
+        member, overrides={"broker.id": "1", "zookeeper.connect": f"{zookeeper.connect}/{name}"}
     ) as server:
         wait_for_leader([server], USERS, 1)
         server.stop()

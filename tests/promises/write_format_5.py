@@ -46,7 +46,7 @@ def write_alone(checkout: Path, directory: Path, *, is_killed: bool) -> None:
     run(checkout, "-c", PROGRAM + (DIE if is_killed else CLOSE), str(directory))
 
 
-def write_cluster(checkout: Path, directory: Path) -> None:
+def write_cluster(checkout: Path, directory: Path, marks: tuple[str, ...] = (f"{USERS}-0/.kstore_settled",)) -> None:
     member = directory / "member-1"
     with ZooKeeper(directory / "zookeeper") as zookeeper:
         with old_server(checkout, member, {"broker.id": "1", "zookeeper.connect": zookeeper.connect}) as server:
@@ -55,7 +55,7 @@ def write_cluster(checkout: Path, directory: Path) -> None:
             for key, value in CHANGES:
                 producer.produce(USERS, value, key)
             assert not producer.flush(30)
-            for name in (".kstore_pulse", ".kstore_scrub", f"{USERS}-0/.kstore_settled"):
+            for name in (".kstore_pulse", ".kstore_scrub", *marks):
                 wait_for((member / name).exists, name)
             server.stop()
         save_znodes(zookeeper, directory)
