@@ -15,7 +15,7 @@ PAGES = {"api.md": ("kstore", "library.md"), "api-testing.md": ("kstore.testing"
 # A program calls the constructors of these classes. It gets all other objects from a method.
 CREATED = {"Broker", "EphemeralBroker", "EphemeralCluster", "ManualClock", "TokenIssuer"}
 # Classes without a public name whose methods a program calls.
-REACHED = {"kstore.testing": ["faults.controls.Faults"]}
+REACHED = {"kstore.testing": ["faults.controls.Faults", "expiry.Expiry"]}
 ON_NATIVE_BASE = re.compile(r"\s*`\w+Core` has [^.]*\.")
 
 

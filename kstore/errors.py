@@ -105,6 +105,8 @@ class RetriableError(KafkaError):
 
 
 class OffsetOutOfRangeError(KafkaError):
+    """The log does not have the offset."""
+
     code = 1
 
 
@@ -160,6 +162,8 @@ class DecompressionLimitError(CorruptRecordError):
 
 
 class UnknownTopicOrPartitionError(RetriableError):
+    """The store or the broker has no such topic or partition."""
+
     code = 3
 
 
@@ -180,6 +184,8 @@ class ReplicaNotAvailableError(RetriableError):
 
 
 class MessageTooLargeError(KafkaError):
+    """A batch is larger than `max.message.bytes`."""
+
     code = 10
 
 
@@ -287,6 +293,8 @@ class UnsupportedVersionError(KafkaError):
 
 
 class TopicAlreadyExistsError(KafkaError):
+    """A topic with this name exists."""
+
     code = 36
 
 
@@ -303,6 +311,8 @@ class InvalidReplicaAssignmentError(KafkaError):
 
 
 class InvalidConfigError(KafkaError):
+    """An unknown option, or an invalid value. The message says what is expected."""
+
     code = 40
 
 

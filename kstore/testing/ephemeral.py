@@ -117,6 +117,7 @@ class Ephemeral(TopicHelpers):
         return [each.member_id for each in found.members]
 
     wait_for_group_async = in_thread(wait_for_group)
+    """`wait_for_group` for `await`."""
 
     # --- state ---
 
@@ -174,6 +175,7 @@ class EphemeralBroker(Ephemeral):
         return self._node.endpoints[0].port
 
     def reset(self) -> None:
+        """Removes all faults and data, without a restart where that is possible."""
         node = self._node
         if not node.is_running or _settings(node.image) != self._first_settings:
             super().reset()

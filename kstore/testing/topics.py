@@ -171,7 +171,9 @@ class TopicHelpers:
             raise self._failure(f"{self._describe(topic, found)}, expected {len(wanted)}:\n{lines}", topic, isolation)
 
     read_async = in_thread(read)
+    """`read` for `await`."""
     assert_topic_async = in_thread(assert_topic)
+    """`assert_topic` for `await`."""
 
     def _failure(self, text: str, topic: str, isolation: Isolation) -> AssertionError:
         """With the probable causes: open transactions and refused requests."""

@@ -22,9 +22,11 @@ Path = str | os.PathLike[str]
 
 
 class BackupResult(NamedTuple):
+    """The result of `backup`. `unchanged_bytes` are those of the segments that the previous backup had already."""
+
     partitions: int
     copied_bytes: int
-    unchanged_bytes: int  # of the segments that the previous backup had already
+    unchanged_bytes: int
 
 
 def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgress | None = None) -> BackupResult:

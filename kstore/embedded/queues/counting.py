@@ -21,14 +21,23 @@ from kstore.model import LONG_MAX
 
 
 class QueueCounts(NamedTuple):
-    waiting: int  # an upper bound if compaction or transactions have left offsets without jobs
+    """The result of `Queue.counts`.
+
+    `waiting` includes jobs whose worker has ended, and offsets that compaction or transactions have left without a
+    job. `delayed` jobs wait for their `not_before` or for a retry. `oldest_age_s` is the time since the first waiting
+    job was appended or became due.
+    """
+
+    waiting: int
     running: int
-    delayed: int  # by `not_before`, or until a retry
+    delayed: int
     failed: int
-    oldest_age_s: float | None  # since the first waiting job was appended or became due; None without one
+    oldest_age_s: float | None
 
 
 class DelayedJob(NamedTuple):
+    """A job that waits for its `not_before` or for a retry."""
+
     offset: int
     not_before_ms: int
 

@@ -124,6 +124,7 @@ class Faults:
         self._done["rebalance"] += 1
 
     rebalance_async = in_thread(rebalance)
+    """`rebalance` for `await`."""
 
     # --- what has happened ---
 

@@ -108,6 +108,7 @@ class Fault:
             raise AssertionError(f"after {timeout_s:g} s: {self}")
 
     wait_async = in_thread(wait)
+    """`wait` for `await`."""
 
     def remove(self) -> None:
         """Ends the fault. The test still fails if it has not happened."""
