@@ -157,6 +157,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions keep data that should be removed by now"
 
+      - alert: ShareRecordsDropped
+        expr: increase(kstore_share_dropped_records_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: a share group has given up records without a dead letter"
+
       - alert: MachineDown
         expr: up{job="node"} == 0
         for: 30s

@@ -28,6 +28,7 @@ CASES = {
     "DiskStallsOften": ("kstore_disk_stalls_total", "0x20 1x10", GROWING),
     "DeletionLate": ("kstore_late_deletion_partitions", ZERO, ONE),
     "PartitionsNotCompacted": ("kafka_log_logcleanermanager_uncleanable_partitions_count", ZERO, ONE),
+    "ShareRecordsDropped": ("kstore_share_dropped_records_total", ONE, GROWING),
     "MachineDown": ('up{job="node"}', ONE, ZERO),
     "ZooKeeperDown": ('node_systemd_unit_state{name="zookeeper.service",state="active"}', ONE, ZERO),
     "ControllerDown": ('node_systemd_unit_state{name="kafka-controller.service",state="active"}', ONE, ZERO),
