@@ -162,6 +162,7 @@ class Tasks:
         context = self._context
         has_space_again = False
         for check in space_checks(context):
+            # Not one of the disk threads, because the watchdog would take the check for a waiting client.
             await context.loop.run_in_executor(None, check.run)
             has_space_again |= check.complete()
         full = [each.path for each in context.replicas.logs.dirs if each.space.is_full]

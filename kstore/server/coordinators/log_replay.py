@@ -6,6 +6,7 @@ replays those. It does both in slices.
 
 import logging
 from collections.abc import Callable
+from concurrent.futures import Executor
 from contextlib import suppress
 from typing import Protocol
 
@@ -30,12 +31,16 @@ def new_last_records() -> LastRecords:
     return LastRecords(map(OffsetCommitValue.program, range(OffsetCommitValue.max_version + 1)))
 
 
-async def load(shard: Replayable, partition: Partition, *, max_bytes: int, is_given_up: Callable[[], bool]) -> int:
+async def load(
+    shard: Replayable, partition: Partition, threads: Executor, *, max_bytes: int, is_given_up: Callable[[], bool]
+) -> int:
     """Replays the records below the log end offset, reading about `max_bytes` at once, until `is_given_up`. Returns the
     number of records. The partition may be moved to another log meanwhile. Raises KafkaError, OSError."""
     last, slices = new_last_records(), TimeSlices()
     offset, end_offset = partition.log.log_start_offset, partition.log.log_end_offset
-    async for batches in sound_reads(lambda: None if is_given_up() else partition.log, offset, end_offset, max_bytes):
+    async for batches in sound_reads(
+        threads, lambda: None if is_given_up() else partition.log, offset, end_offset, max_bytes
+    ):
         position = 0
         while position < len(batches):
             position = last.take(batches, position, RECORDS_PER_STEP)

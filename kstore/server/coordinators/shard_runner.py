@@ -138,8 +138,8 @@ class ShardRunner(Generic[ShardType]):
 
     async def replay(self, partition: Partition) -> int:
         """Returns the number of records."""
-        max_bytes = self._settings().load_buffer_bytes
-        return await load(self.shard, partition, max_bytes=max_bytes, is_given_up=lambda: self.is_gone)
+        max_bytes, threads = self._settings().load_buffer_bytes, self._context.cold_reads
+        return await load(self.shard, partition, threads, max_bytes=max_bytes, is_given_up=lambda: self.is_gone)
 
     async def wait_for_metadata(self) -> None:
         """Waits until the image has this election. With ZooKeeper, UpdateMetadata arrives after LeaderAndIsr."""

@@ -7,6 +7,7 @@ import asyncio
 import logging
 from asyncio.tasks import sleep
 from collections.abc import AsyncIterator, Callable
+from concurrent.futures import Executor
 
 from kstore._native.checks.sound_part import sound_part
 from kstore._native.storage.file_records import FileSlice
@@ -20,6 +21,7 @@ REPAIR_CHECK_S = 0.05
 
 
 async def sound_reads(
+    threads: Executor,
     current_log: Callable[[], PartitionLog | None],
     offset: int,
     end_offset: int,
@@ -37,7 +39,7 @@ async def sound_reads(
             found = log.read(offset, max_bytes)
             if not found.records:
                 return  # Compaction has removed all batches up to the end.
-            batches, next_offset = await loop.run_in_executor(None, _read, found.records, offset, end_offset)
+            batches, next_offset = await loop.run_in_executor(threads, _read, found.records, offset, end_offset)
             if next_offset == offset:
                 log.request_check(found.segment_base_offset)
         except LostRecordsError as error:

@@ -61,7 +61,7 @@ async def describe(context: Context, wanted: Wanted | None, *, with_volume: bool
     for log_dir in log_dirs:
         # A thread asks the volume, because a hanging one must not block others.
         if with_volume and log_dir.failure is None:
-            volumes[log_dir.path] = await context.loop.run_in_executor(None, volume_of, log_dir.path)
+            volumes[log_dir.path] = await context.loop.run_in_executor(context.cold_reads, volume_of, log_dir.path)
     replicas = await in_slices(find_replicas(context, wanted), is_question=True)
     results = [describe_one(log_dir, replicas.get(log_dir, {}), volumes.get(log_dir.path)) for log_dir in log_dirs]
     return DescribeLogDirsResponse(results=results)

@@ -200,7 +200,7 @@ class ReplicaMove:
         self._unflushed = 0
         job = copy.begin_flush()
         if job is not None:
-            await self._context.loop.run_in_executor(None, job.run if is_awaited else job.run_evenly)
+            await self._context.disk_threads.run(job.run if is_awaited else job.run_evenly, is_urgent=is_awaited)
             copy.complete_flush(job, now_ms=self._context.clock.now_ms())
 
     # --- the end ---

@@ -1,7 +1,7 @@
 """Threads that read old records from the disk, so that the event loop never waits for it.
 
 A handler first reads from the page cache only (`wait=False`). A thread reads missing data into the page cache, and the
-handler tries again. These threads do nothing else. Fsyncs, which producers wait for, have their own.
+handler tries again. These threads only read. Fsyncs, which producers wait for, have their own.
 """
 
 from asyncio import AbstractEventLoop

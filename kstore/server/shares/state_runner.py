@@ -49,7 +49,12 @@ class StateRunner(ShardRunner[StateShard]):
         offset, end_offset = partition.log.log_start_offset, partition.log.log_end_offset
         max_bytes, on_lost = self._settings().load_buffer_bytes, self.shard.on_damage
         async for batches in sound_reads(
-            lambda: None if self.is_gone else partition.log, offset, end_offset, max_bytes, on_lost
+            self._context.cold_reads,
+            lambda: None if self.is_gone else partition.log,
+            offset,
+            end_offset,
+            max_bytes,
+            on_lost,
         ):
             for batch in iter_batches(batches):
                 if batch.base_offset > offset:

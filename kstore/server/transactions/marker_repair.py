@@ -184,7 +184,7 @@ async def _batches(
 ) -> AsyncIterator[RecordBatch]:
     """The intact batches from `offset` on that begin before `end_offset`."""
     slices = TimeSlices()
-    async for batches in sound_reads(lambda: _log_of(context, key), offset, end_offset, READ_BYTES):
+    async for batches in sound_reads(context.cold_reads, lambda: _log_of(context, key), offset, end_offset, READ_BYTES):
         for batch in iter_batches(batches):
             yield batch
             await slices.give_way()

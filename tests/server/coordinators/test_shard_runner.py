@@ -352,7 +352,9 @@ def test_groups_are_loaded_whole_while_their_partition_moves_to_another_director
             return False
 
         shard = SimpleNamespace(replay=lambda key, value, **where: replayed.append(where["offset"]))
-        await log_replay.load(shard, partition, max_bytes=1, is_given_up=move_in_the_second_turn)
+        await log_replay.load(
+            shard, partition, app.context.cold_reads, max_bytes=1, is_given_up=move_in_the_second_turn
+        )
         return replayed, partition.log is not source, logs.take_failed_dirs()
 
     assert broker.run(load) == ([0, 1, 2, 3, 4], True, {})
