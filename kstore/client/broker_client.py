@@ -387,3 +387,7 @@ class BrokerClient:
         if self._link is not None:
             self._link.close("closed")
             self._link = None
+
+
+# Creates the client for a broker id, an endpoint and a client id.
+NewClient = Callable[[int, BrokerEndpoint, str], BrokerClient]

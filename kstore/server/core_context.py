@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from kstore._native.network.poller import Poller
     from kstore.security.client_security import ClientSecurity
     from kstore.server.authentication.secured_listeners import SecuredListeners
+    from kstore.server.other_brokers import OtherBrokers
 
 
 class CoreContext(ContextCore):
@@ -52,6 +53,7 @@ class CoreContext(ContextCore):
         "loop",
         "loop_delays",
         "node_id",
+        "other_brokers",
         "poller",
         "producer_ids",
         "replicas",
@@ -82,6 +84,8 @@ class CoreContext(ContextCore):
     # How late the event loop runs a timer. It is measured only with --metrics-port.
     loop_delays: Durations
     node_id: int
+    # None on a standalone broker.
+    other_brokers: "OtherBrokers | None"
     # Returns the poller for the sockets of followers, if there is one.
     poller: "Callable[[], Poller | None]"
     producer_ids: ProducerIds

@@ -11,9 +11,9 @@ from kstore.log.dirs.incarnation import end_incarnation
 from kstore.model import TopicPartition
 from kstore.replica.stalls import TICK_MS
 from kstore.server.context import Context
-from kstore.server.coordinators.other_brokers import OtherBrokers
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
-from kstore.server.replication.member import Member
+from kstore.server.metadata.member import Member
+from kstore.server.other_brokers import OtherBrokers
 from kstore.server.replication.peers import client_to
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 from kstore.server.replication.tombstone_guard import QUESTIONS_MS, TombstoneGuard
@@ -37,8 +37,7 @@ class ClusterBackend(MetadataBackend, ABC):
         for log_dir in context.replicas.logs.dirs:
             log_dir.is_in_cluster = True
         context.effects.replication = replication
-        others = OtherBrokers(self._member, context.node_id, partial(client_to, context))
-        context.transactions.other_brokers = others
+        others = context.other_brokers = OtherBrokers(self._member, context.node_id, partial(client_to, context))
         self._tombstone_guard = TombstoneGuard(context, others.ask, self.has_controller)
         return others
 

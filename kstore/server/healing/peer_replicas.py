@@ -73,7 +73,7 @@ class PeerReplicas:
         return state is not None and 0 <= state.end_offset <= offset
 
     async def _ask(self, peer: int, offset: int, rack: str) -> "FetchResponse.PartitionData":
-        brokers = self._context.transactions.other_brokers
+        brokers = self._context.other_brokers
         partition = self._context.replicas.partitions.get(self._log.topic_partition)
         if brokers is None or partition is None or partition.log is not self._log:
             raise NotNowError("this replica has no role")

@@ -16,7 +16,7 @@ from kstore.model import ZERO_UUID, TopicPartition
 from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from kstore.replica.effects import IsrProposed
 from kstore.replica.partition import Partition
-from kstore.server.replication.member import Member
+from kstore.server.metadata.member import Member
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

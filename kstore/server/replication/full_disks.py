@@ -12,7 +12,7 @@ from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.fetcher import Fetcher
 from kstore.replica.partition import Partition
 from kstore.replica.stalls import should_hand_over
-from kstore.server.replication.member import Member
+from kstore.server.metadata.member import Member
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

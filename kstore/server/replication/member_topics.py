@@ -22,7 +22,7 @@ from kstore.model import ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.metadata.catalog import Catalog
-from kstore.server.replication.member import Member
+from kstore.server.metadata.member import Member
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

@@ -1,6 +1,5 @@
 """Creates the clients for other brokers, so that each connection has the security and the check of its peer."""
 
-from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -10,9 +9,6 @@ from kstore.cluster.image import BrokerEndpoint
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
-
-# `client_to` with its context.
-NewClient = Callable[[int, BrokerEndpoint, str], BrokerClient]
 
 
 def client_to(

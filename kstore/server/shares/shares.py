@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from kstore.server.shares.sessions import Sessions
     from kstore.server.shares.state_client import StateClient
     from kstore.server.shares.state_runner import StateRunner
-    from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 
 TOPIC = InternalTopic(
     SHARE_GROUPS_TOPIC,
@@ -40,12 +39,9 @@ TOPIC = InternalTopic(
 
 
 class Shares(Coordinator["StateRunner"]):
-    def __init__(
-        self, context: "CoreContext", groups: "GroupCoordinator", transactions: "TransactionCoordinator"
-    ) -> None:
+    def __init__(self, context: "CoreContext", groups: "GroupCoordinator") -> None:
         super().__init__(context, TOPIC, self._new_state_runner)
         self._groups = groups
-        self._transactions = transactions
         self.started_sessions: Sessions | None = None
 
     def _new_state_runner(self, topic_partition: TopicPartition, leader_epoch: int) -> "StateRunner":
@@ -57,7 +53,7 @@ class Shares(Coordinator["StateRunner"]):
     def client(self) -> "StateClient":
         from kstore.server.shares.state_client import StateClient
 
-        return StateClient(self._context, self, self._transactions.other_brokers)
+        return StateClient(self._context, self, self._context.other_brokers)
 
     @cached_property
     def sessions(self) -> "Sessions":

@@ -32,8 +32,8 @@ from kstore.server.coordinators.coordinator import Completable, Coordinator, Rep
 from kstore.server.shares.state_runner import StateRunner
 
 if TYPE_CHECKING:
-    from kstore.server.coordinators.other_brokers import OtherBrokers
     from kstore.server.core_context import CoreContext
+    from kstore.server.other_brokers import OtherBrokers
 
 # A coordinator fails over within this time, and a client still waits for its response (request.timeout.ms).
 RETRY_FOR_MS = 20_000

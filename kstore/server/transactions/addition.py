@@ -20,7 +20,7 @@ from kstore.server.coordinators.coordinator import Coordinator
 
 if TYPE_CHECKING:
     from kstore.server.config.server_config import ServerConfig
-    from kstore.server.coordinators.other_brokers import OtherBrokers
+    from kstore.server.other_brokers import OtherBrokers
 
 
 class Addition:

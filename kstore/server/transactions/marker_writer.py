@@ -28,9 +28,9 @@ from kstore.server.coordinators.shard_runner import ShardRunner
 from kstore.server.transactions.marker_append import append_marker, has_later_transaction
 
 if TYPE_CHECKING:
-    from kstore.server.coordinators.other_brokers import OtherBrokers
     from kstore.server.core_context import CoreContext
     from kstore.server.groups.group_coordinator import GroupCoordinator
+    from kstore.server.other_brokers import OtherBrokers
 
 log = logging.getLogger(__name__)
 repeated = RateLimitedLogger(log)

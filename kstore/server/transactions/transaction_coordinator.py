@@ -14,7 +14,6 @@ from kstore.server.coordinators.marker_connections import MarkerConnections
 if TYPE_CHECKING:
     from kstore.coordinator.transaction.metadata import TransactionMetadata
     from kstore.coordinator.writes import ProducerEpoch
-    from kstore.server.coordinators.other_brokers import OtherBrokers
     from kstore.server.core_context import CoreContext
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.transactions.addition import Addition
@@ -42,7 +41,6 @@ TOPIC = InternalTopic(
 class TransactionCoordinator(Coordinator["TransactionRunner"]):
     def __init__(self, context: "CoreContext", groups: "GroupCoordinator") -> None:
         super().__init__(context, TOPIC, self._new_transaction_runner)
-        self.other_brokers: OtherBrokers | None = None  # set in a cluster
         self.marker_connections = MarkerConnections()
         self.verification_failures = 0
         self._groups = groups
@@ -58,8 +56,8 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         from kstore.server.transactions.transaction_runner import TransactionRunner
 
         if self._markers is None:
-            self._markers = MarkerWriter(self._context, self._groups, self.other_brokers)
-            if self.other_brokers is None:
+            self._markers = MarkerWriter(self._context, self._groups, self._context.other_brokers)
+            if self._context.other_brokers is None:
                 self._stored = StoredProducers(self._context.replicas)
                 self._repair = MarkerRepair(self._context, self._groups)
         return TransactionRunner(
@@ -89,7 +87,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         try:
             verification.start(self)
         except NotCoordinatorError as error:
-            if self.other_brokers is None:
+            if self._context.other_brokers is None:
                 raise client_error(error, knows_abortable=knows_abortable) from None
             return verification
         except KafkaError:
@@ -104,9 +102,9 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         """
         from kstore.server.transactions.verification import ask
 
-        assert self.other_brokers is not None
+        assert self._context.other_brokers is not None
         coordinator = TopicPartition(self.topic.name, self.partition_for(transactional_id))
-        await ask(self.other_brokers, coordinator, verifications)
+        await ask(self._context.other_brokers, coordinator, verifications)
         self.verification_failures += sum(each.response != NONE for each in verifications)
 
     def has_partition(self, partition: Partition, transactional_id: str, producer_id: int, epoch: int) -> bool:
@@ -127,12 +125,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
             return None
         from kstore.server.transactions.addition import Addition
 
-        return Addition(self._context.config, self, self.other_brokers, transactional_id, producer, new)
-
-    def stop(self) -> None:
-        super().stop()
-        if self.other_brokers is not None:
-            self.other_brokers.close()
+        return Addition(self._context.config, self, self._context.other_brokers, transactional_id, producer, new)
 
 
 def has_begun(partition: Partition, producer: "ProducerEpoch") -> bool:

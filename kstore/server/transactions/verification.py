@@ -30,7 +30,7 @@ from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
 
 if TYPE_CHECKING:
-    from kstore.server.coordinators.other_brokers import OtherBrokers
+    from kstore.server.other_brokers import OtherBrokers
 
 # Clients repeat a Produce request after these errors of the coordinator only if they get NOT_ENOUGH_REPLICAS instead.
 REPEATED = (

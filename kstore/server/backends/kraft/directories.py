@@ -19,8 +19,8 @@ from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.assign_replicas_to_dirs import AssignReplicasToDirsRequest
 from kstore.server.context import Context
 from kstore.server.metadata.lost_logs import may_be_elected
+from kstore.server.metadata.member import Member
 from kstore.server.replication.full_disks import HANDOVER_LINE, FullDisks
-from kstore.server.replication.member import Member
 
 log = logging.getLogger(__name__)
 

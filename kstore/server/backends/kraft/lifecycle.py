@@ -22,7 +22,7 @@ from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.context import Context
-from kstore.server.replication.member import NO_CONTROLLER_S
+from kstore.server.metadata.member import NO_CONTROLLER_S
 
 log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)

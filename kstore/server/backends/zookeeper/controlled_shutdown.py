@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
 from kstore.protocol.messages.controlled_shutdown import ControlledShutdownRequest
-from kstore.server.replication.member import NO_CONTROLLER_S, Member
+from kstore.server.metadata.member import NO_CONTROLLER_S, Member
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

@@ -8,7 +8,7 @@ from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
 from kstore.cluster.zk.store import ClusterStore
 from kstore.server.metadata.catalog import Decision
-from kstore.server.replication.member import Member
+from kstore.server.metadata.member import Member
 
 
 class ClusterBroker(Member, Protocol):

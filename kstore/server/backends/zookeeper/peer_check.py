@@ -9,11 +9,11 @@ import logging
 import re
 from collections.abc import Collection, Iterable, Mapping
 
+from kstore.client.broker_client import NewClient
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage
 from kstore.errors import NONE, BrokerUnreachableError, ClusterAuthorizationError, ConfigError, InvalidRequestError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.replication.peers import NewClient
 
 log = logging.getLogger(__name__)
 

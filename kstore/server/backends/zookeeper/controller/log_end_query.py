@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 
-from kstore.client.broker_client import BrokerClient
+from kstore.client.broker_client import BrokerClient, NewClient
 from kstore.cluster.controller.last_replica_standing import NO_EPOCHS, NO_RECORDS, LogEnd, LogEndQuery
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import (
@@ -26,7 +26,6 @@ from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import DEBUGGING_CONSUMER
 from kstore.replica.peer_questions import end_of_epoch
-from kstore.server.replication.peers import NewClient
 
 log = logging.getLogger(__name__)
 

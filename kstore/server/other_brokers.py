@@ -1,11 +1,11 @@
-"""Requests of coordinators and partition leaders to each other, in a cluster."""
+"""Requests of coordinators, leaders and repairs to other brokers, in a cluster."""
 
 import asyncio
 from collections.abc import Collection
 from itertools import count
 from typing import NamedTuple
 
-from kstore.client.broker_client import BrokerClient
+from kstore.client.broker_client import BrokerClient, NewClient
 from kstore.cluster.image import BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, error_of
@@ -13,8 +13,7 @@ from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.replica.peer_questions import marker_client_id
-from kstore.server.replication.member import Member
-from kstore.server.replication.peers import NewClient
+from kstore.server.metadata.member import Member
 
 # A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
 # is twice the time that the last request has waited, because the other broker may only be slow.

@@ -10,8 +10,8 @@ from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BrokerEndpoint
 from kstore.errors import BrokerUnreachableError
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
-from kstore.server.coordinators import other_brokers
-from kstore.server.coordinators.other_brokers import OtherBrokers
+from kstore.server import other_brokers
+from kstore.server.other_brokers import OtherBrokers
 
 
 def plain_client(_broker_id, endpoint, client_id):
