@@ -1,4 +1,4 @@
-"""Measures the test fixtures: `make bench-fixtures`. Prints its table of docs/performance.md."""
+"""Measures the test fixtures: `make bench-fixtures`. docs/performance.md quotes its table."""
 
 import os
 import statistics
