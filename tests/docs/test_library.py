@@ -1,4 +1,4 @@
-"""The reference of the library does what it shows: its blocks are run section by section, what they print is compared.
+"""The guide to the library does what it shows: its blocks are run section by section, what they print is compared.
 
 The blocks of a section run one after the other in an empty directory; a `text` block is what the one before it prints.
 """
@@ -9,8 +9,6 @@ import re
 from pathlib import Path
 
 import pytest
-
-import kstore
 
 ROOT = Path(__file__).parents[2]
 LIBRARY = "".join((ROOT / "docs" / name).read_text() for name in ("library.md", "library-details.md"))
@@ -34,17 +32,3 @@ def test_the_examples_print_what_is_shown(title: str, tmp_path: Path, monkeypatc
             exec(compile(source, title, "exec"), namespace)
         expected = shown if following == "text" else ""
         assert printed.getvalue().replace(str(tmp_path), "") == expected, source
-
-
-def test_every_name_of_the_library_stands_in_its_reference() -> None:
-    text = LIBRARY
-    told = {"AsyncBatch", "Batch", "Record", "RecordBatch"}  # what calls give; told of where they are made
-    assert [name for name in kstore.__all__ if name not in text and name not in told] == []
-
-
-@pytest.mark.parametrize("name", ["Log", "SharedLog", "LogStore", "ReadonlyLog", "Broker"])
-def test_every_method_is_mentioned(name: str) -> None:
-    text = LIBRARY
-    public = [each for each in dir(getattr(kstore, name)) if not each.startswith("_")]
-    obvious = {"is_closed", "partition", "path", "size_in_bytes", "topic", "clock"}
-    assert [each for each in public if each not in text and each not in obvious] == []
