@@ -74,14 +74,16 @@ def notes_on(key: ConfigKey) -> str:
         notes.append("only under KRaft controllers")
     if key.name == "group.coordinator.rebalance.protocols":
         notes.append("without ZooKeeper the default is `classic,consumer`")
+    if key.name == "log.message.timestamp.after.max.ms":
+        notes.append("as in Kafka 3.9; the default of Kafka 4 is one hour")
     if key.name in DEFAULTS_OF_KAFKA_4:
         notes.append(f"as in Kafka 4; the default of 3.9 is `{default}`")
     elif key.name in OWN_DEFAULTS:
         notes.append(f"Kafka's default: `{default}`")
     if "3" in mode.split(","):
-        notes.append("defined in Kafka 3 only")
+        notes.append("Kafka 3 only")
     if "4" in mode.split(","):
-        notes.append("defined in Kafka 4 only")
+        notes.append("Kafka 4 only")
     return "; ".join(notes)
 
 

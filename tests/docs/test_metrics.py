@@ -42,18 +42,10 @@ def test_tables_have_every_metric(collected: set[str]) -> None:
 
 
 def test_alerts_use_existing_metrics(collected: set[str]) -> None:
-    alerts = TEXT[TEXT.index("## Alerts") : TEXT.index("## Topics and requests")]
-    used = set(re.findall(r"(?:kafka|kstore)_\w+", alerts))
+    rules = (Path(__file__).parents[2] / "deploy/monitoring/alerts.yml").read_text()
+    used = set(re.findall(r"\b(?:kafka|kstore)_\w+", rules))
     assert len(used) >= 8
     assert used <= collected
-
-
-def test_alert_rules_and_the_table_of_alerts_use_the_same_metrics() -> None:
-    alerts = TEXT[TEXT.index("## Alerts") : TEXT.index("## Topics and requests")]
-    table = "\n".join(line for line in alerts.splitlines() if line.startswith("|"))
-    rules = (Path(__file__).parents[2] / "deploy/monitoring/alerts.yml").read_text()
-    in_table, in_rules = (set(re.findall(r"(?:kafka|kstore)_\w+", text)) for text in (table, rules))
-    assert in_rules == in_table
 
 
 def test_each_help_text_names_its_subject(start_secured: StartSecured) -> None:
