@@ -312,3 +312,10 @@ def test_invalid_command_gives_one_line(ask: Callable[..., Ran], arguments: tupl
     assert ran.status in (1, 2)
     assert expected in ran.err
     assert ran.err.count("\n") == 1
+
+
+def test_commands_outlast_the_death_of_the_controller(ask: Callable[..., Ran], cluster: Cluster) -> None:
+    controller = json.loads(ask("cluster", "status", "--wait", 60, "--json").out)["controller"]
+    with cluster.without(controller):
+        assert "partitions:" in ask("cluster", "status", "--timeout", 3).out
+        assert ask("topics", "create", "beside-a-failover", "--replicas", 2, "--timeout", 60).status == 0

@@ -21,6 +21,8 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
+    from concurrent.futures import Future
+
     from confluent_kafka import Consumer, KafkaError, Producer, ShareConsumer
     from confluent_kafka.admin import AdminClient, ClusterMetadata
 
@@ -31,6 +33,7 @@ ClientConfig: TypeAlias = dict[str, Any]
 Made = TypeVar("Made")
 
 RETRY_S = 0.2
+RENEWAL_S = 1
 # Errors that end when a partition has a leader again, or a group its coordinator.
 FAILOVER_ERRORS = frozenset(
     (
@@ -87,6 +90,7 @@ class Connection:
         self.last_error: str | None = None
         self.is_refused = False
         self._was_answered = False
+        self._admin: AdminClient | None = None
 
     def config(self, extra: ClientConfig | None = None) -> ClientConfig:
         return {
@@ -109,7 +113,17 @@ class Connection:
                 self._security_error = self.last_error
 
     def admin(self) -> "AdminClient":
-        return self._make(self.kafka.admin.AdminClient, {})
+        self._admin = self._make(self.kafka.admin.AdminClient, {})
+        return self._admin
+
+    def result(self, future: "Future[Made]") -> Made:
+        """Waits for a call of the admin client. Without new metadata it would wait for a dead controller."""
+        assert self._admin is not None
+        while True:
+            try:
+                return future.result(RENEWAL_S)
+            except TimeoutError:
+                self._is_answered(self._admin)
 
     def producer(self, config: ClientConfig) -> "Producer":
         return self._make(self.kafka.Producer, config)

@@ -52,7 +52,8 @@ WORDINGS: Mapping[str, Wording] = {
         "Broker silent",
         "warn",
         "It is down, or its disk hangs. Before a restart, look at its machine. If the process still runs, and `/readyz`"
-        " says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it (docs/hung-disk.md).",
+        " says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it (docs/hung-disk.md)."
+        " Replace a machine that is lost (docs/cluster-operations.md).",
     ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",

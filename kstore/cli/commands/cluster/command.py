@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from kstore.cli.figures.quorum import Quorum
 
 POLL_S = 0.2
+RACKS_TIMEOUT_S = 2
 CLEAR_SCREEN = "\x1b[H\x1b[2J"
 # So many partitions with a problem fit on the screen of --watch.
 WATCHED_PARTITIONS = 10
@@ -150,15 +151,23 @@ def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
 
 def read_status(connection: Connection, admin: "AdminClient") -> Status:
     metadata = connection.metadata(admin)
-    with connection.errors():
-        described = admin.describe_cluster(request_timeout=connection.timeout).result()
+    racks = racks_of(connection, admin)
     partitions = [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
     # Fetch min.insync.replicas only for topics that lack replicas, because it matters for no others.
     min_isr = min_isr_of(
         connection, admin, sorted({partition.topic for partition in partitions if partition.lacks_replicas})
     )
-    nodes = {node.id: (f"{node.host}:{node.port}", node.rack) for node in described.nodes}
-    return status_of(described.cluster_id, nodes, metadata.controller_id, partitions, min_isr)
+    nodes = {node.id: (f"{node.host}:{node.port}", racks.get(node.id)) for node in metadata.brokers.values()}
+    return status_of(metadata.cluster_id, nodes, metadata.controller_id, partitions, min_isr)
+
+
+def racks_of(connection: Connection, admin: "AdminClient") -> dict[int, str | None]:
+    """librdkafka asks the controller. The status goes without racks while that one is dead."""
+    try:
+        described = admin.describe_cluster(request_timeout=min(RACKS_TIMEOUT_S, connection.timeout)).result()
+    except connection.kafka.KafkaException:
+        return {}
+    return {node.id: node.rack for node in described.nodes}
 
 
 def min_isr_of(connection: Connection, admin: "AdminClient", topics: Sequence[str]) -> dict[str, int]:
@@ -171,7 +180,7 @@ def min_isr_of(connection: Connection, admin: "AdminClient", topics: Sequence[st
     for resource, future in futures.items():
         topic = resources[resource]
         try:
-            found[topic] = int(future.result()["min.insync.replicas"].value)
+            found[topic] = int(connection.result(future)["min.insync.replicas"].value)
         except connection.kafka.KafkaException as error:
             # Ignore a topic that was deleted in the meantime. The next status does not list it.
             if error.args[0].code() != connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:

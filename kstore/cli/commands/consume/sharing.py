@@ -69,7 +69,7 @@ def begin_at_earliest(connection: Connection, admin: "AdminClient", group: str) 
     entry = kinds.ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=kinds.AlterConfigOpType.SET)
     resource = kinds.ConfigResource(kinds.ResourceType.GROUP, group, incremental_configs=[entry])
     with connection.errors(f"{group}: share.auto.offset.reset"):
-        admin.incremental_alter_configs([resource], request_timeout=connection.timeout)[resource].result()
+        connection.result(admin.incremental_alter_configs([resource], request_timeout=connection.timeout)[resource])
 
 
 def print_next(connection: Connection, consumer: "ShareConsumer", print_record: "Callable[[Message], None]") -> int:

@@ -191,7 +191,7 @@ def own_configs(connection: Connection, admin: "AdminClient", topic: str) -> dic
     resource = kinds.ConfigResource(kinds.ConfigResource.Type.TOPIC, topic)
     with connection.errors(topic):
         future = admin.describe_configs([resource], request_timeout=connection.timeout)[resource]
-        entries = future.result()
+        entries = connection.result(future)
     own = kinds.ConfigSource.DYNAMIC_TOPIC_CONFIG.value
     return {name: entry.value for name, entry in sorted(entries.items()) if entry.source == own}
 
@@ -266,7 +266,7 @@ def print_results(
     for topic, future in futures.items():
         result = done
         try:
-            future.result()
+            connection.result(future)
         except connection.kafka.KafkaException as error:
             if tolerated is None or error.args[0].code() != tolerated:
                 # Report the error and go on, so that the results of the other topics are printed too.
@@ -319,6 +319,6 @@ def wait(connection: Connection, topic: str, request: "Callable[[], Mapping[obje
     """Sends a request for one topic and waits for the result. Raises CommandError."""
     try:
         for future in request().values():
-            future.result()
+            connection.result(future)
     except connection.kafka.KafkaException as error:
         raise CommandError(f"{topic}: {connection.topic_error(error.args[0])}") from None

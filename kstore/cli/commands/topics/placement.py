@@ -25,7 +25,7 @@ def spread(
     for (topic, number), replicas in sorted(current.items()):
         wanted = len(replicas) if copies is None else copies
         if wanted > len(brokers):
-            raise ValueError(f"{topic}-{number}: {wanted} replicas do not fit on {len(brokers)} brokers")
+            raise ValueError(f"{topic}-{number}: {wanted} replicas do not fit on {len(brokers)} brokers; see --copies")
         placement[topic, number] = [replica for replica in replicas if replica in load][:wanted]
         load.update(placement[topic, number])
     for key, replicas in placement.items():
