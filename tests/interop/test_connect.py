@@ -201,6 +201,11 @@ def test_mirror_maker_moves_a_topic_and_its_group_in(
     create_topic([kafka], TOPIC, [[1], [1]], retention_ms="123456789")
     write(kafka.bootstrap, TOPIC, [b"other"], partition=1)
     quick = {f"kstore.{key}": value for key, value in QUICK.items()}
+    # By default a transaction is open for a few milliseconds, so the kill would meet one only by chance.
+    quick |= {
+        "kafka->kstore.transaction.boundary": "interval",
+        "kafka->kstore.transaction.boundary.interval.ms": "1000",
+    }
     mirror = Connect(MIRROR_MAKER, tmp_path, quick | properties_of_the_manual(kafka, brokers))
     admin, partition = admin_of(*brokers), TopicPartition(TOPIC, 0)
 
