@@ -106,6 +106,7 @@ class Listeners:
         self._warnings = 0
         # A listener has a socket for each of its addresses.
         self._sockets: list[tuple[socket.socket, Endpoint]] = []
+        self._places: dict[socket.socket, int] = {}
 
     @property
     def request_memory(self) -> int:
@@ -252,6 +253,11 @@ class Listeners:
         return held_ms
 
     def _accept(self, listening: socket.socket, endpoint: Endpoint) -> None:
+        """A listener has one turn in each round of the queue. Otherwise clients that connect, send and leave would
+        enter the queue faster than it is served."""
+        if not self._turns.has_reached(self._places.get(listening, 0)):
+            return
+        self._places[listening] = self._turns.place_in_queue()
         for _ in range(ACCEPTED_A_TURN):
             try:
                 client, address = listening.accept()

@@ -82,6 +82,18 @@ def test_expensive_client_gets_its_turn_among_cheap_ones_that_never_pause(client
     assert clients.run_until(503).index(("expensive", 3)) < 250
 
 
+def test_place_in_the_queue_is_reached_after_one_round_although_the_queue_stays(clients):
+    turns = clients.polled.turns
+    turns.budget_ns = 0
+    for client in [clients.connect(name, 0) for name in "abcde"]:
+        client.send(b"".join(frame(number) for number in range(50)))
+    clients.run_until(10)
+    place = turns.place_in_queue()
+    assert not turns.has_reached(place)
+    clients.run_until(40)
+    assert (turns.has_reached(place), turns.has_work) == (True, True)
+
+
 def test_each_connection_keeps_its_order_without_any_budget(clients):
     clients.polled.turns.budget_ns = 0
     sockets = {name: clients.connect(name, 0) for name in "abc"}
