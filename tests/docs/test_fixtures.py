@@ -38,10 +38,11 @@ def test_shell_example_passes():
     assert (done.returncode, done.stdout) == (0, '{"result": 0}\n{"result": null}\n'), done.stderr
 
 
-def test_every_method_is_on_the_page(kstore_broker, kstore_cluster, kstore_issuer):
+def test_every_method_is_on_the_page_or_in_the_reference(kstore_broker, kstore_cluster, kstore_issuer):
+    text = PAGE + (Path(__file__).parents[2] / "docs" / "api-testing.md").read_text()
     names = [
         name
         for each in (kstore_broker, kstore_cluster, kstore_cluster.faults, kstore_cluster.time, kstore_issuer)
         for name in dir(each)
     ]
-    assert [name for name in names if not name.startswith("_") and name not in PAGE] == []
+    assert [name for name in names if not name.startswith("_") and name not in text] == []
