@@ -25,6 +25,8 @@ from tests.log.test_log_faults import FailNth
 from tests.log.test_power_loss import Moment
 from tests.marks import amount, slow
 
+pytestmark = pytest.mark.full
+
 Log = TypeVar("Log", bound=PartitionLog)
 DAY = 24 * 60 * 60 * 1000
 CONFIG = COMPACT._replace(segment_bytes=330, index_interval_bytes=1)
