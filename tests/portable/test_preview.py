@@ -6,6 +6,7 @@ import re
 import sqlite3
 import subprocess
 import sys
+import time
 import urllib.request
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -82,7 +83,9 @@ def test_fixture_with_the_command_line_and_the_console(kstore_broker):
     kstore_broker.assert_topic("orders", ["tea"])
     with serving(r"(http://\S+)", "kstore", "console", "-b", servers, "--listen", "127.0.0.1:0") as url:
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        assert "orders" in json.dumps(json.load(opener.open(url + "api/pages/topics")))
+        deadline = time.monotonic() + 60
+        while "orders" not in (page := json.dumps(json.load(opener.open(url + "api/pages/topics")))):
+            assert time.monotonic() < deadline, page  # The console answers before it has its first figures.
 
 
 def test_cluster_of_the_fixtures_survives_a_broker(kstore_cluster):
