@@ -56,7 +56,7 @@ def _warn(*facts: object) -> None:
 
     def warn() -> None:
         with suppress(ReentrantCallError):
-            logger.warning("%s: waiting since %d s for %s, which has its lock. %s", *facts, extra=AT_ONCE)
+            logger.warning("%s: has waited %d s for %s, which has its lock. %s", *facts, extra=AT_ONCE)
 
     with suppress(RuntimeError):
         if not has_green_threads() and start_thread("kstore-warn", warn, lambda: None) is not None:

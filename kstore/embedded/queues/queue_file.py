@@ -61,7 +61,7 @@ class QueueFile(Guard, StoredQueue):
         self._long_wait = LongWait(self.name)
         # The last recovery of the log that the state has been compared with.
         self.known_recovery_id = NO_RECOVERY
-        # With it a file whose header is damaged begins anew at this place.
+        # A load replaces a file with a damaged header by an empty queue at this place. With None it raises an error.
         self.place_if_damaged: Place | None = None
         self._last_recovery: CachedFile[list[Recovery]] = CachedFile(
             f"{log.path}/{RECOVERIES_FILE}", lambda: read_recoveries(log.path)[-1:], if_missing=[]

@@ -69,4 +69,4 @@ def test_waiting_thread_does_not_wait_for_a_logging_handler(monkeypatch, caplog)
     monkeypatch.setattr(long_wait, "WARN_AFTER_S", 0)
     with ThreadPoolExecutor() as threads, caplog.handler.lock:
         threads.submit(long_wait.LongWait("the log").on_refused, lambda: None, 0).result(timeout=30)
-    wait_for(lambda: "the log: waiting since" in caplog.text)
+    wait_for(lambda: "the log: has waited" in caplog.text)
