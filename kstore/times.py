@@ -38,6 +38,6 @@ def seconds_of(name: str, duration: Duration | None) -> float | None:
 
 
 def _number(name: str, value: object, unit: str) -> float:
-    if not isinstance(value, Number):
+    if not isinstance(value, (int, float, Number)):  # The test for a Number alone is slow.
         raise TypeError(f"{name} must be a timedelta or a number of {unit}, not {value!r:.80}")
     return cast("float", value)

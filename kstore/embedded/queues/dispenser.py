@@ -158,12 +158,12 @@ class Dispenser:
 
     def _store_ends(self, changes: list[Change], error: str | None) -> None:
         """Stores the ends of deliveries. The jobs that fail or are delayed by them keep the `error`."""
-        errors: dict[int, str | None] = {}
+        offsets: list[int] = []
         for change in changes:
             if change.until_ms or change.state == ARCHIVED:
-                errors |= dict.fromkeys(offsets_of(change), error)
-        if errors:
-            self._file.errors.add(errors, self._needs_error)
+                offsets += offsets_of(change)
+        if offsets:
+            self._file.errors.add(offsets, error, self._needs_error)
         self._file.store(changes)
         for change in changes:
             if change.state == ARCHIVED and change.cause == RELEASE:
@@ -216,7 +216,7 @@ class Dispenser:
 
     def _set_state(self, offsets: Collection[int], state: int) -> None:
         self._file.apply(merged(Change(offset, offset, state) for offset in sorted(offsets)))
-        self._file.errors.add(dict.fromkeys(offsets) if state == AVAILABLE else {}, self._needs_error)
+        self._file.errors.add(offsets if state == AVAILABLE else (), None, self._needs_error)
 
     # --- a log that has lost records ---
 

@@ -12,7 +12,8 @@ directory, and some file systems keep those to one mount. A worker that has only
 import fcntl
 import json
 import os
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import lru_cache
 from shlex import quote
@@ -29,6 +30,9 @@ MAX_TEXT_BYTES = 300
 SLACK_BYTES = 16 * 1024
 # The bytes of the directory below this one are the numbers of workers.
 FIRST_QUEUE_BYTE = 2**31
+# Each line is written with a newline before it, so that it does not continue a torn one.
+LINE_FORMAT = b"\n[%d, %b]"
+WHOLE_LINE = re.compile(rb'^\[(\d{1,19}), (null|".*")\]$', re.MULTILINE)
 
 
 def text_of(error: BaseException | str | None) -> str | None:
@@ -53,26 +57,37 @@ class ErrorFile:
 
     def read(self) -> dict[int, str | None]:
         texts = {}
-        with suppress(OSError), open(self._path, "rb") as file:
-            for line in file:
-                with suppress(ValueError, TypeError):
-                    offset, text = json.loads(line)
-                    texts[offset] = text
+        for offset, text in self._texts_as_json().items():
+            with suppress(ValueError):
+                texts[offset] = json.loads(text)
         return texts
 
-    def add(self, texts: Mapping[int, str | None], is_needed: Callable[[int], bool]) -> None:
+    def _texts_as_json(self) -> dict[int, bytes]:
+        with suppress(OSError), open(self._path, "rb") as file:
+            return {int(offset): text for offset, text in WHOLE_LINE.findall(file.read())}
+        return {}
+
+    def add(self, offsets: Iterable[int], text: str | None, is_needed: Callable[[int], bool]) -> None:
         """`is_needed` tells the other offsets whose texts stay."""
         if self._presence is None:
             return
-        descriptor = self._presence.fd
+        descriptor, encoded = self._presence.fd, _as_json(text)
+        lines = b"".join([LINE_FORMAT % (offset, encoded) for offset in offsets])
         try:
-            if (size := os.lseek(descriptor, 0, os.SEEK_END)) > (self._largest_size if texts else 0):
-                kept = _lines({offset: text for offset, text in self.read().items() if text and is_needed(offset)})
-                os.ftruncate(descriptor, size := os.pwrite(descriptor, kept, 0))
-                self._largest_size = 2 * size + SLACK_BYTES
-            os.pwrite(descriptor, _lines(texts), size)
+            if (size := os.lseek(descriptor, 0, os.SEEK_END)) > (self._largest_size if lines else 0):
+                size = self._remove_lines(descriptor, is_needed)
+            os.pwrite(descriptor, lines, size)
         except OSError:
             return
+
+    def _remove_lines(self, descriptor: int, is_needed: Callable[[int], bool]) -> int:
+        """Returns the size of the rest."""
+        texts = self._texts_as_json().items()
+        kept = [LINE_FORMAT % (offset, text) for offset, text in texts if text != b"null" and is_needed(offset)]
+        size = os.pwrite(descriptor, b"".join(kept), 0)
+        os.ftruncate(descriptor, size)
+        self._largest_size = 2 * size + SLACK_BYTES
+        return size
 
     # --- workers ---
 
@@ -95,9 +110,6 @@ class ErrorFile:
         self._presence = None
 
 
-def _lines(texts: Mapping[int, str | None]) -> bytes:
-    """Each line begins with its newline, so that it does not continue a torn one."""
-    return "".join([f"\n[{offset}, {_as_json(text)}]" for offset, text in texts.items()]).encode()
-
-
-_as_json = lru_cache(16)(json.dumps)
+@lru_cache(16)
+def _as_json(text: str | None) -> bytes:
+    return json.dumps(text).encode()

@@ -149,6 +149,19 @@ def test_failed_jobs_keep_their_errors(writer):
     assert os.path.getsize(queue.path + "+errors.queue") < 20_000
 
 
+@pytest.mark.parametrize("torn", [b'\n[0, "sec', b"\n[0", b"\n\0\0\0", b'\n[7, "\xff"]', b'\n[7, "a\\"]'])
+def test_torn_line_of_an_error_costs_no_other_text(writer, torn):
+    fill(writer, 2)
+    queue = writer.queue("jobs")
+    queue.take().reject('first "]')
+    with Path(queue.path + "+errors.queue").open("ab") as file:
+        file.write(torn)
+    for _ in range(100):
+        queue.take().reject("x" * 300)
+        assert [job.error for job in queue.failed()] == ['first "]', "x" * 300]
+        queue.put_back(1)
+
+
 def test_signal_handler_stops_a_worker_after_its_job(writer, request):
     fill(writer, 3)
     queue = writer.queue("jobs")
