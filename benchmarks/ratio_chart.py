@@ -23,7 +23,7 @@ class Bar(NamedTuple):
 
     @classmethod
     def of(cls, title: str, figure: Figure) -> Self:
-        return cls(title, ratio_of_pairs(figure.kafka, figure.kstore), figure.is_more_better)
+        return cls(title.replace("`", ""), ratio_of_pairs(figure.kafka, figure.kstore), figure.is_more_better)
 
 
 def draw(bars: Sequence[Bar], path: Path) -> None:
