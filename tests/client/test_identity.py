@@ -29,7 +29,7 @@ def ask(port, check, request=ApiVersionsRequest(), version=0):  # noqa: B008
 
 @pytest.mark.parametrize(
     "kind",
-    ["kstore_broker", *(pytest.param(each, marks=pytest.mark.kafka) for each in ("kafka_39_zookeeper", "kafka_4"))],
+    ["broker", *(pytest.param(each, marks=pytest.mark.kafka) for each in ("kafka_39_zookeeper", "kafka_4"))],
 )
 def test_broker_is_refused_for_another_id_or_cluster(request, kind):
     port = request.getfixturevalue(kind).port
