@@ -48,7 +48,7 @@ cluster, which runs on ZooKeeper.
 - The p99 is that of the producer's acknowledgements. Without a rate limit it includes the wait in the producer's
   buffer.
 - The highest rate comes from runs of 3 s. Kafka's is low because three JVMs saturate two vCPUs, so that ratio does not
-  hold for a machine per broker.
+  hold for a machine per broker, and is not in the chart.
 - Kafka is warmed up first, except for the start and compaction. A row says if that did not suffice; it then favours
   kstore.
 """
@@ -66,6 +66,7 @@ class Row(NamedTuple):
     title: str
     unit: str
     is_in_readme: bool = False
+    is_in_chart: bool = True
 
 
 ROWS = (
@@ -76,7 +77,7 @@ ROWS = (
     Row("busy-monitored", "cluster at 25,000 records/s, monitored: CPU per record", "us"),
     Row("busy-max", "cluster at full speed: CPU per record", "us"),
     Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
-    Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", ""),
+    Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", "", is_in_chart=False),
     Row("cluster-catchup", "a follower catches up 2 GB: time, as a multiple of `sendfile`", ""),
     Row("single-requests", "one record for each request: CPU per request", "us"),
     Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
@@ -150,7 +151,7 @@ def write_pages(root: Path, figures: Mapping[str, Figure], runs: Runs, whole: st
     for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
         before, after = MEASURED.split((root / name).read_text())
         (root / name).write_text(f"{before}\n{text}\n{after}")
-    draw([Bar.of(row.title, figures[row.figure]) for row in ROWS], root / "docs/images/ratios.svg")
+    draw([Bar.of(row.title, figures[row.figure]) for row in ROWS if row.is_in_chart], root / "docs/images/ratios.svg")
 
 
 def main() -> None:
