@@ -51,7 +51,7 @@ def test_choice_of_a_directory_does_not_visit_all_logs(tmp_path: Path, managers:
         with executed_lines() as lines:
             create(manager, number)
         counts.append(lines.count)
-    assert counts[-1] <= counts[3]
+    assert min(counts[-5:]) <= counts[3]  # A single call may also run the finalizer of an unrelated object.
 
 
 def test_directory_of_deleted_partitions_is_filled_first(tmp_path: Path, managers: MakeManager) -> None:
