@@ -49,7 +49,8 @@ def test_reassignment_tool_moves_replicas_to_log_directories(
 
     with one, two:
         create_topic(members, "orders", [[1], [1]])
-        ledger = Ledger(members, "orders")
+        # The tool changes the leader, and a plain producer may then write a record twice.
+        ledger = Ledger(members, "orders", **{"enable.idempotence": True})
         ledger.produce(300, size=10_000)
         ledger.flush()
         # The broker remembers the wanted directory of a replica that does not exist yet. By default, the two replicas
