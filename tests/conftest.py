@@ -9,7 +9,8 @@ import os
 import shutil
 import signal
 from collections import Counter
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from typing import Any
 
 import pytest
 
@@ -33,6 +34,17 @@ JUDGES = {
 }
 NOT_RUN = pytest.StashKey[Counter[str]]()
 HAS_FAILED = pytest.StashKey[bool]()
+
+
+@pytest.fixture
+def kstore_broker(request: pytest.FixtureRequest, new_kstore_broker: Callable[..., Any]) -> Any:
+    """A new broker for each test, in place of the one that the plugin keeps running until the session ends.
+
+    That one would still write in its thread while later tests patch the whole process, as the simulator does. Also, a
+    client that waits for the garbage collector could take a fault of the next test.
+    """
+    marker = request.node.get_closest_marker("kstore")
+    return new_kstore_broker(**marker.kwargs if marker else {})
 
 
 def pytest_configure(config: pytest.Config) -> None:
