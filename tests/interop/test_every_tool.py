@@ -201,6 +201,9 @@ class Place(NamedTuple):
         if re.match(r"(share-|streams-)?groups --list", line):
             # Other tests have groups of their own.
             text = "".join(each for each in text.splitlines(keepends=True) if self.names[GROUP] in each)
+        if line == "transactions list":
+            # Only the heading is compared. Other tests leave transactional ids, and no request can delete them.
+            text = text.partition("\n")[0]
         for pattern, word in REPLACED:
             text = re.sub(pattern, word, text)
         return 0, "\n".join(sorted(map(in_order, text.strip().splitlines())))
