@@ -18,6 +18,7 @@ from typing import Any, Generic, TypeVar, cast
 import uvloop
 
 from kstore._native.batches.record import Record
+from kstore._native.library.lookup import Place
 from kstore._native.library.host import check_next_offset
 from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
@@ -234,7 +235,7 @@ class BrokerHost(Guard):
 
         return self.do(do)
 
-    def find_record(self, partition: Partition, offset: int) -> Record | None:
+    def find_record(self, partition: Partition, offset: int, place: Place | None = None) -> Record | None:
         """Finds nothing, because the way to the broker's thread takes longer than an ordinary read."""
         return None
 

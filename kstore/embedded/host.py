@@ -17,6 +17,7 @@ from typing import Protocol, TypeVar
 
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
+from kstore._native.library.lookup import Place
 from kstore.clock import Clock
 from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.closing import close_all
@@ -60,7 +61,7 @@ class Host(Protocol):
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
         """Reads from a partition. Without `wait`, raises NotCachedError if the records are not in the page cache."""
 
-    def find_record(self, partition: Partition, offset: int) -> Record | None:
+    def find_record(self, partition: Partition, offset: int, place: Place | None = None) -> Record | None:
         """The record with `offset`, if it can be found quickly. None says nothing about the reason."""
 
     def do(self, function: Callable[[], Result]) -> Result:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 from weakref import ref
 
 from kstore._native.batches.record import Record
+from kstore._native.library.lookup import Place
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
@@ -269,8 +270,8 @@ class Log(WritableLog):
             raise NotCachedError(f"{records} is not in the page cache")
         return records
 
-    def _find_record(self, offset: int) -> Record | None:
-        return self._host.find_record(self._partition, offset)
+    def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
+        return self._host.find_record(self._partition, offset, place)
 
     def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
         def find_committed(offset: int, until: int) -> VisibleRange:

@@ -2,12 +2,22 @@ from collections.abc import Callable
 from typing import final
 
 from kstore._native.batches.record import Record
+from kstore._native.library.lookup import Place
 
 class PositionsCore:
     def __init__(self, path: str) -> None: ...
 
+class Keeper:
+    def release(self) -> None: ...
+
 @final
-class FileLookup:
+class FileTimes(Keeper):
+    def __init__(self, is_settled: Callable[[int], bool]) -> None: ...
+    def add(self, path: str) -> None: ...
+    def are_unchanged(self) -> bool: ...
+
+@final
+class FileLookup(Keeper):
     def __init__(
         self,
         bases: list[int],
@@ -17,5 +27,4 @@ class FileLookup:
         checkpoint: str,
         checkpoint_ns: int,
     ) -> None: ...
-    def release(self) -> None: ...
-    def find(self, offset: int) -> Record | None: ...
+    def find(self, offset: int, place: Place | None = None) -> Record | None: ...

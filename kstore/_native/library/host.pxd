@@ -1,5 +1,6 @@
 from libc.stdint cimport int64_t
 
+from kstore._native.library.lookup cimport Place
 from kstore._native.log.log cimport LogAppendInfo
 from kstore._native.monitor cimport Monitor
 from kstore._native.replica.partition cimport PartitionCore
@@ -15,4 +16,4 @@ cdef class HostCore(Monitor):
     cdef int wake_watchers(self, PartitionCore partition) except -1
     cdef int on_error(self, object error) except -1
     cdef LogAppendInfo write(self, PartitionCore partition, bytearray data, checked, int64_t now_ms)
-    cdef object record_at(self, PartitionCore partition, int64_t offset)
+    cdef object record_at(self, PartitionCore partition, int64_t offset, Place place)

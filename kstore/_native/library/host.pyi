@@ -2,6 +2,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 
 from kstore._native.batches.record import Record
+from kstore._native.library.lookup import Place
 from kstore._native.log.log import FetchData
 from kstore._native.monitor import Monitor
 from kstore.log.partition.append import LogAppendInfo
@@ -21,7 +22,7 @@ class HostCore(Monitor):
     def _write(
         self, partition: Partition, data: bytearray, checked: object, now_ms: int, expected_offset: int | None
     ) -> LogAppendInfo: ...
-    def find_record(self, partition: Partition, offset: int) -> Record | None: ...
+    def find_record(self, partition: Partition, offset: int, place: Place | None = None) -> Record | None: ...
 
     # The steps that `LocalHost` in `embedded/host.py` adds:
 

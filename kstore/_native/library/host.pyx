@@ -5,7 +5,8 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
-from kstore._native.library.lookup cimport RecordFinder, Search
+from kstore._native.library.lookup cimport OWN_FILE, Place, Search, finder, new_search
+from kstore._native.library.read_ahead cimport block_of
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
     KS_BATCH_HEADER_SIZE,
@@ -29,9 +30,6 @@ from kstore._native.storage.index cimport OffsetIndex
 from kstore._native.log.append_rules import CLIENT
 from kstore._native.log.log import HIGH_WATERMARK
 from kstore.errors import KstoreError, OffsetConflictError
-
-# All logs of a process share it, so that its memory does not grow with them.
-cdef RecordFinder finder = RecordFinder()
 
 
 cpdef int check_next_offset(object name, int64_t end_offset, object expected_offset) except -1:
@@ -187,11 +185,11 @@ cdef class HostCore(Monitor):
             self.check_partition(partition)
         return (<object>partition.log).read(offset, max_bytes=max_bytes, upper_bound=HIGH_WATERMARK, wait=wait)
 
-    def find_record(self, PartitionCore partition not None, int64_t offset):
+    def find_record(self, PartitionCore partition not None, int64_t offset, Place place=None):
         """See `Host.find_record`. The lock is not held while the disk is read."""
-        return self.record_at(partition, offset)
+        return self.record_at(partition, offset, place)
 
-    cdef object record_at(self, PartitionCore partition, int64_t offset):
+    cdef object record_at(self, PartitionCore partition, int64_t offset, Place place):
         cdef LogCore log
         cdef SegmentCore segment
         cdef FileRecords records
@@ -209,9 +207,16 @@ cdef class HostCore(Monitor):
             if segment is None or segment._offset_index is None or segment._records is None:
                 return None
             records = segment._records
-            search = Search(offset, records.version, 0, segment.size, 0, False)
+            search = new_search(offset, records.version, segment.size, OWN_FILE)
+            block = block_of(search.run, search.version, offset)
+            if block is not None:
+                if place is not None:
+                    block.table_state = place.table_state
+                return block.record_at(offset)
+            if search.steps:
+                place = None
             try:
-                if not finder.recall(&search):
+                if place is None and not finder.recall(&search):
                     index = <OffsetIndex?>segment._offset_index
                     search.position = index.position_before(offset, self._index_blocks, &search.expected_bytes)
                 handle = records.handle(False)
@@ -219,4 +224,6 @@ cdef class HostCore(Monitor):
                 return None
         finally:
             self.mutex.release()
+        if place is not None:
+            return place.read(handle, records.path, &search)
         return finder.find(handle, records.path, &search) if search.position >= 0 else None

@@ -40,7 +40,7 @@ cdef class LogCallsCore:
         host = self._host
         if type(offset) is int and offset < MAX_OFFSET and offset >= 0:
             if isinstance(host, HostCore):
-                record = (<HostCore>host).record_at(self._partition, offset)
+                record = (<HostCore>host).record_at(self._partition, offset, None)
             else:
                 record = self._find_record(offset)
             if record is not None:

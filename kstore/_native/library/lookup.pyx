@@ -2,18 +2,24 @@
 
 cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
-from libc.stdint cimport INT32_MAX, int64_t, uint8_t, uint64_t
+from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
 
+from kstore._native.batches.batch cimport crc32c_of
+from kstore._native.batches.record cimport Record
 from kstore._native.library.piece cimport Piece, lone_record, new_piece
+from kstore._native.library.read_ahead cimport NO_RUN, Block, extend_reach, follow, read_block
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
+    KS_BATCH_CRC,
     KS_BATCH_HEADER_SIZE,
     ks_add64,
     ks_batch_last_offset,
     ks_batch_size,
     ks_found,
+    ks_load32,
     ks_load64,
+    ks_read_varint32,
     ks_record,
     ks_walk,
     ks_walk_next,
@@ -29,6 +35,59 @@ from kstore.errors import KafkaError
 cdef enum:
     # 4 MiB, whose pages the system provides when they are first written.
     KNOWN_BATCHES = 1 << 18
+    # Small batches are read ahead up to so many bytes.
+    AHEAD_BYTES = 32 * 1024
+
+finder = RecordFinder()
+
+
+cdef Search new_search(int64_t offset, int64_t version, int64_t file_end, int64_t file_state) except *:
+    """A search in the whole file."""
+    cdef Search search = Search(offset, version, 0, file_end, 0, False, file_end, file_state, 0, 0)
+    search.run = follow(version, offset, &search.steps)
+    return search
+
+
+@cython.final
+@cython.no_gc
+@cython.freelist(4)
+cdef class Place:
+    """The place at which a table has seen the latest record of a key. The table has just found itself current.
+
+    Bytes with the key and the CRC of that time are then the right ones, even if their file was replaced since.
+    """
+
+    cdef object read(self, FileHandle handle, str path, const Search *search):
+        """The record, of which only offset, key and value are certain to be set. None if it is not there."""
+        cdef bytes data
+        try:
+            data = read_bytes(handle, path, self.extent.position, abs(self.extent.size))
+            record = self.record_in(data, search.offset)
+        except (KafkaError, OSError):
+            record = None
+        if record is None:
+            self.has_moved = True
+        elif self.extent.size < 0:
+            extend_reach(search.run, ks_batch_last_offset(data))
+        return record
+
+    cdef object record_in(self, bytes data, int64_t offset):
+        cdef const uint8_t *start = data
+        cdef const uint8_t *value
+        cdef int32_t value_size, size = <int32_t>len(data)
+        if self.extent.size < 0:
+            if ks_batch_size(start, size) != size or <uint32_t>ks_load32(start + KS_BATCH_CRC) != self.extent.crc:
+                return None
+            return lone_record(start, size, offset) or record_of_batch(data, offset)
+        if size != self.extent.size or crc32c_of(start, size) != self.extent.crc or not data.startswith(self.key):
+            return None
+        value = ks_read_varint32(start + len(self.key), start + size, &value_size)
+        if value == NULL or value_size != start + size - value:
+            return None
+        cdef Record record = Record.__new__(Record)
+        record.offset, record.key, record.headers = offset, self.key, ()
+        record.value = PyBytes_FromStringAndSize(<const char *>value, value_size)
+        return record
 
 
 @cython.final
@@ -73,7 +132,7 @@ cdef class RecordFinder:
             size = ks_batch_size(walk.window + start, walk.window_size - start)
 
     cdef object find(self, FileHandle handle, str path, const Search *search):
-        """As `find_record`."""
+        """As `find_record`. A search that continues a run reads ahead."""
         cdef ks_walk walk
         record = record_in(handle, path, search, &walk)
         if record is not None and not search.is_exact:
@@ -88,7 +147,6 @@ cdef inline uint64_t key_of(int64_t version, int64_t offset) noexcept:
 
 cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk *walk):
     cdef ks_found found
-    cdef ks_record raw
     cdef int64_t status, offset = search.offset
     ks_walk_start(walk, handle.fd, search.position, search.end, True)
     if search.expected_bytes > 0:
@@ -97,20 +155,44 @@ cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk
         status = ks_walk_to_offset(walk, offset, &found)
     if status != 1 or found.base_offset > offset:
         return None
+    extend_reach(search.run, found.last_offset)
     cdef int64_t start = found.position - walk.window_start
-    cdef bint is_read = start >= 0 and start + found.size <= walk.window_size
-    cdef Piece piece
-    record = lone_record(walk.window + start, found.size, offset) if is_read else None
-    if record is not None:
-        return record
     try:
-        if is_read:
-            piece = new_piece(PyBytes_FromStringAndSize(<char *>walk.window + start, found.size), offset, offset + 1)
-        else:
-            piece = new_piece(read_bytes(handle, path, found.position, found.size), offset, offset + 1)
-        return piece.records.record_of(&raw) if piece.step(&raw) else None
+        if search.steps and (found.last_offset > offset or found.size <= AHEAD_BYTES // 4):
+            block = read_ahead(handle, path, search, &found)
+            if block is not None and (<Record>block.records[0]).offset == offset:
+                return block.records[0]
+        if start < 0 or start + found.size > walk.window_size:
+            return record_of_batch(read_bytes(handle, path, found.position, found.size), offset)
+        record = lone_record(walk.window + start, found.size, offset)
+        if record is not None:
+            return record
+        return record_of_batch(PyBytes_FromStringAndSize(<char *>walk.window + start, found.size), offset)
     except (KafkaError, OSError):
         return None
+
+
+cdef object record_of_batch(bytes batch, int64_t offset):
+    cdef ks_record raw
+    cdef Piece piece = new_piece(batch, offset, offset + 1)
+    return piece.records.record_of(&raw) if piece.step(&raw) else None
+
+
+cdef Block read_ahead(FileHandle handle, str path, const Search *search, const ks_found *found):
+    """Reads the batch that was found. The longer the run is, the more of the following ones come with it.
+
+    Without a state of the file only one batch is read, because `Block.is_in` could not check several.
+    """
+    cdef int64_t size = found.size
+    if search.file_state:
+        size = min(2 * min(search.steps, AHEAD_BYTES) * size, AHEAD_BYTES, search.file_end - found.position)
+    elif found.last_offset == search.offset:
+        return None
+    cdef bytes buffer = read_bytes(handle, path, found.position, max(size, found.size))
+    cdef Block block = read_block(search.run, search.version, buffer, found.position, search.offset)
+    if block is not None:
+        block.file_state = search.file_state
+    return block
 
 
 def find_record(FileRecords records not None, int64_t position, int64_t offset):
@@ -119,7 +201,8 @@ def find_record(FileRecords records not None, int64_t position, int64_t offset):
     None if there is no such record, or after any fault. An ordinary read then finds the reason.
     """
     cdef ks_walk walk
-    cdef Search search = Search(offset, records.version, position, records.size_in_bytes, 0, False)
+    cdef int64_t end = records.size_in_bytes
+    cdef Search search = Search(offset, records.version, position, end, 0, False, end, 0, NO_RUN, 0)
     return record_in(records.handle(), records.path, &search, &walk)
 
 

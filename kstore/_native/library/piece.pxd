@@ -12,6 +12,8 @@ cdef class Piece:
     cdef bytes buffer
     # Position of the next batch in the buffer.
     cdef Py_ssize_t position
+    # Position of the buffer in its segment. Only a table needs it.
+    cdef int64_t file_position
     cdef int64_t first_offset
     cdef int64_t until
     # The end of the batches that were begun, at most `until`.

@@ -45,9 +45,11 @@ cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until):
     return piece
 
 
-def piece_of(bytes buffer not None, int64_t offset, int64_t until):
+def piece_of(bytes buffer not None, int64_t offset, int64_t until, int64_t file_position=0):
     """The offsets [offset, until) of a buffer that begins with a batch. Its last batch may be incomplete."""
-    return new_piece(buffer, offset, until)
+    cdef Piece piece = new_piece(buffer, offset, until)
+    piece.file_position = file_position
+    return piece
 
 
 cdef Record lone_record(const uint8_t *batch, int64_t size, int64_t offset):

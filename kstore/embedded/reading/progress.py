@@ -10,7 +10,7 @@ from itertools import chain, islice
 from kstore._native.batches.batch import HEADER_SIZE, iter_batches
 from kstore._native.batches.record import Record
 from kstore._native.library.piece import Piece, piece_of
-from kstore.embedded.reading import reader
+from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange, find_visible
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import ReadHold, Source
@@ -54,6 +54,8 @@ class Progress:
         self._piece: Piece | None = None
         self._piece_bytes = FIRST_PIECE
         self._has_begun = False
+        # The position of the last read in its segment.
+        self._file_position = 0
 
     @property
     def offset(self) -> int:
@@ -73,7 +75,7 @@ class Progress:
         self._offset, self._piece = self.offset, None
         while self._offset < self._visible.end_offset or self._look_further(wait):
             if buffer := self._read(wait):
-                piece = self._piece = piece_of(buffer, self._offset, self._visible.end_offset)
+                piece = self._piece = piece_of(buffer, self._offset, self._visible.end_offset, self._file_position)
                 piece.is_visible = self._visible.has if self.find_committed else None
                 piece.on_batch = self.watch.on_batch if self.watch else None
                 self._has_begun = True
@@ -142,7 +144,7 @@ class Progress:
 
     def _read_once(self, wait: bool) -> bytes:
         fetch = self.log._fetch if wait else self.log._fetch_cached
-        buffer = reader.content(fetch(self._offset, self._piece_bytes))
+        buffer = self._content(fetch(self._offset, self._piece_bytes))
         first = next(iter_batches(buffer, allow_partial_tail=True), None)
         if first is None:
             return buffer
@@ -154,8 +156,14 @@ class Progress:
             check_seam(fetch, self._offset)
         if first.base_offset > self._offset and len(buffer) < first.size_in_bytes + HEADER_SIZE:
             # The piece compares the batch after a gap with the next header.
-            return reader.content(fetch(self._offset, first.size_in_bytes + HEADER_SIZE))
+            return self._content(fetch(self._offset, first.size_in_bytes + HEADER_SIZE))
         return buffer
+
+    def _content(self, records: FileSlice | bytes) -> bytes:
+        if isinstance(records, bytes):
+            return records
+        self._file_position = records.position
+        return records.read()
 
     def _check_truncation(self) -> bool:
         """True if later records were removed. Raises LogTruncatedError for earlier ones."""

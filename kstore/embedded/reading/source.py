@@ -6,6 +6,7 @@ from math import ceil
 from weakref import ref
 
 from kstore._native.batches.record import Record
+from kstore._native.library.lookup import Place
 from kstore._native.library.piece import piece_of
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.reading import reader
@@ -101,8 +102,11 @@ class Source(ABC):
         raise NotCachedError("the files of another process are read in a thread")
 
     @abstractmethod
-    def _find_record(self, offset: int) -> Record | None:
-        """The record with `offset` if a single read finds it. None says nothing about the reason."""
+    def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
+        """The record with `offset` if a single read finds it. None says nothing about the reason.
+
+        A table passes the `place` where it has seen the record.
+        """
 
     @abstractmethod
     def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:

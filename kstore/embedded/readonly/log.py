@@ -15,7 +15,8 @@ from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
 from kstore._native.library.directory_locks import ByteLocks
-from kstore._native.library.file_lookup import FileLookup
+from kstore._native.library.file_lookup import FileLookup, FileTimes
+from kstore._native.library.lookup import Place
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.paths.cached_file import CachedFile, changed_ns, is_settled
@@ -76,6 +77,8 @@ class LogInFiles(QueueSource, Closable):
         self._path = os.path.join(root, partition_dir_name(topic_partition))
         self._is_closed = False
         self._lookup: FileLookup | None = None
+        # The result of `_read_version`, which holds while these files are unchanged.
+        self._known_version: tuple[FileTimes, object] = (FileTimes(is_settled), None)
         self._waiting: set[Wakeup] = set()
         self._listing = CachedFile(self._path, partial(_list_segments, self._path))
         self._start_offsets = _checkpoint(os.path.join(root, LOG_START_OFFSET_CHECKPOINT))
@@ -95,6 +98,7 @@ class LogInFiles(QueueSource, Closable):
         self._is_closed = True
         self._holds.clear()
         self._replace_lookup(None)
+        self._known_version[0].release()
         for woken in list(self._waiting):
             woken.set()
 
@@ -157,12 +161,24 @@ class LogInFiles(QueueSource, Closable):
         return self._look(look, lambda names: names.between(LONG_MAX, LONG_MAX))
 
     def _version(self) -> object:
+        times, version = self._known_version
+        if version is None or self._is_closed or not times.are_unchanged():
+            times = FileTimes(is_settled)
+            times.add(self._root)  # It has the checkpoint with the start.
+            times.add(self._path)
+            version = self._read_version(times)
+            self._known_version = times, version
+        return object() if version is None else version
+
+    def _read_version(self, times: FileTimes) -> object:
+        """Adds the other files on which the result depends to `times`. None if a change might not show."""
         names = self._names()
         with suppress(IndexError, FileNotFoundError):
-            status = os.stat(self._paths_of(names, names.bases[-1]).log)
+            times.add(last := self._paths_of(names, names.bases[-1]).log)
+            status = os.stat(last)
             if is_settled(status.st_ctime_ns) and not may_be_mapped(status.st_size):
                 return self._start(names), names.bases[-1], status.st_ctime_ns, status.st_size
-        return object()
+        return None
 
     # --- compaction ---
 
@@ -205,9 +221,10 @@ class LogInFiles(QueueSource, Closable):
 
         return self._look(look, lambda names: names.between(offset, last_base))
 
-    def _find_record(self, offset: int) -> Record | None:
+    def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
         lookup = self._lookup
-        return (None if lookup is None or self._is_closed else lookup.find(offset)) or self._search_record(offset)
+        found = None if lookup is None or self._is_closed else lookup.find(offset, place)
+        return found or self._search_record(offset)
 
     def _replace_lookup(self, lookup: FileLookup | None) -> None:
         old, self._lookup = self._lookup, lookup

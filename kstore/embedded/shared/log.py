@@ -6,6 +6,8 @@ from contextlib import ExitStack
 from typing import NoReturn, Self, SupportsIndex
 
 from kstore._native.batches.record import Record
+from kstore._native.library.file_lookup import FileTimes
+from kstore._native.library.lookup import Place
 from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, START_OFFSET
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
@@ -101,11 +103,21 @@ class SharedLog(WritableLog, LogInFiles):
         return super()._bounds() if end_offset < 0 else (start_offset, end_offset)
 
     def _version(self) -> object:
-        return self._bounds()
-
-    def _find_record(self, offset: int) -> Record | None:
         page = self._host.join()
-        return None if offset < page[START_OFFSET] or page[HAS_FAILED] else super()._find_record(offset)
+        start_offset, end_offset = LogInFiles._version(self), page.settled_offset()
+        if end_offset < 0 or page[HAS_FAILED]:
+            return self._bounds()
+        return start_offset, page[START_OFFSET], end_offset
+
+    def _read_version(self, times: FileTimes) -> int:
+        """Only the start that the files show. The page has the end, but it does not know of retention."""
+        return super()._start(self._names())
+
+    def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
+        page = self._host.join()
+        if offset < page[START_OFFSET] or page[HAS_FAILED]:
+            return None
+        return LogInFiles._find_record(self, offset, place)
 
     def _truncation_watch(self, offset: int) -> TruncationWatch:
         return OwnTruncations(self._topic_partition, [], lambda function: function())

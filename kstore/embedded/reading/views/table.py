@@ -1,25 +1,34 @@
-"""The latest value of each key of a log. The memory has only offsets, which compaction does not change."""
+"""The latest value of each key of a log.
+
+The memory has the offset of each value, which compaction does not change, and its place in the segment. A look-up that
+does not find the value at its place searches by the offset, and notes the new places of that part of the log.
+"""
 
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
+from contextlib import suppress
 from itertools import chain
 from operator import itemgetter
 
 from kstore._native.library.key_offsets import KeyOffsets, Selection, TableCore
+from kstore._native.library.piece import piece_of
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.reading.missed_tombstones import removed_offset
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
-from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
+from kstore.errors import CorruptRecordError, KafkaError, OffsetOutOfRangeError
 
 # The end offset during a change. No log has it, so after an error the next call begins again.
 LOST = -1
+# New places are noted for so many bytes at a time, or for one batch.
+RELOCATED_BYTES = 32 * 1024
 
 
 class Table(TableCore, Mapping[bytes, bytes]):
     """A read-only mapping from keys to their latest committed values. Created by `Log.table`. Threads may share it.
 
-    Each call sees the records that were appended before it. A str stands for its UTF-8. `TableCore` has `get`.
+    Each call sees the records that were appended before it. A str stands for its UTF-8. `TableCore` has `get`
+    and `table[key]`.
     """
 
     def __init__(self, log: Source) -> None:
@@ -31,11 +40,6 @@ class Table(TableCore, Mapping[bytes, bytes]):
 
     def __repr__(self) -> str:
         return f"<Table of {self._log._topic_partition} in {self._log.path!r}>"
-
-    def __getitem__(self, key: bytes | str) -> bytes:
-        if (value := self.get(key)) is None:
-            raise KeyError(key)
-        return value
 
     def __len__(self) -> int:
         return self._guard.run_step(lambda: len(self._catch_up()))
@@ -68,6 +72,15 @@ class Table(TableCore, Mapping[bytes, bytes]):
             if missed.count(offset) > 1:
                 self._begin_again()
         return None
+
+    def _relocate(self, offset: int) -> None:
+        def relocate() -> None:
+            records = self._log._fetch(offset, RELOCATED_BYTES)
+            if not isinstance(records, bytes):
+                self._keys.relocate(piece_of(records.read(), self._start_offset, self._end_offset, records.position))
+
+        with suppress(KafkaError, OSError):  # The search for the value reports what concerns it.
+            self._guard.run_step(relocate)
 
     def _select(self) -> tuple[Selection, Progress]:
         hold = self._log._hold(is_stable=True)
