@@ -7,15 +7,14 @@ broker needs none.
 
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from functools import lru_cache, partial
+from typing import Any, NamedTuple
 
 from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore.errors import UnsupportedCompressionTypeError
 
-if TYPE_CHECKING:
-    import zstandard
-
 Buffer = bytes | bytearray | memoryview
+Compress = Callable[[Buffer], bytes]
 
 # Kafka's levels when none is configured (CompressionType.java). lz4's "9" means its fast compressor there.
 DEFAULT_LEVELS = {GZIP: -1, LZ4: 9, ZSTD: 3}
@@ -23,13 +22,20 @@ DEFAULT_LEVELS = {GZIP: -1, LZ4: 9, ZSTD: 3}
 # Magic, version 1, compatible with version 1 (SnappyCodec of snappy-java).
 XERIAL_HEADER = b"\x82SNAPPY\x00" + (1).to_bytes(4, "big") + (1).to_bytes(4, "big")
 XERIAL_BLOCK_SIZE = 32 * 1024
+# zlib finds no matches in so many bytes of its window (MIN_LOOKAHEAD). With them a window has at least 9 bits.
+GZIP_LOOKAHEAD_SIZE = 262
+WITH_GZIP_HEADER = 16
 
 
 def compress(codec: int, data: Buffer, level: int | None = None) -> bytes:
     """Compresses `data` with the given codec. `level` None is Kafka's default; snappy has no levels."""
-    if codec == NONE:
-        return bytes(data)
-    return _codec_of(codec).compress(data, _level(codec, level))
+    return compressor_of(codec, level)(data)
+
+
+@lru_cache(64, typed=True)
+def compressor_of(codec: int, level: int | None) -> Compress:
+    """Imports the codec's library, and returns a function like `compress` that any thread may call."""
+    return bytes if codec == NONE else _codec_of(codec).new_compressor(_level(codec, level))
 
 
 def compress_pieces(codec: int, pieces: Iterable[Buffer], level: int | None = None) -> Iterator[Buffer]:
@@ -44,7 +50,7 @@ def _level(codec: int, level: int | None) -> int:
 
 
 class _Codec(NamedTuple):
-    compress: Callable[[Buffer, int], bytes]
+    new_compressor: Callable[[int], Compress]
     compress_pieces: Callable[[Iterable[Buffer], int], Iterator[bytes]]
 
 
@@ -58,14 +64,22 @@ def _codec_of(codec: int) -> _Codec:
 # gzip
 
 
-def _compress_gzip(data: Buffer, level: int) -> bytes:
-    return b"".join(_compress_gzip_pieces((data,), level))
+def _gzip_compressor(level: int) -> Compress:
+    import zlib
+
+    def compress_gzip(data: Buffer) -> bytes:
+        # zlib clears its tables for each call, which takes longer than a small batch does. So they fit the data.
+        window_bits = min((len(data) + GZIP_LOOKAHEAD_SIZE).bit_length(), zlib.MAX_WBITS)
+        compressor = zlib.compressobj(level, zlib.DEFLATED, WITH_GZIP_HEADER + window_bits, min(window_bits - 6, 8))
+        return compressor.compress(data) + compressor.flush()
+
+    return compress_gzip
 
 
 def _compress_gzip_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[bytes]:
     import zlib
 
-    compressor = zlib.compressobj(level, wbits=31)
+    compressor = zlib.compressobj(level, wbits=WITH_GZIP_HEADER + zlib.MAX_WBITS)
     for piece in pieces:
         yield compressor.compress(piece)
     yield compressor.flush()
@@ -74,8 +88,15 @@ def _compress_gzip_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[byte
 # snappy
 
 
-def _compress_snappy(data: Buffer, level: int) -> bytes:
-    return b"".join(_compress_snappy_pieces((data,), level))
+def _snappy_compressor(level: int) -> Compress:
+    from snappy import compress as compress_block
+
+    def compress_snappy(data: Buffer) -> bytes:
+        if not 0 < len(data) <= XERIAL_BLOCK_SIZE:
+            return b"".join(_compress_snappy_pieces((data,), level))
+        return XERIAL_HEADER + _with_size(compress_block(bytes(data)))
+
+    return compress_snappy
 
 
 def _compress_snappy_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[bytes]:
@@ -85,8 +106,11 @@ def _compress_snappy_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[by
     for piece in pieces:
         view = memoryview(piece)
         for start in range(0, len(view), XERIAL_BLOCK_SIZE):
-            block = compress_block(bytes(view[start : start + XERIAL_BLOCK_SIZE]))
-            yield len(block).to_bytes(4, "big") + block
+            yield _with_size(compress_block(bytes(view[start : start + XERIAL_BLOCK_SIZE])))
+
+
+def _with_size(block: bytes) -> bytes:
+    return len(block).to_bytes(4, "big") + block
 
 
 # lz4
@@ -102,11 +126,10 @@ def _lz4_options(level: int) -> dict[str, Any]:
     }
 
 
-def _compress_lz4(data: Buffer, level: int) -> bytes:
+def _lz4_compressor(level: int) -> Compress:
     import lz4.frame
 
-    compressed: bytes = lz4.frame.compress(data, store_size=False, **_lz4_options(level))
-    return compressed
+    return partial(lz4.frame.compress, store_size=False, **_lz4_options(level))
 
 
 def _compress_lz4_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[bytes]:
@@ -121,33 +144,34 @@ def _compress_lz4_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[bytes
 
 # zstd
 
-# Each thread reuses its zstd contexts, because one costs 10 to 40 us to make and serves one operation at a time.
-_contexts = threading.local()
 
-
-def _zstd_compressor(level: int) -> "zstandard.ZstdCompressor":
+@lru_cache(64, typed=True)
+def _zstd_contexts(level: int) -> Any:
+    """Each thread reuses its `context`, because one costs 10 to 40 us to make and serves one operation at a time."""
     import zstandard
 
-    compressors: dict[int, zstandard.ZstdCompressor] = _contexts.__dict__.setdefault("compressors", {})
-    if level not in compressors:
-        compressors[level] = zstandard.ZstdCompressor(level=level)
-    return compressors[level]
+    class Contexts(threading.local):
+        def __init__(self) -> None:
+            self.context = zstandard.ZstdCompressor(level=level)
+
+    return Contexts()
 
 
-def _compress_zstd(data: Buffer, level: int) -> bytes:
-    return _zstd_compressor(level).compress(data)
+def _zstd_compressor(level: int) -> Compress:
+    contexts = _zstd_contexts(level)
+    return lambda data: contexts.context.compress(data)
 
 
 def _compress_zstd_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[bytes]:
-    compressor = _zstd_compressor(level).compressobj()
+    compressor = _zstd_contexts(level).context.compressobj()
     for piece in pieces:
         yield compressor.compress(piece)
     yield compressor.flush()
 
 
 _CODECS: dict[int, _Codec] = {
-    GZIP: _Codec(_compress_gzip, _compress_gzip_pieces),
-    SNAPPY: _Codec(_compress_snappy, _compress_snappy_pieces),
-    LZ4: _Codec(_compress_lz4, _compress_lz4_pieces),
-    ZSTD: _Codec(_compress_zstd, _compress_zstd_pieces),
+    GZIP: _Codec(_gzip_compressor, _compress_gzip_pieces),
+    SNAPPY: _Codec(_snappy_compressor, _compress_snappy_pieces),
+    LZ4: _Codec(_lz4_compressor, _compress_lz4_pieces),
+    ZSTD: _Codec(_zstd_compressor, _compress_zstd_pieces),
 }

@@ -17,9 +17,10 @@ from typing import Any, Generic, TypeVar, cast
 
 import uvloop
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.library.lookup import Place
 from kstore._native.library.host import check_next_offset
+from kstore._native.library.lookup import Place
 from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
 from kstore.embedded.compacting import Compacting
@@ -212,7 +213,14 @@ class BrokerHost(Guard):
                 raise
             raise ClosedError(self.refusal) from error
 
-    def append(self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None) -> LogAppendInfo:
+    def append(
+        self,
+        partition: Partition,
+        data: bytearray,
+        now_ms: int,
+        expected_offset: int | None,
+        builder: BatchBuilder | None = None,
+    ) -> LogAppendInfo:
         def do() -> tuple[LogAppendInfo, bool]:
             if partition.leader is None:
                 raise _gone(partition)

@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Protocol, TypeVar
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore._native.library.lookup import Place
@@ -56,8 +57,15 @@ class Host(Protocol):
 
     def check(self) -> None: ...
     def append(
-        self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None
-    ) -> LogAppendInfo: ...
+        self,
+        partition: Partition,
+        data: bytearray,
+        now_ms: int,
+        expected_offset: int | None,
+        builder: BatchBuilder | None = None,
+    ) -> LogAppendInfo:
+        """Appends one batch. The `builder` that has built it may save the check of its records."""
+
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
         """Reads from a partition. Without `wait`, raises NotCachedError if the records are not in the page cache."""
 

@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 from weakref import ref
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import Place
 from kstore._native.monitor import Monitor
@@ -207,12 +208,16 @@ class Log(WritableLog):
 
     # --- writing ---
 
-    def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None) -> int:
-        return self._host.append(self._partition, data, now_ms, expected_offset).first_offset
+    def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None, builder: BatchBuilder) -> int:
+        return self._host.append(self._partition, data, now_ms, expected_offset, builder).first_offset
 
-    def _batch_writer(self) -> tuple[Monitor, Callable[[bytearray], int]]:
+    def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
         host, partition = self._owner, self._partition
-        return cast("Monitor", host), lambda data: host.append(partition, data, host.clock.now_ms(), None).first_offset
+
+        def write(builder: BatchBuilder) -> int:
+            return host.append(partition, builder.build(), host.clock.now_ms(), None, builder).first_offset
+
+        return cast("Monitor", host), write
 
     def _add_batch(self, batch: Batch) -> None:
         super()._add_batch(batch)

@@ -10,6 +10,7 @@ from time import monotonic, thread_time
 from typing import Protocol, Self
 from weakref import ref
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.compression_types import PRODUCER_COMPRESSION
 from kstore._native.library.encoder import Encoder
@@ -36,8 +37,8 @@ WARNING_BYTES = 1024 * 1024
 # The background work rests so many times as long as its last look for finished records has taken.
 REST_FACTOR = 50
 
-# (batch, now_ms, expected_offset) -> its first offset
-AppendBatch = Callable[[bytearray, int, int | None], int]
+# (batch, now_ms, expected_offset, its builder) -> its first offset
+AppendBatch = Callable[[bytearray, int, int | None, BatchBuilder], int]
 
 
 class Background(Protocol):
@@ -67,7 +68,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _config(self) -> LogConfig: ...
 
     @abstractmethod
-    def _batch_writer(self) -> tuple[Monitor, Callable[[bytearray], int]]:
+    def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
         """The lock that an append needs, and a function that appends without a reference to this object."""
 
     @abstractmethod
@@ -106,13 +107,19 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         """Returns the second half of `extend`, which may be repeated."""
         now_ms = self._clock().now_ms()
         builder = self._encoder.encode_all(messages, now_ms)
-        return partial(self._extend, builder.build() if builder.count else None, builder.count, now_ms, expected_offset)
+        return partial(self._extend, builder.build() if builder.count else None, builder, now_ms, expected_offset)
 
     def _extend(
-        self, data: bytearray | None, count: int, now_ms: int, expected_offset: int | None, append: AppendBatch
+        self,
+        data: bytearray | None,
+        builder: BatchBuilder,
+        now_ms: int,
+        expected_offset: int | None,
+        append: AppendBatch,
     ) -> range:
+        count = builder.count
         try:
-            offset = self.end_offset if data is None else append(data, now_ms, expected_offset)
+            offset = self.end_offset if data is None else append(data, now_ms, expected_offset, builder)
         except (MessageTooLargeError, RecordListTooLargeError) as error:
             if count == 1:
                 raise
@@ -137,7 +144,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         config, (lock, write) = self._config, self._batch_writer()
         batch = Batch(
             self._encoder,
-            lambda builder: write(builder.build()),
+            write,
             f"the log {self._topic_partition}",
             lock,
             linger_ms=milliseconds_of("linger_ms", linger_ms),

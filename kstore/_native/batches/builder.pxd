@@ -9,6 +9,7 @@ cdef class BatchBuilder:
     cdef Py_ssize_t _capacity
     cdef int64_t _base_offset
     cdef int64_t _base_timestamp
+    cdef int64_t _min_timestamp
     cdef int64_t _max_timestamp
     cdef int64_t _log_append_time
     cdef int64_t _producer_id
@@ -19,6 +20,7 @@ cdef class BatchBuilder:
     cdef int16_t _attributes
     cdef int16_t _producer_epoch
     cdef bint _has_base_timestamp
+    cdef bint _has_null_key
     cdef object _level
 
     cdef int clear(self) except -1

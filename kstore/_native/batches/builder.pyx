@@ -5,8 +5,9 @@ Except for the output of the codecs, the bytes are the same as those of Java's M
 
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_FromStringAndSize, PyByteArray_Resize
-from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_GET_SIZE
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport INT32_MAX, int16_t, int32_t, int64_t, uint8_t
+from libc.string cimport memcpy
 
 from kstore.errors import MessageTooLargeError
 
@@ -36,6 +37,12 @@ from kstore._native.libkstore cimport (
 )
 from kstore._native.batches.record cimport Record
 
+
+cdef enum:
+    # For fewer bytes a copy is cheaper than a view.
+    COPIED_BYTES = 4096
+
+cdef object compressor_of = None  # imported for the first compressed batch, because a start needs none
 
 cdef struct span:
     const uint8_t *data
@@ -102,7 +109,7 @@ cdef class BatchBuilder:
 
     cdef int clear(self) except -1:
         self._base_timestamp = self._max_timestamp = -1
-        self._has_base_timestamp = False
+        self._has_base_timestamp = self._has_null_key = False
         self._last_offset_delta = -1
         self._count = 0
         self._bytes = PyByteArray_FromStringAndSize(NULL, 0)
@@ -215,6 +222,9 @@ cdef class BatchBuilder:
         self._size = p - self._data
         if self._count == 0 or timestamp > self._max_timestamp:
             self._max_timestamp = timestamp
+        if self._count == 0 or timestamp < self._min_timestamp:
+            self._min_timestamp = timestamp
+        self._has_null_key |= key is None
         if not self._has_base_timestamp:
             self._base_timestamp = timestamp
             self._has_base_timestamp = True
@@ -279,14 +289,19 @@ cdef class BatchBuilder:
         return batch
 
     cdef bytearray compressed(self):
-        from kstore._native.compression import compress
-
-        records = memoryview(self._bytes)[KS_BATCH_HEADER_SIZE : self._size]
-        packed = compress(self._attributes & KS_CODEC_MASK, records, self._level)
+        global compressor_of
+        if compressor_of is None:
+            from kstore._native.compression import compressor_of
+        cdef Py_ssize_t size = self._size - KS_BATCH_HEADER_SIZE
+        if size < COPIED_BYTES:
+            records = PyBytes_FromStringAndSize(<char *> self._data + KS_BATCH_HEADER_SIZE, size)
+        else:
+            records = memoryview(self._bytes)[KS_BATCH_HEADER_SIZE : self._size]
+        cdef bytes packed = compressor_of(self._attributes & KS_CODEC_MASK, self._level)(records)
         if len(packed) > INT32_MAX - KS_BATCH_HEADER_SIZE:
             raise MessageTooLargeError(f"a batch of {len(packed)} bytes")
-        batch = bytearray(KS_BATCH_HEADER_SIZE)
-        batch += packed
+        batch = PyByteArray_FromStringAndSize(NULL, KS_BATCH_HEADER_SIZE + len(packed))
+        memcpy(PyByteArray_AS_STRING(batch) + KS_BATCH_HEADER_SIZE, PyBytes_AS_STRING(packed), len(packed))
         return batch
 
 

@@ -3,6 +3,7 @@ from collections.abc import Callable
 from typing import NoReturn, TypeVar, TypeVarTuple
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.shared_page import SharedPage
 from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileRecords
@@ -13,7 +14,14 @@ _Arguments = TypeVarTuple("_Arguments")
 def set_size(records: FileRecords, size: int) -> None: ...
 
 class AppenderCore(Monitor):
-    def append(self, data: bytearray, now_ms: int, expected_offset: int | None, wait: bool = True) -> int: ...
+    def append(
+        self,
+        data: bytearray,
+        now_ms: int,
+        expected_offset: int | None,
+        builder: BatchBuilder | None = None,
+        wait: bool = True,
+    ) -> int: ...
     def run_exclusive(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
 
     # The steps that `SharedHost` in `embedded/shared/host.py` adds:

@@ -10,6 +10,8 @@ from libc.errno cimport EAGAIN, EINTR
 from libc.stdint cimport INT64_MAX, int32_t, int64_t
 
 from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.batches.builder cimport BatchBuilder
+from kstore._native.library.encoder cimport check_built
 from kstore._native.library.shared_page cimport FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, End, SharedPage
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
@@ -21,7 +23,7 @@ from kstore._native.libkstore cimport (
     ks_load32,
     ks_load64,
 )
-from kstore._native.log.append_rules cimport AppendRulesCore, single_batch
+from kstore._native.log.append_rules cimport AppendRulesCore
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.monitor cimport Monitor
 from kstore._native.signals cimport Deferral, defer_signals
@@ -30,7 +32,6 @@ from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_lock cimport lock_file, unlock_file
 from kstore._native.storage.file_records cimport FileRecords
 
-from kstore._native.log.append_rules import CLIENT
 from kstore._native.monitor import notice_fork
 from kstore.errors import DiskWaitError
 
@@ -71,7 +72,9 @@ cdef class AppenderCore(Monitor):
     cdef public int _lock_descriptor
     cdef public int64_t _flush_messages
 
-    def append(self, bytearray data not None, int64_t now_ms, expected_offset, bint wait=True):
+    def append(
+        self, bytearray data not None, int64_t now_ms, expected_offset, BatchBuilder builder=None, bint wait=True
+    ):
         """Returns the first offset of the batch. Without `wait` it raises DiskWaitError instead of waiting for the
         lock or taking a rare step, and may be called again with the same data."""
         notice_fork()
@@ -81,7 +84,7 @@ cdef class AppenderCore(Monitor):
             self.join()
         if not wait:
             data = data[:]  # A stamped batch would not pass the check again.
-        cdef RecordBatch batch = self._rules.check(single_batch(data, 0, len(data)), now_ms, CLIENT)
+        cdef RecordBatch batch = check_built(self._rules, data, builder, now_ms)
         cdef int64_t flushed_offset = self._page.fields.marks[<int>FLUSHED_OFFSET]
         self._rules.stamp(batch, 0, 0, now_ms)
         if not self.append_usually(batch, now_ms, expected_offset, wait):

@@ -1,9 +1,12 @@
 from libc.stdint cimport int64_t
 
+from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
+from kstore._native.log.append_rules cimport AppendRulesCore
 
 cpdef bytes bytes_of(str name, object data)
 cdef list header_pairs(object headers)
+cdef RecordBatch check_built(AppendRulesCore rules, bytearray data, BatchBuilder builder, int64_t now_ms)
 
 
 cdef class Encoder:
@@ -15,7 +18,6 @@ cdef class Encoder:
     cdef set warnings_given
 
     cdef int64_t now_ms(self) except? -1
-    cdef bytearray encode(self, value, key, headers, timestamp_ms, int64_t now_ms)
     cpdef BatchBuilder new_builder(self)
     cdef int64_t timestamp_of(self, object time, int64_t now_ms) except? -1
     cdef int add(self, BatchBuilder builder, value, key, headers, time, int64_t now_ms) except -1

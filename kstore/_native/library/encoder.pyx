@@ -9,8 +9,11 @@ from cpython.buffer cimport PyObject_CheckBuffer
 from libc.stdint cimport int64_t
 from posix.time cimport CLOCK_REALTIME
 
+from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder, plain_builder
 from kstore._native.batches.record cimport Record
+from kstore._native.libkstore cimport KS_CODEC_MASK, ks_records_walk
+from kstore._native.log.append_rules cimport AppendRulesCore, single_batch
 from kstore._native.system_clock cimport milliseconds
 
 import sys
@@ -18,6 +21,8 @@ import warnings
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
+from kstore._native.compression_types import PRODUCER_COMPRESSION
+from kstore._native.log.append_rules import CLIENT
 from kstore._native.system_clock import SystemClock
 from kstore.times import MILLISECOND, timestamp_ms_of
 
@@ -29,6 +34,8 @@ cdef int64_t FIRST_SECOND = 100_000_000
 cdef int64_t LAST_SECOND = 10_000_000_000
 # As milliseconds this is the year 5138. As microseconds it is 1973.
 cdef int64_t FIRST_MICROSECOND = 100_000_000_000_000
+
+cdef int ANY_COMPRESSION = PRODUCER_COMPRESSION
 
 
 cpdef bytes bytes_of(str name, object data):
@@ -127,6 +134,31 @@ cdef int warn_once(set given, str subject, str text) except -1:
     return 0
 
 
+cdef RecordBatch check_built(AppendRulesCore rules, bytearray data, BatchBuilder builder, int64_t now_ms):
+    """`rules.check` for a batch of the library. `builder` has built it, or is None.
+
+    The builder has seen the records, so they are read again only if the rules may refuse or change them.
+    """
+    cdef RecordBatch batch = single_batch(data, 0, len(data))
+    cdef ks_records_walk records
+    cdef int target = rules.target_compression
+    if builder is not None and batch.size_in_bytes <= rules.max_message_bytes:
+        records.min_timestamp, records.max_timestamp = builder._min_timestamp, builder._max_timestamp
+        records.null_keys = builder._has_null_key
+        if target == ANY_COMPRESSION or target == builder._attributes & KS_CODEC_MASK:
+            if not rules.may_refuse_records(batch, &records, now_ms):
+                return batch
+    return rules.check(batch, now_ms, CLIENT)
+
+
+cdef int import_codec(int compression) except -1:
+    """An append must not import, because it may run in a signal handler or at the exit. A refusal decompresses."""
+    builder = plain_builder(compression, None)
+    builder.add_next(0, None, None, None)
+    RecordBatch(builder.build()).check_records()
+    return 0
+
+
 @cython.final
 cdef class Encoder:
     def __init__(self, int compression, level, type message_type, set warnings_given not None, clock):
@@ -136,6 +168,8 @@ cdef class Encoder:
         self.level = level
         self.message_type = message_type
         self.warnings_given = warnings_given
+        if compression:
+            import_codec(compression)
 
     cdef int64_t now_ms(self) except? -1:
         return milliseconds(CLOCK_REALTIME) if self.clock is None else <int64_t>self.clock.now_ms()
@@ -171,11 +205,6 @@ cdef class Encoder:
         return builder.add_next(
             self.timestamp_of(time, now_ms), bytes_of("key", key), bytes_of("value", value), header_pairs(headers)
         )
-
-    cdef bytearray encode(self, value, key, headers, timestamp_ms, int64_t now_ms):
-        cdef BatchBuilder builder = self.new_builder()
-        self.add(builder, value, key, headers, timestamp_ms, now_ms)
-        return builder.build()
 
     def encode_all(self, messages, int64_t now_ms):
         """A builder with all values, messages and Records of an iterable."""

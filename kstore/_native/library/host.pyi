@@ -1,6 +1,7 @@
 from abc import abstractmethod
 from collections.abc import Callable
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import Place
 from kstore._native.log.log import FetchData
@@ -16,7 +17,12 @@ class HostCore(Monitor):
     _index_blocks: dict[int, bytes]
 
     def append(
-        self, partition: Partition, data: bytearray, now_ms: int, expected_offset: int | None
+        self,
+        partition: Partition,
+        data: bytearray,
+        now_ms: int,
+        expected_offset: int | None,
+        builder: BatchBuilder | None = None,
     ) -> LogAppendInfo: ...
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData: ...
     def _write(

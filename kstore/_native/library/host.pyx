@@ -5,6 +5,8 @@ from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
+from kstore._native.batches.builder cimport BatchBuilder
+from kstore._native.library.encoder cimport check_built
 from kstore._native.library.lookup cimport OWN_FILE, Place, Search, finder, new_search
 from kstore._native.library.read_ahead cimport block_of
 from kstore._native.libkstore cimport (
@@ -17,7 +19,6 @@ from kstore._native.libkstore cimport (
     ks_load32,
     ks_load64,
 )
-from kstore._native.log.append_rules cimport single_batch
 from kstore._native.log.log cimport LogAppendInfo, LogCore
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.monitor cimport Monitor
@@ -94,17 +95,22 @@ cdef bint is_read_natively(LogCore log, int64_t offset, int64_t max_bytes) excep
 cdef class HostCore(Monitor):
     """Most appends and reads run no Python code here, so no signal handler can come between their steps."""
 
-    def append(self, PartitionCore partition not None, bytearray data not None, int64_t now_ms, expected_offset):
+    def append(
+        self, PartitionCore partition not None, bytearray data not None, int64_t now_ms, expected_offset,
+        BatchBuilder builder=None,
+    ):
         """Calls `_append_rarely` if the append runs Python code or `_is_tended` is false, `_call_watchers`, and `flush`
         for `flush.messages`."""
-        return self.append_batch(partition, data, now_ms, expected_offset)
+        return self.append_batch(partition, data, now_ms, expected_offset, builder)
 
     cdef int check_append(self, PartitionCore partition, expected_offset) except -1:
         if self.refusal is not None or partition.leader is None:
             self.check_partition(partition)
         return check_next_offset(partition.log.topic_partition, partition.log.log_end_offset, expected_offset)
 
-    cdef LogAppendInfo append_batch(self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset):
+    cdef LogAppendInfo append_batch(
+        self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
+    ):
         cdef LogAppendInfo info = None
         cdef Checked checked = None
         cdef const uint8_t *batch = <const uint8_t *>PyByteArray_AS_STRING(data)
@@ -115,7 +121,7 @@ cdef class HostCore(Monitor):
             if not is_checked_natively(partition.log, data):
                 checked = Checked.__new__(Checked)
                 checked.rules = partition.log._rules
-                checked.batch = partition.log._rules.check(single_batch(data, 0, size), now_ms, CLIENT)
+                checked.batch = check_built(partition.log._rules, data, builder, now_ms)
                 batch, size = checked.batch.data, checked.batch.size_in_bytes
                 self.check_append(partition, expected_offset)  # A handler may have used the log meanwhile.
             if self._is_tended and is_written_natively(partition, batch, size, now_ms):

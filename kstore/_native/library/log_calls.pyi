@@ -1,7 +1,9 @@
 from datetime import timedelta
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import Encoder
+from kstore._native.library.lookup import Place
 from kstore.embedded.message import Data, Headers
 from kstore.times import Time
 
@@ -32,10 +34,10 @@ class LogCallsCore:
 
     # The steps that `Log` in `embedded/log.py` adds or inherits:
 
-    def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None) -> int:
-        """Appends an encoded batch, and returns its first offset."""
+    def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None, builder: BatchBuilder) -> int:
+        """Appends the batch that `builder` has built, and returns its first offset."""
 
-    def _find_record(self, offset: int) -> Record | None:
+    def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
         """The record with `offset` if a single read finds it."""
 
     def _get(self, wanted: int) -> Record:

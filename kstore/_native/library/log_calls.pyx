@@ -3,6 +3,7 @@
 cimport cython
 from libc.stdint cimport INT64_MAX, int64_t
 
+from kstore._native.batches.builder cimport BatchBuilder
 from kstore._native.library.encoder cimport Encoder
 from kstore._native.library.host cimport HostCore
 from kstore._native.replica.partition cimport PartitionCore
@@ -31,10 +32,12 @@ cdef class LogCallsCore:
         cdef int64_t now_ms = self._encoder.now_ms()
         if not_before is not None:
             headers = delayed_headers(headers, not_before, now_ms)
-        cdef bytearray data = self._encoder.encode(value, key, headers, timestamp_ms, now_ms)
+        cdef BatchBuilder builder = self._encoder.new_builder()
+        self._encoder.add(builder, value, key, headers, timestamp_ms, now_ms)
+        cdef bytearray data = builder.build()
         if isinstance(host, HostCore):
-            return (<HostCore>host).append_batch(self._partition, data, now_ms, expected_offset).first_offset
-        return self._append_batch(data, now_ms, expected_offset)
+            return (<HostCore>host).append_batch(self._partition, data, now_ms, expected_offset, builder).first_offset
+        return self._append_batch(data, now_ms, expected_offset, builder)
 
     def __getitem__(self, offset):
         host = self._host

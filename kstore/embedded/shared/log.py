@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from typing import NoReturn, Self, SupportsIndex
 
+from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.file_lookup import FileTimes
 from kstore._native.library.lookup import Place
@@ -79,9 +80,9 @@ class SharedLog(WritableLog, LogInFiles):
     def _may_wait(self) -> bool:
         return self._config.flush_messages != LONG_MAX
 
-    def _batch_writer(self) -> tuple[Monitor, Callable[[bytearray], int]]:
+    def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
         host = self._host
-        return host, lambda data: host.append(data, host.clock.now_ms(), None)
+        return host, lambda builder: host.append(builder.build(), host.clock.now_ms(), None, builder)
 
     def flush(self) -> None:
         """Makes the earlier appends of all processes durable.
