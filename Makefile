@@ -261,16 +261,21 @@ crowd: $(VENV)/.test ## thousands of idle and slow clients
 ### Benchmarks
 
 # Results are kept in .benchmarks, so that `make bench COMPARE=0001` compares with an earlier run; TABLE=file keeps the
-# closing table.
+# closing table. ONLY="peers shared" selects files, and ROWS="durable and not cloud" their tests, as pytest's -k does.
+# The rows on the model of a cloud volume need root, here and in bench-release.
 bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
-	$(BIN)/pytest benchmarks -o python_files='bench_$(or $(ONLY),*).py' -p no:cacheprovider --benchmark-only --benchmark-autosave \
+	@$(PYTHON) tests/setup/prepare.py fuse
+	$(BIN)/pytest benchmarks -o python_files='$(patsubst %,bench_%.py,$(or $(ONLY),*))' -k '$(ROWS)' \
+	    -p no:cacheprovider --benchmark-only --benchmark-autosave \
 	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
 	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
 
 .PHONY: bench-release
 bench-release: $(VENV)/.bench ## the library beside an earlier release: FROM=its built checkout
 	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
-	$(BIN)/python -m benchmarks.library_releases $(FROM) $(ONLY)
+	@$(PYTHON) tests/setup/prepare.py fuse
+	$(BIN)/python -m compileall -q kstore
+	$(BIN)/python -m benchmarks.library_releases $(FROM) "$(ONLY)"
 
 # Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
 # compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.

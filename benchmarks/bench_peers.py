@@ -1,13 +1,18 @@
-"""The library beside sqlite3, lmdb and rocksdict: the tables of docs/library.md, from `make bench ONLY=peers`.
+"""The library beside sqlite3, lmdb and rocksdict: the tables of docs/performance.md, from `make bench ONLY=peers`.
 
 The engines take turns in short rounds, so that a change in the speed of the machine meets all of them. A rate is the
 median of the rounds. The ratio is the median of kstore's rate divided by that of the best peer in the same round.
 
-The time is the CPU time of all threads, except in the rows with an fsync, which mostly wait. Each round of a write
-starts with a new directory. Opening, the first write and closing are not measured.
+The time is the CPU time of all threads, except in the rows with an fsync, which mostly wait. Opening and closing are
+not measured. All engines get the same warm-up, after which SQLite overwrites its write-ahead log. Until then each of
+its fsyncs also commits the file system's journal, and takes up to three times as long.
+
+Rounds without an fsync start with a new directory, so that rocksdict's background threads never run in the time of
+another engine. That favours rocksdict, which never pays for writing its tables.
 """
 
 import asyncio
+import itertools
 import os
 import random
 import shutil
@@ -31,7 +36,11 @@ ROUNDS = 15
 APPENDS = 10_000
 BATCHED_BYTES = 10_000_000
 LOOK_UPS = 20_000
-DURABLE_RECORDS = 400
+# SQLite's write-ahead log wraps around after 1,000 pages, and each commit writes at least one. So this many appends
+# are a complete warm-up, and a round of them includes the periodic work of each engine.
+CYCLE_RECORDS = 1024
+# The model is slow, and varies little.
+DURABLE_ROUNDS = {"local disk": 11, "cloud volume": 5}
 COMMITS = 5000
 
 WRITERS = {**ENGINES, "bare write": BareWrite}
@@ -55,12 +64,12 @@ def seconds_of(work: Callable[[], object], clock: Callable[[], float] = time.pro
     return clock() - began
 
 
-def interleave(benchmark: Any, rounds: Mapping[str, Round]) -> list[dict[str, float]]:
-    """The seconds of each engine in each round. The order changes, and a first round only warms the caches."""
+def interleave(benchmark: Any, rounds: Mapping[str, Round], count: int = ROUNDS) -> list[dict[str, float]]:
+    """The seconds of each engine in each round. The order changes, and a first round is only a warm-up."""
     order = random.Random(1)
 
     def run() -> list[dict[str, float]]:
-        return [{name: rounds[name]() for name in order.sample(list(rounds), len(rounds))} for _ in range(1 + ROUNDS)]
+        return [{name: rounds[name]() for name in order.sample(list(rounds), len(rounds))} for _ in range(1 + count)]
 
     seconds: list[dict[str, float]] = benchmark.pedantic(run, rounds=1)
     return seconds[1:]
@@ -76,9 +85,11 @@ def compare(benchmark: Any, label: str, records: int, rounds: Mapping[str, Round
     benchmark.extra_info["lines"] = [f"{label}: {ratio:.2f} times {best}; thousands per second: {cells}"]
 
 
-def compare_with_each(benchmark: Any, label: str, records: int, rounds: Mapping[str, Round]) -> None:
+def compare_with_each(
+    benchmark: Any, label: str, records: int, rounds: Mapping[str, Round], count: int = ROUNDS
+) -> None:
     """As `compare`, with the ratio of the first entry to each other one."""
-    seconds, first = interleave(benchmark, rounds), next(iter(rounds))
+    seconds, first = interleave(benchmark, rounds, count), next(iter(rounds))
     ratios = {name: median(each[name] / each[first] for each in seconds) for name in rounds if name != first}
     rates = {name: records / median(each[name] for each in seconds) for name in rounds}
     benchmark.extra_info.setdefault("lines", []).append(
@@ -87,47 +98,53 @@ def compare_with_each(benchmark: Any, label: str, records: int, rounds: Mapping[
     )
 
 
-def write_round(path: Path, name: str, write: Callable[[Any], object], *, durable: bool = False) -> float:
-    with closing(WRITERS[name](path, durable=durable)) as engine:
-        engine.append(b"first", keys_of([0]))
-        seconds = seconds_of(partial(write, engine), time.perf_counter if durable else time.process_time)
+def write_round(path: Path, name: str, write: Callable[[Any], object], value: bytes) -> float:
+    with closing(WRITERS[name](path, durable=False)) as engine:
+        engine.append(value, keys_of(range(CYCLE_RECORDS)))
+        seconds = seconds_of(partial(write, engine))
     shutil.rmtree(path)
     return seconds
 
 
 @pytest.mark.parametrize("value_bytes", [100, 1000])
 def test_append(benchmark: Any, tmp_path: Path, value_bytes: int) -> None:
-    value, keys = os.urandom(value_bytes), keys_of(range(1, 1 + APPENDS))
+    value, keys = os.urandom(value_bytes), keys_of(range(CYCLE_RECORDS, CYCLE_RECORDS + APPENDS))
 
     def write(engine: Engine) -> None:
         engine.append(value, keys)
 
-    rounds = {name: partial(write_round, tmp_path / "data", name, write) for name in WRITERS}
+    rounds = {name: partial(write_round, tmp_path / "data", name, write, value) for name in WRITERS}
     compare(benchmark, f"append one by one, {value_bytes:,} B", len(keys), rounds)
 
 
 @pytest.mark.parametrize("value_bytes", [100, 1000])
 def test_batch(benchmark: Any, tmp_path: Path, value_bytes: int) -> None:
-    value, keys = os.urandom(value_bytes), keys_of(range(1, 1 + BATCHED_BYTES // value_bytes))
+    value, keys = os.urandom(value_bytes), keys_of(range(CYCLE_RECORDS, CYCLE_RECORDS + BATCHED_BYTES // value_bytes))
 
     def write(engine: Engine) -> None:
         engine.append_together(value, keys)
 
-    rounds = {name: partial(write_round, tmp_path / "data", name, write) for name in ENGINES}
+    rounds = {name: partial(write_round, tmp_path / "data", name, write, value) for name in ENGINES}
     compare(benchmark, f"append in a batch or a transaction, {value_bytes:,} B", len(keys), rounds)
 
 
 @pytest.mark.parametrize("threads", [1, 8])
-def test_durable_append(benchmark: Any, tmp_path: Path, threads: int) -> None:
-    value, keys = os.urandom(100), keys_of(range(1, 1 + DURABLE_RECORDS))
-    shares = [keys[first::threads] for first in range(threads)]
+def test_durable_append(benchmark: Any, disk: Path, threads: int) -> None:
+    """The engines stay open, so the first round is their warm-up."""
+    value, firsts = os.urandom(100), itertools.count(step=CYCLE_RECORDS)
 
-    def write(engine: Engine) -> None:
-        with ThreadPoolExecutor(threads) as pool:
-            list(pool.map(partial(engine.append, value), shares))
+    def write(engine: Engine) -> float:
+        first = next(firsts)
+        shares = [keys_of(range(first + number, first + CYCLE_RECORDS, threads)) for number in range(threads)]
+        return seconds_of(lambda: list(pool.map(partial(engine.append, value), shares)), time.perf_counter)
 
-    rounds = {name: partial(write_round, tmp_path / "data", name, write, durable=True) for name in WRITERS}
-    compare(benchmark, f"an fsync for each record of 100 B, threads: {threads}", len(keys), rounds)
+    with ExitStack() as stack, ThreadPoolExecutor(threads) as pool:
+        rounds = {
+            name: partial(write, stack.enter_context(closing(kind(disk / name, durable=True))))
+            for name, kind in ENGINES.items()
+        }
+        label = f"an fsync for each record of 100 B, {disk.name}, threads: {threads}"
+        compare_with_each(benchmark, label, CYCLE_RECORDS, rounds, DURABLE_ROUNDS[disk.name])
 
 
 class Written(NamedTuple):

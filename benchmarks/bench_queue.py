@@ -1,7 +1,8 @@
-"""The library's queue beside persist-queue and litequeue: the table of docs/queues.md, from `make bench ONLY=queue`.
+"""The library's queue beside persist-queue and litequeue: `make bench ONLY=queue`.
 
 Workers take and accept jobs one at a time. The peers use SQLite's write-ahead log, with `synchronous=NORMAL`, or `FULL`
 where each acceptance is synced. The elapsed time counts, and the rounds are interleaved as in `bench_peers.py`.
+Adding the jobs is the warm-up: it makes the write-ahead logs wrap around.
 """
 
 import shutil
@@ -23,7 +24,9 @@ import pytest
 import kstore
 from benchmarks.bench_peers import interleave, seconds_of
 
-JOBS = 1000
+# kstore writes its queue file again about every 1,800 jobs, and a round must include that.
+JOBS = 2000
+ROUNDS = 5
 VALUE = "x" * 100
 
 # Takes and accepts one job, and returns the length of its value.
@@ -98,12 +101,19 @@ def run_round(path: Path, name: str, is_synced: bool, threads: int) -> float:
     return seconds
 
 
-@pytest.mark.parametrize(("is_synced", "threads"), [(False, 1), (True, 1), (True, 8)])
-def test_take_and_accept(benchmark: Any, tmp_path: Path, is_synced: bool, threads: int) -> None:
-    rounds = {name: partial(run_round, tmp_path / "data", name, is_synced, threads) for name in QUEUES}
-    seconds = interleave(benchmark, rounds)
+def test_take_and_accept(benchmark: Any, tmp_path: Path) -> None:
+    compare(benchmark, "each step survives kill -9", tmp_path, is_synced=False, threads=1)
+
+
+@pytest.mark.parametrize("threads", [1, 8])
+def test_durable_accept(benchmark: Any, disk: Path, threads: int) -> None:
+    compare(benchmark, f"each acceptance is synced, {disk.name}", disk, is_synced=True, threads=threads)
+
+
+def compare(benchmark: Any, label: str, directory: Path, *, is_synced: bool, threads: int) -> None:
+    rounds = {name: partial(run_round, directory / "data", name, is_synced, threads) for name in QUEUES}
+    seconds = interleave(benchmark, rounds, ROUNDS)
     best = min(PEERS, key=lambda name: median(each[name] for each in seconds))
     ratio = median(each[best] / each["kstore"] for each in seconds)
     cells = ", ".join(f"{name} {JOBS / median(each[name] for each in seconds):,.0f}" for name in QUEUES)
-    label = f"{'each acceptance is synced' if is_synced else 'each step survives kill -9'}, threads: {threads}"
-    benchmark.extra_info["lines"] = [f"{label}: {ratio:.1f} times {best}; jobs per second: {cells}"]
+    benchmark.extra_info["lines"] = [f"{label}, threads: {threads}: {ratio:.1f} times {best}; jobs per second: {cells}"]

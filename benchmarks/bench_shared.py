@@ -1,64 +1,84 @@
 """Four processes append records of 100 B to one log, beside sqlite3 and lmdb: `make bench ONLY=shared`.
 
 The rounds are paired as in `bench_peers`. The time is the elapsed one, from the first append of any process to the last
-one. The test of the disk space shows that a queue's directory does not grow with its finished jobs.
+one. The processes keep the log open for all rounds, because SQLite deletes its write-ahead log at the last close.
+
+The test of the disk space shows that a queue's directory does not grow with its finished jobs.
 """
 
 import multiprocessing
 import os
-import shutil
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
+from threading import BrokenBarrierError
 from typing import Any
 
 import pytest
 
 import kstore
-from benchmarks.bench_peers import compare_with_each, seconds_of
+from benchmarks.bench_peers import CYCLE_RECORDS, DURABLE_ROUNDS, Round, compare_with_each, seconds_of
 from benchmarks.writers import WRITERS, create
 from tests.judge.gunicorn import Gunicorn, gunicorn
 
 PROCESSES = 4
+APPENDS = 16_000
 CLIENTS = 8
 REQUESTS = 1000
 JOBS = 5000
 VALUE = os.urandom(100)
 
 
-def append_round(path: Path, name: str, durable: bool, count: int) -> float:
+@contextmanager
+def appending(path: Path, name: str, durable: bool, records: int) -> Iterator[Round]:
+    """Starts processes that together append `records` in each round."""
     context = multiprocessing.get_context("fork")
-    barrier, times = context.Barrier(PROCESSES, timeout=120), context.SimpleQueue()
+    barrier, times = context.Barrier(PROCESSES + 1, timeout=120), context.SimpleQueue()
 
     def write() -> None:
-        with closing(WRITERS[name](path, durable)) as (append, _):
-            append(VALUE)
-            barrier.wait()
-            began = time.perf_counter()
-            for _ in range(count):
-                append(VALUE)
-            times.put((began, time.perf_counter()))
-            barrier.wait()
+        with closing(WRITERS[name](path, durable)) as (append, _), suppress(BrokenBarrierError):
+            while True:
+                barrier.wait()
+                began = time.perf_counter()
+                for _ in range(records // PROCESSES):
+                    append(VALUE)
+                times.put((began, time.perf_counter()))
+                barrier.wait()
+
+    def run_round() -> float:
+        barrier.wait()
+        barrier.wait()
+        starts, ends = zip(*(times.get() for _ in writers), strict=True)
+        return float(max(ends) - min(starts))
 
     create(name, path)
     writers = [context.Process(target=write) for _ in range(PROCESSES)]
     for writer in writers:
         writer.start()
-    for writer in writers:
-        writer.join()
-        assert writer.exitcode == 0
-    shutil.rmtree(path)
-    starts, ends = zip(*(times.get() for _ in writers), strict=True)
-    return float(max(ends) - min(starts))
+    try:
+        yield run_round
+    finally:
+        barrier.abort()
+        for writer in writers:
+            writer.join()
+    assert not any(writer.exitcode for writer in writers)
 
 
-@pytest.mark.parametrize(("durable", "count"), [(False, 4000), (True, 400)])
-def test_append(benchmark: Any, tmp_path: Path, durable: bool, count: int) -> None:
-    rounds = {name: partial(append_round, tmp_path / "data", name, durable, count) for name in WRITERS}
-    compare_with_each(benchmark, f"four processes, each append synced: {durable}", PROCESSES * count, rounds)
+def test_append(benchmark: Any, tmp_path: Path) -> None:
+    with ExitStack() as stack:
+        rounds = {name: stack.enter_context(appending(tmp_path / name, name, False, APPENDS)) for name in WRITERS}
+        compare_with_each(benchmark, "four processes, no fsync", APPENDS, rounds)
+
+
+def test_durable_append(benchmark: Any, disk: Path) -> None:
+    with ExitStack() as stack:
+        rounds = {name: stack.enter_context(appending(disk / name, name, True, CYCLE_RECORDS)) for name in WRITERS}
+        label = f"four processes, an fsync for each record, {disk.name}"
+        compare_with_each(benchmark, label, CYCLE_RECORDS, rounds, DURABLE_ROUNDS[disk.name])
 
 
 def request_round(server: Gunicorn) -> float:

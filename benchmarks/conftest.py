@@ -1,11 +1,12 @@
 """Shared code of all benchmarks: the measurement, and the final table of rates in each benchmark's unit."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from benchmarks.cloud_volume.volume import cloud_volume, local_disk
 from benchmarks.side_by_side.machine import describe
 
 
@@ -39,6 +40,14 @@ def goal(benchmark: Any) -> Callable[[float, float, str], None]:
             benchmark.extra_info.setdefault("lines", []).append(line)
 
     return check
+
+
+@pytest.fixture(params=["local disk", "cloud volume"])
+def disk(request: pytest.FixtureRequest) -> Iterator[Path]:
+    """An empty directory that is named after its disk. The model of a cloud volume fails without root."""
+    with local_disk() if request.param == "local disk" else cloud_volume(2) as volume:
+        (volume.path / request.param).mkdir()
+        yield volume.path / request.param
 
 
 @pytest.hookimpl(trylast=True)
