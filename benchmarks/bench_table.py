@@ -1,14 +1,14 @@
 """`log.table()` with a million keys of 16 B and values of 100 B, beside sqlite3: `make bench ONLY=table`.
 
 The rounds of `get` are paired as in `bench_peers`, in CPU time. Each has new keys. A new process measures each opening.
+The rounds in the order of writing read a part of a smaller log, for each codec, by key and by offset.
 """
 
-import os
 import random
 import sqlite3
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -22,7 +22,13 @@ from benchmarks.bench_peers import compare_with_each, read_round
 
 KEYS = 1_000_000
 LOOK_UPS = 5000
-VALUE = os.urandom(100)
+ORDERED_KEYS = 100_000
+VALUE_BYTES = 100
+
+# Chooses the keys or offsets of a round.
+Choose = Callable[[random.Random], Sequence[Any]]
+# Returns the size of their values.
+GetAll = Callable[[Sequence[Any]], int]
 
 OPEN = """
 import mmap, pathlib, sys, time, kstore
@@ -39,26 +45,65 @@ def key_of(number: int) -> bytes:
     return b"%016d" % number
 
 
+def value_of(number: int) -> bytes:
+    """JSON that compresses to about a quarter."""
+    name = number * 0x9E3779B97F4A7C15 % 2**64
+    return (b'{"id": %d, "name": "%x", "state": "paid", "note": ""}' % (number, name)).ljust(VALUE_BYTES)
+
+
 @pytest.fixture(scope="module")
 def database(tmp_path_factory: pytest.TempPathFactory) -> Iterator[sqlite3.Connection]:
     with closing(sqlite3.connect(tmp_path_factory.mktemp("table") / "table.db")) as database:
-        database.executescript("PRAGMA journal_mode=WAL; CREATE TABLE t (key BLOB PRIMARY KEY, value) WITHOUT ROWID")
+        database.executescript(
+            "PRAGMA journal_mode=WAL; CREATE TABLE t (key BLOB PRIMARY KEY, value) WITHOUT ROWID;"
+            "CREATE TABLE log (id INTEGER PRIMARY KEY, value)"
+        )
         with database:
-            database.executemany("INSERT INTO t VALUES (?, ?)", ((key_of(number), VALUE) for number in range(KEYS)))
+            database.executemany("INSERT INTO t VALUES (?, ?)", ((key_of(n), value_of(n)) for n in range(KEYS)))
+            database.executemany("INSERT INTO log VALUES (?, ?)", ((n, value_of(n)) for n in range(ORDERED_KEYS)))
+        database.execute("PRAGMA wal_checkpoint(TRUNCATE)")  # Reads are slower while the pages are in that log.
         yield database
+
+
+def write(log: kstore.Log, keys: int, batch_records: int) -> None:
+    for first in range(0, keys, batch_records):
+        log.extend([kstore.Message(value_of(number), key_of(number)) for number in range(first, first + batch_records)])
 
 
 @pytest.fixture(scope="module", params=[1, 1000])
 def written(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     with kstore.Log.open(path := tmp_path_factory.mktemp(f"{request.param} in a batch", numbered=False)) as log:
-        for first in range(0, KEYS, request.param):
-            log.extend([kstore.Message(VALUE, key_of(number)) for number in range(first, first + request.param)])
+        write(log, KEYS, request.param)
     return path
 
 
-def get_round(chance: random.Random, get_all: Callable[[list[bytes]], int]) -> float:
-    keys = [key_of(number) for number in chance.choices(range(KEYS), k=LOOK_UPS)]
-    return read_round(partial(get_all, keys), LOOK_UPS * len(VALUE))
+def random_keys(chance: random.Random) -> list[bytes]:
+    return [key_of(number) for number in chance.choices(range(KEYS), k=LOOK_UPS)]
+
+
+def ordered_offsets(chance: random.Random) -> range:
+    first = chance.randrange(ORDERED_KEYS - LOOK_UPS)
+    return range(first, first + LOOK_UPS)
+
+
+def ordered_keys(chance: random.Random) -> list[bytes]:
+    return [key_of(number) for number in ordered_offsets(chance)]
+
+
+def compare_gets(benchmark: Any, label: str, choose: Choose, ours: GetAll, select: Callable[..., Any]) -> None:
+    def get_round(chance: random.Random, get_all: GetAll) -> float:
+        return read_round(partial(get_all, choose(chance)), LOOK_UPS * VALUE_BYTES)
+
+    engines = {"kstore": ours, "sqlite3": lambda keys: sum(len(select((key,)).fetchone()[0]) for key in keys)}
+    rounds = {name: partial(get_round, random.Random(1), get_all) for name, get_all in engines.items()}
+    compare_with_each(benchmark, label, LOOK_UPS, rounds)
+
+
+def compare_tables(
+    benchmark: Any, label: str, choose: Choose, table: kstore.Table, database: sqlite3.Connection
+) -> None:
+    select = partial(database.execute, "SELECT value FROM t WHERE key = ?")
+    compare_gets(benchmark, label, choose, lambda keys: sum(len(table[key]) for key in keys), select)
 
 
 @pytest.mark.parametrize("shared", [False, True])
@@ -68,11 +113,26 @@ def test_table(benchmark: Any, database: sqlite3.Connection, written: Path, shar
     seconds, megabytes, count = map(median, zip(*openings, strict=True))
     assert count == KEYS
     with kstore.Log.open(written, shared=shared) as log:
-        get, select = log.table().get, partial(database.execute, "SELECT value FROM t WHERE key = ?")
-        engines = {
-            "kstore": lambda keys: sum(len(get(key)) for key in keys),
-            "sqlite3": lambda keys: sum(len(select((key,)).fetchone()[0]) for key in keys),
-        }
-        rounds = {name: partial(get_round, random.Random(1), get_all) for name, get_all in engines.items()}
-        label = f"{written.name}, shared={shared}: opens in {seconds:.2f} s, keeps {megabytes:.0f} MB; get"
-        compare_with_each(benchmark, label, LOOK_UPS, rounds)
+        label = f"{written.name}, shared={shared}: opens in {seconds:.2f} s, keeps {megabytes:.0f} MB; at random"
+        compare_tables(benchmark, label, random_keys, log.table(), database)
+
+
+@pytest.fixture(scope="module", params=["none", "gzip", "snappy", "lz4", "zstd"])
+def compressed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[kstore.Log]:
+    with kstore.Log.open(tmp_path_factory.mktemp(request.param, numbered=False), compression=request.param) as log:
+        write(log, ORDERED_KEYS, 1000)
+        yield log
+
+
+def test_keys_in_order(benchmark: Any, database: sqlite3.Connection, compressed: kstore.Log) -> None:
+    label = f"table[key] in the order of writing, 1000 in a batch, {Path(compressed.path).parent.name}"
+    compare_tables(benchmark, label, ordered_keys, compressed.table(), database)
+
+
+def test_offsets_in_order(benchmark: Any, database: sqlite3.Connection, compressed: kstore.Log) -> None:
+    def get_all(offsets: Sequence[int]) -> int:
+        return sum(len(compressed[offset].value) for offset in offsets)
+
+    label = f"log[n] in the order of writing, 1000 in a batch, {Path(compressed.path).parent.name}"
+    select = partial(database.execute, "SELECT value FROM log WHERE id = ?")
+    compare_gets(benchmark, label, ordered_offsets, get_all, select)
