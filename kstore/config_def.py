@@ -34,7 +34,7 @@ RELEASES = (
 )
 LAST_IV = {release: int(last or -1) for release, _, last in (each.partition(":") for each in RELEASES.split())}
 UNRELEASED = "4.0"
-LATER_RELEASE = re.compile(r"[0-9]+\.[0-9]+(\.[0-9]+)?(-IV[0-9]+)?")
+LATER_RELEASE = r"[0-9]+\.[0-9]+(\.[0-9]+)?(-IV[0-9]+)?"
 
 
 class ConfigKey(NamedTuple):
@@ -113,7 +113,7 @@ class ConfigKey(NamedTuple):
             case "@version":
                 return is_kafka_version(str(value))
             case "@release":
-                return is_kafka_version(str(value)) or bool(LATER_RELEASE.fullmatch(str(value)))
+                return is_kafka_version(str(value)) or bool(re.fullmatch(LATER_RELEASE, str(value)))
             case "@nonempty":
                 return value != ""
             case "@throttled":

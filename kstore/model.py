@@ -5,7 +5,7 @@ URL-safe base64 (Uuid.java).
 """
 
 import os
-from base64 import urlsafe_b64decode, urlsafe_b64encode
+from binascii import a2b_base64, b2a_base64
 from typing import Any, NamedTuple, TypeAlias
 
 # A JSON object: written by kstore, or read and then checked field by field.
@@ -54,12 +54,12 @@ def random_uuid() -> bytes:
 
 
 def uuid_to_text(uuid: bytes) -> str:
-    return urlsafe_b64encode(uuid).rstrip(b"=").decode("ascii")
+    return b2a_base64(uuid).decode("ascii").rstrip("=\n").replace("+", "-").replace("/", "_")
 
 
 def uuid_from_text(text: str) -> bytes:
     """The 16 bytes of an id in URL-safe base64. Raises ValueError."""
-    uuid = urlsafe_b64decode(text + "=" * (-len(text) % 4))
+    uuid = a2b_base64(text.replace("-", "+").replace("_", "/") + "=" * (-len(text) % 4))
     if len(uuid) != 16:
         raise ValueError(f"id {text!r} has {len(uuid)} bytes, not 16")
     return uuid

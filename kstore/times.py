@@ -1,7 +1,7 @@
 """Converts the times and durations that a program passes to the library. `name` is the argument, for errors."""
 
+import sys
 from datetime import UTC, datetime, timedelta
-from numbers import Number
 from operator import index
 from typing import TypeAlias, cast
 
@@ -38,6 +38,12 @@ def seconds_of(name: str, duration: Duration | None) -> float | None:
 
 
 def _number(name: str, value: object, unit: str) -> float:
-    if not isinstance(value, (int, float, Number)):  # The test for a Number alone is slow.
+    if not isinstance(value, (int, float)) and not _is_other_number(value):
         raise TypeError(f"{name} must be a timedelta or a number of {unit}, not {value!r:.80}")
     return cast("float", value)
+
+
+def _is_other_number(value: object) -> bool:
+    """True for a Decimal, for example. Such a value exists only if the program has imported `numbers`."""
+    numbers = sys.modules.get("numbers")
+    return numbers is not None and isinstance(value, numbers.Number)

@@ -5,18 +5,17 @@ start; its compiled module alone costs nothing. So the module is loaded by its p
 only if that fails.
 """
 
-import importlib.util
 from collections.abc import Callable
 from importlib.machinery import ExtensionFileLoader, PathFinder
 from types import ModuleType
 
 
 def _load() -> ModuleType:
-    package = importlib.util.find_spec("crc32c")  # finds, does not import
+    package = PathFinder.find_spec("crc32c")  # finds, does not import
     if package is not None and package.submodule_search_locations is not None:
         spec = PathFinder.find_spec("crc32c._crc32c", list(package.submodule_search_locations))
         if spec is not None and isinstance(spec.loader, ExtensionFileLoader):
-            module = importlib.util.module_from_spec(spec)
+            module = spec.loader.create_module(spec)
             spec.loader.exec_module(module)
             return module
     import crc32c

@@ -10,32 +10,13 @@ from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.checks.odd_batches import plain_bytes
 from kstore.errors import KafkaError
 from kstore.log.checks.epochs import wrong_epochs
-from kstore.log.partition.partition_log import LOG_END, FetchData, PartitionLog, UnexpectedAppendOffsetError
-from kstore.replica.truncation import truncation_offset
+from kstore.log.partition.partition_log import LOG_END, FetchData, PartitionLog
+from kstore.replica.truncation import restart_at_first_batch, truncation_offset
 
 # A future replica takes batches of every leader epoch.
 ANY_EPOCH = 2**31 - 1
 # Position and end of the length field in a batch header. The length counts the bytes behind the field.
 LENGTH_AT, LENGTH_END = 8, 12
-
-
-def restart_at_first_batch(
-    log: PartitionLog, error: KafkaError, leader_start_offset: int, *, now_ms: int, wait: bool
-) -> bool:
-    """Handles the error of an append. True if the log has started again, so that the append can be repeated.
-
-    The first batch at the leader's log start may begin below it. A log without any record that the leader still has
-    starts again at that batch (rule log-start-inside-batch). Kafka does this for an empty log only, and stops
-    replicating if records were deleted that lay in other batches on both brokers.
-
-    Raises KafkaStorageError, and without `wait` DiskWaitError.
-    """
-    if not isinstance(error, UnexpectedAppendOffsetError) or error.last_offset < log.log_end_offset:
-        return False
-    if log.log_end_offset not in (log.log_start_offset, leader_start_offset):
-        return False
-    log.truncate_fully_and_start_at(error.first_offset, now_ms=now_ms, wait=wait)
-    return True
 
 
 def append_to_copy(

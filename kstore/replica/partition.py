@@ -39,8 +39,7 @@ from kstore.replica.effects import (
     LogStartAdvanced,
 )
 from kstore.replica.leader import LAG_TIME_MAX_MS, NO_EPOCH, Leader
-from kstore.replica.log_copy import restart_at_first_batch
-from kstore.replica.truncation import truncation_offset
+from kstore.replica.truncation import restart_at_first_batch, truncation_offset
 
 logger = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ OWN_FILE = re.compile(
     r"\d{20}[.-]|partition\.metadata|leader-epoch-checkpoint|quorum-state|\.kstore|.*\.(cursor|queue)$"
 )
 # The end of the name of a partition that was deleted, set aside, or is being moved.
-RENAMED = re.compile(r"\.[0-9a-f]{32}-(delete|stray|future)$")
+RENAMED = r"\.[0-9a-f]{32}-(delete|stray|future)$"
 # The partitions that are created before the file meta.properties, and that a crash may leave empty.
 FIRST_PARTITIONS = ("log-0", "__cluster_metadata-0")
 
@@ -48,7 +48,7 @@ def refuse_foreign_folders(directory: str) -> None:
     has_topics = os.path.exists(os.path.join(directory, META_PROPERTIES))
     for name in folders:
         check_link(path := os.path.join(directory, name))
-        if not RENAMED.search(name) and _is_foreign(path, may_be_empty=has_topics or name in FIRST_PARTITIONS):
+        if _is_foreign(path, may_be_empty=has_topics or name in FIRST_PARTITIONS) and not re.search(RENAMED, name):
             raise ConfigError(
                 f"{path} has the name of a partition, but not its files: give kstore a directory of its own, or move"
                 " this folder out of it"

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from shlex import quote
 from typing import NamedTuple, Self
 from zlib import crc32
@@ -160,7 +159,9 @@ def read_queue(path: str, log: Source, *, may_be_cut: bool = False) -> QueueCopy
     # The rules of the workers are not stored, and no decision is made here.
     copy = QueueCopy(path, log, partial(Deliveries, max_deliveries=1))  # type: ignore[abstract]
     for _ in range(READS):
-        if copy.take_in(Path(path).read_bytes()):
+        with open(path, "rb") as file:
+            content = file.read()
+        if copy.take_in(content):
             return copy
     if may_be_cut:
         return copy

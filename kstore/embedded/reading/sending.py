@@ -4,12 +4,14 @@ With TLS the batches are read and encrypted here.
 """
 
 import select
-import socket
 import sys
 import time
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.storage.file_records import FileSlice
+
+if TYPE_CHECKING:
+    import socket
 
 
 class Sent(NamedTuple):
@@ -43,13 +45,13 @@ class Slice:
         return self._piece.send_to(descriptor, already_sent, self.size - already_sent)
 
 
-def is_plain(sock: socket.socket) -> bool:
+def is_plain(sock: "socket.socket") -> bool:
     """True if the socket does not use TLS."""
     ssl = sys.modules.get("ssl")
     return ssl is None or not isinstance(sock, ssl.SSLSocket)
 
 
-def send(sock: socket.socket, piece: Slice) -> None:
+def send(sock: "socket.socket", piece: Slice) -> None:
     """Sends all bytes, within the timeout of the socket. Raises TimeoutError, OSError."""
     timeout_s = sock.gettimeout()
     if timeout_s == 0:

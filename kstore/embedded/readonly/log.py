@@ -18,7 +18,6 @@ from kstore._native.library.directory_locks import ByteLocks
 from kstore._native.library.file_lookup import FileLookup, FileTimes
 from kstore._native.library.lookup import Place
 from kstore._native.storage.file_records import FileSlice
-from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.paths.cached_file import CachedFile, changed_ns, is_settled
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.closing import Closable
@@ -42,7 +41,7 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
     partition_dir_name,
 )
-from kstore.model import LONG_MAX, TopicPartition
+from kstore.model import LONG_MAX, METADATA_TOPIC, TopicPartition
 
 # Number of times that an operation is tried if the names of the files change meanwhile.
 LOOKS = 10
@@ -348,7 +347,7 @@ def partitions_in(path: str) -> list[TopicPartition]:
     with os.scandir(path) as entries:
         names = [entry.name for entry in entries if not entry.name.endswith(DIR_SUFFIXES) and entry.is_dir()]
     found = (parse_partition_dir_name(name) for name in names)
-    return sorted(each for each in found if each is not None and each != METADATA_PARTITION)
+    return sorted(each for each in found if each is not None and each != TopicPartition(METADATA_TOPIC, 0))
 
 
 def has_partition(path: str, topic_partition: TopicPartition) -> bool:

@@ -12,7 +12,6 @@ Sound bytes come from another replica, or from the own disk if it can read them 
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -27,21 +26,32 @@ class Place(NamedTuple):
     position: int
 
 
-@dataclass
 class ScanResult:
-    damaged_ranges: list[DamagedRange] = field(default_factory=list)
-    # Runs that differ from the epoch file, and offsets that are missing at the end. Another replica decides on them.
-    doubtful_runs: list["Stretch"] = field(default_factory=list)
-    missing_end: DamagedRange | None = None
-    # The first fault of each index, by its suffix.
-    index_faults: dict[str, str] = field(default_factory=dict)
-    # True if an index is missing, or lacks its last entry. A crash explains that.
-    has_incomplete_index: bool = False
-    has_gaps: bool = False
-    # The blocks that the disk has refused to read. The scan has taken them for zeros.
-    unreadable: list[Place] = field(default_factory=list)
-    # True if the `.log` file does not exist.
-    is_missing: bool = False
+    # This is not a dataclass, because importing that module would slow down the start of every program.
+    def __init__(
+        self,
+        damaged_ranges: Iterable[DamagedRange] = (),
+        *,
+        doubtful_runs: Iterable["Stretch"] = (),
+        missing_end: DamagedRange | None = None,
+        index_faults: dict[str, str] | None = None,
+        has_incomplete_index: bool = False,
+        unreadable: Iterable[Place] = (),
+        is_missing: bool = False,
+    ) -> None:
+        self.damaged_ranges = list(damaged_ranges)
+        # Runs that differ from the epoch file, and offsets that are missing at the end. Another replica judges them.
+        self.doubtful_runs = list(doubtful_runs)
+        self.missing_end = missing_end
+        # The first fault of each index, by its suffix.
+        self.index_faults = index_faults or {}
+        # True if an index is missing, or lacks its last entry. A crash explains that.
+        self.has_incomplete_index = has_incomplete_index
+        self.has_gaps = False
+        # The blocks that the disk has refused to read. The scan has taken them for zeros.
+        self.unreadable = list(unreadable)
+        # True if the `.log` file does not exist.
+        self.is_missing = is_missing
 
     @property
     def has_doubts(self) -> bool:
@@ -105,6 +115,12 @@ class SegmentHealth:
         self.rests_until_ms = 0
         # Rises with each scan and each repair. A scan that has begun at another version is void.
         self.version = 0
+
+    def copy(self) -> "SegmentHealth":
+        other = SegmentHealth()
+        for name in self.__slots__:
+            setattr(other, name, getattr(self, name))
+        return other
 
     # --- questions ---
 

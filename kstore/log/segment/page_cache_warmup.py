@@ -12,7 +12,6 @@ harmless because the result is discarded. The files are closed when the warm-up 
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from copy import copy
 from typing import SupportsIndex, overload
 
 from kstore.errors import CorruptIndexError, KafkaStorageError, KstoreError
@@ -52,7 +51,7 @@ class WarmupSegment(Segment):
             suffix=segment.suffix,
         )
         self.txn_index = segment.txn_index
-        self.health = copy(segment.health)
+        self.health = segment.health.copy()
         self.is_time_confirmed = segment.is_time_confirmed
         self.max_timestamp = segment.max_timestamp
         self.max_timestamp_offset = segment.max_timestamp_offset
