@@ -169,13 +169,29 @@ def __getattr__(name: str) -> object:
     if name == "__version__":
         value: object = _read_version()
     elif name in __all__:
-        from importlib import import_module
-
-        value = getattr(import_module(_MODULES.get(name, "kstore.errors")), name)
+        value = getattr(_import_without_collector(_MODULES.get(name, "kstore.errors")), name)
     else:
         raise AttributeError(f"module 'kstore' has no attribute {name!r}")
     globals()[name] = value
     return value
+
+
+def _import_without_collector(module: str) -> object:
+    """The objects of kstore's modules stay, so the garbage collector would search them in vain."""
+    import gc
+    from importlib import import_module
+
+    if not gc.isenabled():
+        return import_module(module)
+    try:
+        gc.disable()
+        return import_module(module)
+    finally:
+        if not gc.get_freeze_count():
+            # Moves all objects to the oldest generation, unless that would undo a freeze of the program.
+            gc.freeze()
+            gc.unfreeze()
+        gc.enable()
 
 
 def _read_version() -> str:

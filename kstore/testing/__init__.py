@@ -9,6 +9,8 @@ The files, in dependency order: waiting, releases, records, record_files, compar
 node_config, nodes, topics, coordinators, expiry, snapshot, faults, ephemeral, web, control_api, pytest_plugin.
 """
 
+from kstore import _import_without_collector
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kstore.testing.ephemeral import EphemeralBroker, EphemeralCluster
@@ -32,23 +34,5 @@ _MODULES = {
 def __getattr__(name: str) -> object:
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = globals()[name] = getattr(_import_without_collections(f"{__name__}.{_MODULES[name]}"), name)
+    value = globals()[name] = getattr(_import_without_collector(f"{__name__}.{_MODULES[name]}"), name)
     return value
-
-
-def _import_without_collections(module: str) -> object:
-    """The objects of the broker's modules stay, so the garbage collector would search them in vain."""
-    import gc
-    from importlib import import_module
-
-    if not gc.isenabled():
-        return import_module(module)
-    try:
-        gc.disable()
-        return import_module(module)
-    finally:
-        if not gc.get_freeze_count():
-            # Moves all objects to the oldest generation, unless that would undo a freeze of the program.
-            gc.freeze()
-            gc.unfreeze()
-        gc.enable()
