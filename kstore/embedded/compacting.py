@@ -1,14 +1,27 @@
 """The steps of `Log.compact` that all hosts share. Each runs while no other thread uses the logs."""
 
+from functools import cache
+from typing import TYPE_CHECKING
+
 from kstore.clock import Clock
 from kstore.errors import InvalidConfigError, KafkaStorageError, UnknownTopicOrPartitionError
-from kstore.log.cleaner.cleaner import CleaningWork
-from kstore.log.cleaner.holds import warn_of_hold
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import Work
-from kstore.log.dirs.manager import LogManager
+from kstore.log.dirs.manager import LogManager, cleaner_class
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
+
+if TYPE_CHECKING:
+    from kstore.log.cleaner.cleaner import CleaningWork
+
+
+@cache
+def import_cleaner() -> None:
+    """Imports all modules that a compaction or a trim needs, so that the background thread and `close` import none."""
+    from kstore.log.cleaner.cleaner import cleaning_class
+
+    cleaner_class()
+    cleaning_class()
 
 
 def check_policy(name: TopicPartition, config: LogConfig) -> None:
@@ -54,7 +67,7 @@ class Compacting:
         failure.__cause__ = error
         return failure
 
-    def take(self) -> CleaningWork | None:
+    def take(self) -> "CleaningWork | None":
         """The next cleaning. None at the end, and after an `error`."""
         self._check()
         log, last = self._partition.log, self._work
@@ -77,5 +90,5 @@ class Compacting:
         limits = cleaner.holds.limits(log, now_ms)
         holds_tombstones = limits.clean_offset < log.first_dirty_offset and log.cleaner_notes.next_horizon <= now_ms
         if limits.end_offset < self._end_offset or holds_tombstones:
-            warn_of_hold(log, limits)
+            cleaner.holds.warn(log, limits)
         return self._logs.unlink_now(log)

@@ -20,7 +20,7 @@ from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore._native.library.lookup import Place
 from kstore.clock import Clock
-from kstore.embedded.compacting import Compacting
+from kstore.embedded.compacting import Compacting, import_cleaner
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.late_logging import log_after_steps
@@ -164,6 +164,8 @@ class LocalHost(HostCore, Tending):
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
         Tending.__init__(self, name, logs, clock)
+        if logs.has_cleaner:
+            import_cleaner()
         log_after_steps(self)
 
     # --- use ---
@@ -326,6 +328,13 @@ class LocalHost(HostCore, Tending):
 
     # --- background ---
 
+    def add_cleaner(self) -> None:
+        """Gives a single log the cleaner that it was opened without. The lock must not be held, because it imports."""
+        if not self.logs.has_cleaner:
+            import_cleaner()
+            log_after_steps(self)
+            self.modify(self.logs.add_cleaner)
+
     def compact(self, partition: Partition) -> None:
         compacting = Compacting(self.logs, partition, self.clock)
         self.modify(compacting.seal)
@@ -380,7 +389,7 @@ class LocalHost(HostCore, Tending):
     def _refuse_all(self) -> None:
         self.closed()
         self._index_blocks.clear()
-        self.logs.cleaner.stop()
+        self.logs.stop_cleaner()
         for partition in list(self.partitions.values()):
             self._call_watchers(partition)
 

@@ -6,11 +6,15 @@
 
 Each log has a host: `Log.open` creates one for a single log, a LogStore and a Broker have many logs. Records that
 belong together are appended with `extend` as one batch. After a crash, the log has all of them or none.
+
+A short program spends most of its time on imports, so `open` imports only the modules that its options need. Appends,
+flushes, reads, `close` and the background thread must not import others: they may run in a signal handler, at the
+exit, while another thread forks, or after the program has given up its permissions.
 """
 
 import os
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 from weakref import ref
 
@@ -22,19 +26,17 @@ from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
 from kstore.embedded.batch import Batch
+from kstore.embedded.compacting import import_cleaner
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
-from kstore.embedded.options import OptionValue, codec
+from kstore.embedded.options import OptionValue, Reader, codec
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import Parts, close_all
 from kstore.embedded.process.waiting_line import open_when_free
-from kstore.embedded.queues.finished import DEFAULTS, NamedReaders, Reader
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
-from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
-from kstore.embedded.shared.log import SharedLog, open_shared
 from kstore.embedded.single import open_single
 from kstore.embedded.writable import WritableLog, has_ended
 from kstore.errors import ClosedError, DirectoryInUseError, KafkaStorageError, NotCachedError
@@ -52,6 +54,8 @@ if TYPE_CHECKING:
     from typing import Unpack
 
     from kstore.embedded.options import LogOptions
+    from kstore.embedded.readonly.log import ReadonlyLog
+    from kstore.embedded.shared.log import SharedLog
 
 
 class Log(WritableLog):
@@ -111,10 +115,10 @@ class Log(WritableLog):
         wait_s: Duration | None = 0,
         delete_finished: Reader | Iterable[Reader] | None = None,
         **options: "Unpack[LogOptions]",
-    ) -> SharedLog: ...
+    ) -> "SharedLog": ...
     @overload
     @classmethod
-    def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> ReadonlyLog: ...
+    def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> "ReadonlyLog": ...
 
     @classmethod
     def open(
@@ -151,18 +155,29 @@ class Log(WritableLog):
                 raise ValueError("readonly=True excludes shared and delete_finished. It also reads a shared log")
             if path is None:
                 raise ValueError("there is nothing to read in a new log in memory")
+            from kstore.embedded.readonly.log import open_readonly
+
             return open_readonly(expand_home(path))
         own_codec = codec(compression)
-        readers = None if delete_finished is None else NamedReaders(delete_finished)
-        values = cast("dict[str, OptionValue]", options if readers is None else {**DEFAULTS, **options})
+        readers, values = None, cast("dict[str, OptionValue]", options)
+        if delete_finished is not None:
+            from kstore.embedded.queues.finished import DEFAULTS, NamedReaders
+
+            readers, values = NamedReaders(delete_finished), {**DEFAULTS, **values}
+        if shared:
+            from kstore.embedded.shared.log import SharedLog, open_shared
+
+            import_cleaner()  # Any process may have to trim the records that another one has deleted.
 
         def open_log(undo: ExitStack) -> "Log | SharedLog":
             if shared:
                 member = open_shared(path, values, readers, undo, clock=clock, background=background)
                 return SharedLog(member, own_codec, compression_level)._delete_after(readers, member, background)
             host, partition = open_single(path, values, undo, clock=clock, background=background)
-            if readers is not None and background:
-                host.start_background_work()
+            if readers is not None:
+                host.add_cleaner()
+                if background:
+                    host.start_background_work()
             log = cls(host, partition, compression=own_codec, level=compression_level, close=host.close)
             return log._delete_after(readers, host, background)
 
@@ -256,7 +271,8 @@ class Log(WritableLog):
     def _limit_compaction(self, is_stable: bool, until: int) -> tuple[int, object]:
         log = self._partition.log
         end_offset = log.last_stable_offset if is_stable else log.high_watermark
-        return end_offset, self._host.logs.cleaner.holds.take(log, min(end_offset, until))
+        logs = self._host.logs
+        return end_offset, logs.cleaner.holds.take(log, min(end_offset, until)) if logs.has_cleaner else None
 
     def _bounds(self) -> tuple[int, int]:
         log = self._partition.log
@@ -330,6 +346,10 @@ class Log(WritableLog):
         """
         offset, host = offset_of("offset", offset), self._host
         now_ms = host.clock.now_ms()
+        if isinstance(host, LocalHost):
+            # The cleaner trims the first segment later. If the program cannot import any more, the next `open` adds it.
+            with suppress(ImportError):
+                host.add_cleaner()
 
         def delete() -> tuple[int, LogStartsWork | None]:
             log = self._partition.log

@@ -5,9 +5,10 @@
 `kstore.log.topic_keys` has the meaning and the valid values of each key.
 """
 
+import os
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
-from typing import TypedDict
+from typing import TypeAlias, TypedDict
 
 from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.errors import InvalidConfigError
@@ -19,6 +20,8 @@ from kstore.times import MILLISECOND
 KEEP = "-1"
 
 OptionValue = str | int | float | bool | timedelta | Sequence[str]
+# The name of a queue or cursor, or its file: a path object, or a str with a slash.
+Reader: TypeAlias = str | os.PathLike[str]
 
 
 class LogOptions(TypedDict, total=False):

@@ -18,7 +18,6 @@ from kstore.embedded.host import LocalHost
 from kstore.embedded.options import OptionValue, log_config, topic_configs
 from kstore.embedded.paths.directories import refuse_foreign_folders
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.process.closing import take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
@@ -52,15 +51,23 @@ def open_single(
     """
     config = log_config(topic_configs(options))
     own_clock = clock or SystemClock()
-    directory = take(undo, memory_directory, discard) if path is None else expand_home(path)
+    if path is None:
+        from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
+
+        directory = take(undo, memory_directory, discard)
+    else:
+        directory = expand_home(path)
     check_is_single(directory)
     limit_read_files()
-    logs = take(undo, lambda: LogManager([os.path.realpath(directory)], config), LogManager.close_handles)
+    root = os.path.realpath(directory)
+    logs = take(undo, lambda: LogManager([root], config, has_cleaner=False), LogManager.close_handles)
     logs.load_all(own_clock.now_ms())
     partition = lead_single(logs, directory, own_clock.now_ms())
     name = f"the log in {directory}"
     host = take(undo, lambda: LocalHost(name, logs, own_clock, background=background), LocalHost.abandon)
     host.partitions[partition.topic_partition] = partition
+    if config.compact or partition.log.log_start_offset > partition.log.segments.first.base_offset:
+        host.add_cleaner()
     host.run_due_work()  # starts the intervals of the background work
     host.watch_time_limits()
     if path is None:
@@ -82,6 +89,8 @@ def check_is_single(directory: str) -> None:
             " LogStore.open opens that"
         )
     refuse_foreign_folders(directory)
+    if any(name.endswith(DIR_SUFFIXES) for name in names):
+        import shutil  # noqa: F401  The background thread removes deleted partitions with it, and must not import.
     partitions = [name for name in names if parse_partition_dir_name(name) and not name.endswith(DIR_SUFFIXES)]
     if len(partitions) > 1:
         raise ConfigError(f"{directory} holds {len(partitions)} logs: LogStore.open opens it")

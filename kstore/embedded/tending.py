@@ -7,7 +7,7 @@ One thread at a time does it: the background thread, or a thread of the program 
 import logging
 import weakref
 from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from kstore._native.monitor import Monitor
 from kstore.clock import Clock
@@ -16,10 +16,12 @@ from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.threads import is_exiting, join, start_thread
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.errors import ReentrantCallError
-from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.dirs.background_work import FlushWork, Work
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
+
+if TYPE_CHECKING:
+    from kstore.log.cleaner.cleaner import CleaningWork
 
 logger = logging.getLogger(__name__)
 
@@ -68,7 +70,9 @@ class Tending(Guard):
             self._do_due_work()
             self._clean_all(take, is_exiting if is_background else _never)
 
-        def take() -> CleaningWork | None:
+        def take() -> "CleaningWork | None":
+            if not self.logs.has_cleaner:
+                return None
             return self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited)
 
         self.check()
@@ -130,7 +134,8 @@ class Tending(Guard):
 
     def _begin_retention(self) -> None:
         self._has_retained = True
-        self.logs.cleaner.end_rest()
+        if self.logs.has_cleaner:
+            self.logs.cleaner.end_rest()
         self.logs.begin_retention(self._logs_with_known_policy())
 
     def retain_soon(self) -> None:
@@ -151,7 +156,7 @@ class Tending(Guard):
             raise error
         self.modify(lambda: self._do(compacting.finish()))
 
-    def _clean_all(self, take: Callable[[], CleaningWork | None], should_leave: Callable[[], bool] = _never) -> None:
+    def _clean_all(self, take: "Callable[[], CleaningWork | None]", should_leave: Callable[[], bool] = _never) -> None:
         while not should_leave() and (work := self.modify(lambda: self._take_cleaning(take))) is not None:
             interrupt = self.modify(self._clean_slice)
             if interrupt is not None:
@@ -162,7 +167,7 @@ class Tending(Guard):
     def on_exit(self) -> None:
         self.notify_all()
 
-    def _take_cleaning(self, take: Callable[[], CleaningWork | None]) -> CleaningWork | None:
+    def _take_cleaning(self, take: "Callable[[], CleaningWork | None]") -> "CleaningWork | None":
         if self._cleaning is None:
             self._cleaning = take()
         return self._cleaning

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from time import monotonic, thread_time
-from typing import Protocol, Self
+from typing import TYPE_CHECKING, Protocol, Self
 from weakref import ref
 
 from kstore._native.batches.builder import BatchBuilder
@@ -19,8 +19,8 @@ from kstore._native.monitor import Monitor
 from kstore._native.storage.new_files import open_file
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.message import Data, Message
+from kstore.embedded.options import Reader
 from kstore.embedded.process.closing import Closable, Parts
-from kstore.embedded.queues.finished import NamedReaders, Reader
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.arguments import offset_of
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
@@ -29,6 +29,9 @@ from kstore.log.storage.disk_space import FileSystemSize
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, milliseconds_of
+
+if TYPE_CHECKING:
+    from kstore.embedded.queues.finished import NamedReaders
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=24 * 3600)
 
@@ -51,7 +54,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     """`LogCallsCore` has `append` and `log[offset]`."""
 
     # The option `delete_finished`.
-    _readers: NamedReaders | None = None
+    _readers: "NamedReaders | None" = None
     _deletes_at_close = False
     _next_look_s = 0.0
 
@@ -167,11 +170,15 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         These are the ones in the directory, and the `readers`: at least one name, or path of a file. If one is missing
         or damaged, nothing is deleted. That also holds for the policy "compact" without "delete".
         """
-        named = NamedReaders([*readers, *(self._readers or ())])
+        named = self._readers
+        if readers or named is None:
+            from kstore.embedded.queues.finished import NamedReaders
+
+            named = NamedReaders([*readers, *(named or ())])
         offset = self._finished_offset(named, self.start_offset + 1)
         return self.start_offset if offset is None else self.delete_before(offset)
 
-    def _finished_offset(self, readers: NamedReaders, least: int) -> int | None:
+    def _finished_offset(self, readers: "NamedReaders", least: int) -> int | None:
         if not self._may_delete_finished():
             return None
         return readers.finished_offset(self, least=least, warning_bytes=min(WARNING_BYTES, self._config.segment_bytes))
@@ -186,7 +193,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         _rarely.log(self.path, logging.WARNING, line, self.path)
         return False
 
-    def _delete_after(self, readers: NamedReaders | None, host: Background, background: bool) -> Self:
+    def _delete_after(self, readers: "NamedReaders | None", host: Background, background: bool) -> Self:
         if readers is not None:
             self._readers, self._deletes_at_close, reference = readers, background, ref(self)
             host.before_background_work = lambda: (log := reference()) and log._free_segments(readers)
@@ -196,7 +203,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
                     host.tend(is_background=True)
         return self
 
-    def _free_segments(self, readers: NamedReaders) -> bool:
+    def _free_segments(self, readers: "NamedReaders") -> bool:
         """True after a deletion. That takes fsyncs, so it waits for a whole segment unless the disk is nearly full."""
         disk, began_s = FileSystemSize(self.path), thread_time()
         with suppress(ClosedError):

@@ -26,8 +26,8 @@ from kstore.embedded.aio.waiting import Signal, wait_in_files, wait_in_log
 from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
+from kstore.embedded.options import Reader
 from kstore.embedded.process.waiting_line import pauses_in_line
-from kstore.embedded.queues.finished import Reader
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.sending import Sent, Slice, is_plain

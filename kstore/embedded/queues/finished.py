@@ -4,9 +4,10 @@ import logging
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from kstore._native.system import calls
+from kstore.embedded.options import Reader
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.queues.commands import command_for
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
@@ -21,9 +22,6 @@ from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.rate_limited_logger import RateLimitedLogger
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
-
-# The name of a queue or cursor, or its file: a path object, or a str with a slash.
-Reader: TypeAlias = str | os.PathLike[str]
 
 # The options of a log that deletes finished records by itself. Space returns in whole segments.
 DEFAULTS = {"segment_bytes": 16 * 1024 * 1024, "file_delete_delay_ms": 0}

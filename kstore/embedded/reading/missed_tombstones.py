@@ -14,11 +14,9 @@ from kstore.embedded.reading.source import Source
 from kstore.errors import NotCachedError
 from kstore.log.file_table import REMOVED_TOMBSTONE_FILE
 from kstore.log.storage.checkpoint_file import replace_file
+from kstore.log.storage.directory import KNOWN_SUFFIX
 
 logger = logging.getLogger(__name__)
-
-# All releases accept this ending in a partition, and no name of a cursor has a plus.
-KNOWN_SUFFIX = "+known.cursor"
 
 
 class MissedTombstones:

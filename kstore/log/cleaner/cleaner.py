@@ -9,6 +9,7 @@ LogCleanerManager.scala).
 import logging
 from collections.abc import Callable, Container, Mapping
 from errno import ENOENT
+from functools import cache
 from typing import TYPE_CHECKING, TypeVar
 
 from kstore.errors import CorruptRecordError, DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
@@ -40,6 +41,14 @@ WAIT_MS = 1000
 NOTHING_DIRTY = Cleanable(0, 0, 0, 0, is_overdue=False)
 
 Result = TypeVar("Result")
+
+
+@cache
+def cleaning_class() -> "type[Cleaning]":
+    """Imports the class at the first call, because most brokers do not need it at startup."""
+    from kstore.log.cleaner.cleaning.cleaning import Cleaning
+
+    return Cleaning
 
 
 class CleaningWork:
@@ -108,12 +117,12 @@ class LogCleaner:
     def __init__(
         self,
         logs: Mapping[TopicPartition, PartitionLog],
-        config: CleanerConfig,
+        config: CleanerConfig | None,
         moving: Container[TopicPartition] = (),
     ) -> None:
         self.logs = logs
-        self.config = config
-        self.throttle = Throttle(config.io_max_bytes_per_second)
+        self.config = config or CleanerConfig()
+        self.throttle = Throttle(self.config.io_max_bytes_per_second)
         self.confirmations = Confirmations()
         self.in_progress: dict[PartitionLog, CleaningWork] = {}
         self.uncleanable: dict[PartitionLog, str] = {}
@@ -251,9 +260,8 @@ class LogCleaner:
         return self._schedule_of(log).take_task(limits, now_ms, has_replicas=has_replicas, is_forced=is_forced)
 
     def _start(self, log: PartitionLog, task: Task, now_ms: int, monotonic_ms: int) -> CleaningWork:
-        from kstore.log.cleaner.cleaning.cleaning import Cleaning  # not needed at the start of most brokers
-
-        cleaning = Cleaning(log, task, self.config, slice_size=self.throttle.slice_size(SLICE_SIZE), now_ms=now_ms)
+        slice_size = self.throttle.slice_size(SLICE_SIZE)
+        cleaning = cleaning_class()(log, task, self.config, slice_size=slice_size, now_ms=now_ms)
         work = self.in_progress[log] = CleaningWork(self, log, cleaning, monotonic_ms)
         return work
 

@@ -76,20 +76,19 @@ class Holds:
             if limits != known:
                 due_ms = now_ms + FIRST_WARNING_MS
             elif now_ms >= due_ms:
-                warn_of_hold(log, limits)
+                self.warn(log, limits)
                 due_ms = now_ms + NEXT_WARNING_MS
             self._warnings[log.topic_partition] = limits, due_ms
         return limits
 
-
-def warn_of_hold(log: PartitionLog, limits: Limits) -> None:
-    logger.warning(
-        "%s: compaction waits for an unfinished read, end_offset=%d. Old values and tombstones stay until its iterator"
-        " or scan is dropped, in this process or in one that reads %s",
-        log.topic_partition,
-        limits.end_offset,
-        log.log_dir.path,
-    )
+    def warn(self, log: PartitionLog, limits: Limits) -> None:
+        logger.warning(
+            "%s: compaction waits for an unfinished read, end_offset=%d. Old values and tombstones stay until its"
+            " iterator or scan is dropped, in this process or in one that reads %s",
+            log.topic_partition,
+            limits.end_offset,
+            log.log_dir.path,
+        )
 
 
 def byte_of(topic_partition: TopicPartition, kind: int, offset: int) -> int:

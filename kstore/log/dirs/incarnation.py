@@ -29,7 +29,7 @@ Each log directory has `.kstore_incarnation`, which Kafka ignores:
 import logging
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kstore.log.dirs.meta_properties import parse_properties
@@ -188,19 +188,6 @@ def _parse(found: Mapping[str, str]) -> Proof:
         registration,
         bool(registration) and found.get("pending") == "true",
     )
-
-
-def end_incarnation(log_dirs: Iterable[LogDir]) -> None:
-    """Removes the incarnation from all directories after one has failed, because its disk may have lost pages.
-
-    The next start then has a new one. All directories lose it because the failed one may be read-only, or missing at
-    the next start.
-    """
-    for log_dir in log_dirs:
-        try:
-            log_dir.remove_incarnation()
-        except OSError as error:
-            log.warning("%s: failed to remove %s: %s", log_dir.path, INCARNATION_FILE, error)
 
 
 def _replace(log_dir: LogDir, content: bytes) -> None:

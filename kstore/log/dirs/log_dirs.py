@@ -6,7 +6,7 @@ offline. The broker does not start if all are (LogManager.createAndValidateLogDi
 
 import logging
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from kstore._native.storage.file import check_page_cache
@@ -14,7 +14,7 @@ from kstore._native.storage.new_files import make_log_directory
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
-from kstore.log.file_table import META_PROPERTIES
+from kstore.log.file_table import INCARNATION_FILE, META_PROPERTIES
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.log_dir import LogDir
 from kstore.model import random_uuid
@@ -127,3 +127,16 @@ class LogDirs:
         for lock in self._locks.values():
             lock.release()
         self._locks.clear()
+
+
+def end_incarnation(log_dirs: Iterable[LogDir]) -> None:
+    """Removes the incarnation from all directories after one has failed, because its disk may have lost pages.
+
+    The next start then has a new one. All directories lose it because the failed one may be read-only, or missing at
+    the next start.
+    """
+    for log_dir in log_dirs:
+        try:
+            log_dir.remove_incarnation()
+        except OSError as error:
+            logger.warning("%s: failed to remove %s: %s", log_dir.path, INCARNATION_FILE, error)

@@ -9,13 +9,12 @@ import logging
 import os
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from functools import cache, partial
 from itertools import islice
+from typing import TYPE_CHECKING
 
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
 from kstore.isolation import isolated
-from kstore.log.cleaner.cleaner import LogCleaner
-from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import (
     FlushQueue,
@@ -26,7 +25,7 @@ from kstore.log.dirs.background_work import (
     Work,
 )
 from kstore.log.dirs.idle_segments import IdleSegments
-from kstore.log.dirs.incarnation import end_incarnation
+from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.dirs.log_table import LogTable
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.space_check import SpaceCheck, large_loans
@@ -38,7 +37,6 @@ from kstore.log.file_table import (
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
 )
-from kstore.log.mapped_appends import MappedAppends
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.delay import Delays
@@ -46,6 +44,11 @@ from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES
 from kstore.log.storage.log_dir import CHECKPOINTS, DeletedFiles, LogDir
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
+
+if TYPE_CHECKING:
+    from kstore.log.cleaner.cleaner import LogCleaner
+    from kstore.log.cleaner.config import CleanerConfig
+    from kstore.log.mapped_appends import MappedAppends
 
 logger = logging.getLogger(__name__)
 
@@ -61,6 +64,14 @@ FULL_DISK_RETENTION_MS = 1000
 CLOSING_THREADS = 32
 
 __all__ = ["CLEAN_SHUTDOWN_FILE", "IsStray", "LogManager"]
+
+
+@cache
+def cleaner_class() -> "type[LogCleaner]":
+    """Imports the class at the first call, because a program that only appends to a log does not need it."""
+    from kstore.log.cleaner.cleaner import LogCleaner
+
+    return LogCleaner
 
 
 def _take_unlinks(log_dir: LogDir, is_due: Callable[[DeletedFiles], bool]) -> list[Work]:
@@ -103,8 +114,9 @@ class LogManager(LogTable):
         producer_id_expiration_ms: int = 86_400_000,
         producer_id_expiration_check_ms: int = 600_000,
         broker_epoch: int = -1,
-        cleaner_config: CleanerConfig | None = None,
+        cleaner_config: "CleanerConfig | None" = None,
         takes_locks: bool = True,
+        has_cleaner: bool = True,
     ) -> None:
         """Creates and locks the directories. Raises ConfigError (see LogDirs)."""
         super().__init__(
@@ -116,7 +128,11 @@ class LogManager(LogTable):
             producer_id_expiration_ms=producer_id_expiration_ms,
             takes_locks=takes_locks,
         )
-        self.cleaner = LogCleaner(self.logs, cleaner_config or CleanerConfig(), self.moves.futures)
+        self._cleaner_config = cleaner_config
+        # While this is false, the attribute `cleaner` does not exist.
+        self.has_cleaner = False
+        if has_cleaner:
+            self.add_cleaner()
         self.broker_epoch = broker_epoch
         self.flushing: set[PartitionLog] = set()
         self._to_flush = FlushQueue(self.flushing)
@@ -141,6 +157,15 @@ class LogManager(LogTable):
         }
         self._due: dict[str, int] = {}
 
+    def add_cleaner(self) -> None:
+        if not self.has_cleaner:
+            self.cleaner = cleaner_class()(self.logs, self._cleaner_config, self.moves.futures)
+            self.has_cleaner = True
+
+    def stop_cleaner(self) -> None:
+        if self.has_cleaner:
+            self.cleaner.stop()
+
     # --- background work ---
 
     def tick(self, now_ms: int, monotonic_ms: int) -> list[Work]:
@@ -161,7 +186,8 @@ class LogManager(LogTable):
         if self._is_due("full_disk", monotonic_ms):
             work += self._free_space(now_ms)
         if self._is_due("idle_segments", monotonic_ms):
-            self._idle_segments.roll_due(self.logs.values(), now_ms, monotonic_ms, rolls=self.cleaner.config.enable)
+            rolls = not self.has_cleaner or self.cleaner.config.enable
+            self._idle_segments.roll_due(self.logs.values(), now_ms, monotonic_ms, rolls=rolls)
         if self.mapped_appends is not None:
             self.mapped_appends.tend(self.logs.values(), monotonic_ms)
         if self._is_due("descriptors", monotonic_ms):
@@ -278,7 +304,8 @@ class LogManager(LogTable):
 
         False during a compaction, which deletes old segments when it ends.
         """
-        return self.logs.get(log.topic_partition) is log and log not in self.cleaner.in_progress
+        is_cleaned = self.has_cleaner and log in self.cleaner.in_progress
+        return self.logs.get(log.topic_partition) is log and not is_cleaned
 
     def _release_descriptors(self) -> None:
         """Closes unused files of some logs; of all logs if the process has run out of descriptors."""
@@ -392,7 +419,7 @@ class LogManager(LogTable):
         one for each directory that was online. All compactions must have ended before. With `unlinks` the files of
         deleted segments and partitions are removed without their delay.
         """
-        self.cleaner.stop()
+        self.stop_cleaner()
         online = self.live_dirs
         with large_loans(online):
             not_closed = self._close_logs(now_ms)

@@ -56,6 +56,8 @@ DIR_SUFFIXES = (DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, STRAY_DIR_SUFFIX)
 
 # The cursors and queues of the library. Kafka ignores these files.
 READER_SUFFIXES = (".cursor", ".queue")
+# The second file of a cursor. All releases accept this ending in a partition, and no name of a cursor has a plus.
+KNOWN_SUFFIX = "+known.cursor"
 MAX_NAME = 255
 
 

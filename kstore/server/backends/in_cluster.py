@@ -7,7 +7,7 @@ from functools import partial
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.isolation import isolated
-from kstore.log.dirs.incarnation import end_incarnation
+from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.model import TopicPartition
 from kstore.replica.stalls import TICK_MS
 from kstore.server.context import Context

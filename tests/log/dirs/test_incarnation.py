@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore.log.dirs.incarnation import Incarnation, end_incarnation
+from kstore.log.dirs.incarnation import Incarnation
+from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE
 from kstore.log.storage.log_dir import LogDir
 
