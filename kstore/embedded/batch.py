@@ -202,6 +202,7 @@ class Batch(BatchCore):
 
     def _close(self) -> None:
         self._guard.run_locked(self._guard.closed)
+        self._last_pending = None  # It refers to this batch.
         self._drain()
         self._guard.run_unlocked(join, self._writer)
         if not self._has_ended:

@@ -29,6 +29,17 @@ def test_many_appends_are_few_batches(log: kstore.Log) -> None:
     assert 1 < len(list(log.read_batches())) < 10
 
 
+def test_kept_pendings_have_their_offsets_among_dropped_ones(log: kstore.Log) -> None:
+    kept = {}
+    with log.batch(batch_bytes=200) as batch:
+        for offset in range(200):
+            if offset % 3:
+                batch.append(b"dropped")
+            else:
+                kept[offset] = batch.append(b"kept")
+    assert [pending.result() for pending in kept.values()] == list(kept)
+
+
 def test_a_record_waits_no_longer_than_linger(log: kstore.Log) -> None:
     with log.batch(linger_ms=1) as batch:
         assert batch.append(b"alone").result(30) == 0

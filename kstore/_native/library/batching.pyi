@@ -17,6 +17,7 @@ class PendingCore:
 class BatchCore:
     _encoder: Encoder
     _error: BaseException | None
+    _last_pending: PendingCore | None
     _limit: int
     _pending_type: type[PendingCore]
 

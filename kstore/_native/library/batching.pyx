@@ -5,7 +5,9 @@ the thread keeps the GIL.
 """
 
 cimport cython
+from cpython.bytes cimport PyBytes_GET_SIZE
 from cpython.object cimport PyObject, PyTypeObject
+from cpython.ref cimport Py_REFCNT
 from libc.stdint cimport int64_t
 
 from kstore._native.batches.builder cimport BatchBuilder
@@ -39,7 +41,7 @@ cdef inline PendingCore new_pending(type kind):
 
 
 cdef inline Py_ssize_t size_of(bytes data) noexcept:
-    return 0 if data is None else len(data)
+    return 0 if data is None else PyBytes_GET_SIZE(data)
 
 
 cdef class BatchCore:
@@ -50,6 +52,8 @@ cdef class BatchCore:
     cdef public FillingCore _filling
     cdef public Py_ssize_t _limit
     cdef public type _pending_type
+    # The result of the last append. Most programs drop it, and the next append then uses it again.
+    cdef public PendingCore _last_pending
 
     def _add(self, FillingCore filling not None, FillingCore full):
         """Makes `filling` the batch after `full`, in one step that no signal handler comes between.
@@ -58,6 +62,8 @@ cdef class BatchCore:
         """
         if self._guard.refusal is not None or (self._filling is not None and self._filling is not full):
             return False
+        if full is not None:  # This batch will probably get full too, and so is not copied while it grows.
+            filling.builder.reserve(self._limit - filling.builder._size)
         self._unwritten.append(filling)
         self._filling = filling if filling.builder._size < self._limit else None
         self._guard.notify_all()
@@ -80,8 +86,10 @@ cdef class BatchCore:
         if pairs is not None:
             for name, content in pairs:
                 size += HEADER_OVERHEAD + size_of(name) + size_of(content)
-        cdef PendingCore pending = new_pending(self._pending_type)
-        pending._batch = self
+        cdef PendingCore pending = self._last_pending
+        if pending is None or Py_REFCNT(pending) > 2:
+            pending = self._last_pending = new_pending(self._pending_type)
+        pending._batch, pending._filling, pending._index = self, None, 0
         while pending._filling is None:
             is_usable = self._guard.refusal is None and self._error is None
             filling = self._filling

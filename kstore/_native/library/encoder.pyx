@@ -36,6 +36,8 @@ cdef int64_t LAST_SECOND = 10_000_000_000
 cdef int64_t FIRST_MICROSECOND = 100_000_000_000_000
 
 cdef int ANY_COMPRESSION = PRODUCER_COMPRESSION
+# The default of each append, which needs no call to tell that it is empty.
+cdef tuple NO_HEADERS = ()
 
 
 cpdef bytes bytes_of(str name, object data):
@@ -58,7 +60,7 @@ cpdef bytes bytes_of(str name, object data):
 
 cdef list header_pairs(object headers):
     """Headers as [(name as bytes, bytes or None)]. None if there are no headers."""
-    if not headers:
+    if headers is NO_HEADERS or not headers:
         return None
     cdef list pairs = []
     if type(headers) is dict or (type(headers) not in (list, tuple) and isinstance(headers, Mapping)):
