@@ -7,7 +7,7 @@ broker needs none.
 
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache, partial
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
@@ -94,7 +94,7 @@ def _snappy_compressor(level: int) -> Compress:
     def compress_snappy(data: Buffer) -> bytes:
         if not 0 < len(data) <= XERIAL_BLOCK_SIZE:
             return b"".join(_compress_snappy_pieces((data,), level))
-        return XERIAL_HEADER + _with_size(compress_block(bytes(data)))
+        return XERIAL_HEADER + _with_size(compress_block(data))
 
     return compress_snappy
 
@@ -129,7 +129,10 @@ def _lz4_options(level: int) -> dict[str, Any]:
 def _lz4_compressor(level: int) -> Compress:
     import lz4.frame
 
-    return partial(lz4.frame.compress, store_size=False, **_lz4_options(level))
+    options = _lz4_options(level)
+    own_level, block_size = options["compression_level"], options["block_size"]
+    # No checksums, no linked blocks and no stored size. As keywords they would take longer than a small batch does.
+    return lambda data: lz4.frame.compress(data, own_level, block_size, False, False, False, False)
 
 
 def _compress_lz4_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[bytes]:
