@@ -1,7 +1,6 @@
 """Appends and single reads of the partitions behind one lock. `embedded/host.py` explains the fields."""
 
 cimport cython
-from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
@@ -10,12 +9,8 @@ from kstore._native.library.encoder cimport check_built
 from kstore._native.library.lookup cimport OWN_FILE, Place, Search, finder, new_search
 from kstore._native.library.read_ahead cimport block_of
 from kstore._native.libkstore cimport (
-    KS_BATCH_ATTRIBUTES,
-    KS_BATCH_HEADER_SIZE,
     KS_BATCH_LAST_OFFSET_DELTA,
     KS_BATCH_MAX_TIMESTAMP,
-    KS_CODEC_MASK,
-    ks_load16,
     ks_load32,
     ks_load64,
 )
@@ -48,20 +43,12 @@ cpdef int check_next_offset(object name, int64_t end_offset, object expected_off
 
 @cython.final
 @cython.no_gc
+@cython.freelist(4)
 cdef class Checked:
     """A batch that has passed the `rules` of its log."""
 
     cdef readonly object rules
     cdef readonly RecordBatch batch
-
-
-cdef bint is_checked_natively(LogCore log, bytearray data) except -1:
-    """False if the check of a batch decompresses or compresses it, which Python code does."""
-    return (
-        len(data) >= KS_BATCH_HEADER_SIZE
-        and ks_load16(<const uint8_t *>PyByteArray_AS_STRING(data) + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK == 0
-        and log._rules.target_compression <= 0
-    )
 
 
 cdef bint is_written_natively(PartitionCore partition, const uint8_t *batch, int64_t size, int64_t now_ms) except -1:
@@ -112,19 +99,15 @@ cdef class HostCore(Monitor):
         self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
     ):
         cdef LogAppendInfo info = None
-        cdef Checked checked = None
-        cdef const uint8_t *batch = <const uint8_t *>PyByteArray_AS_STRING(data)
-        cdef int64_t size = len(data)
+        cdef Checked checked = Checked.__new__(Checked)
+        cdef RecordBatch batch
         self.enter()
         try:
             self.check_append(partition, expected_offset)
-            if not is_checked_natively(partition.log, data):
-                checked = Checked.__new__(Checked)
-                checked.rules = partition.log._rules
-                checked.batch = check_built(partition.log._rules, data, builder, now_ms)
-                batch, size = checked.batch.data, checked.batch.size_in_bytes
-                self.check_append(partition, expected_offset)  # A handler may have used the log meanwhile.
-            if self._is_tended and is_written_natively(partition, batch, size, now_ms):
+            checked.rules = partition.log._rules
+            checked.batch = batch = check_built(partition.log._rules, data, builder, now_ms)
+            self.check_append(partition, expected_offset)  # A check may run Python code, and so a signal handler.
+            if self._is_tended and is_written_natively(partition, batch.data, batch.size_in_bytes, now_ms):
                 self.is_busy = True
                 try:
                     info = self.write(partition, data, checked, now_ms)
@@ -214,13 +197,13 @@ cdef class HostCore(Monitor):
                 return None
             records = segment._records
             search = new_search(offset, records.version, segment.size, OWN_FILE)
-            block = block_of(search.run, search.version, offset)
-            if block is not None:
-                if place is not None:
-                    block.table_state = place.table_state
-                return block.record_at(offset)
             if search.steps:
-                place = None
+                block = block_of(search.run, search.version, offset)
+                if block is not None:
+                    if place is not None:
+                        block.table_state = place.table_state
+                    return block.record_at(offset)
+                place = None  # The search reads ahead.
             try:
                 if place is None and not finder.recall(&search):
                     index = <OffsetIndex?>segment._offset_index
