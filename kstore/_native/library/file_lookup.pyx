@@ -220,12 +220,13 @@ cdef class FileLookup(Keeper):
         if segment.handle.fd < 0:
             return None
         search = new_search(offset, segment.positions.version, INT32_MAX, segment.state)
-        block = block_of(search.run, search.version, search.offset)
-        if block is not None and block.is_in(segment.handle, segment.state):
-            if place is not None:
-                block.table_state = place.table_state
-            return block.record_at(search.offset)
-        if place is not None and not search.steps:
+        if search.steps:
+            block = block_of(search.run, search.version, search.offset)
+            if block is not None and block.is_in(segment.handle, segment.state):
+                if place is not None:
+                    block.table_state = place.table_state
+                return block.record_at(search.offset)
+        elif place is not None:
             return place.read(segment.handle, segment.positions.path, &search)
         return segment.positions.find(segment.handle, search)
 

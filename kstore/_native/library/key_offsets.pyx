@@ -6,7 +6,8 @@
 The entries have no gaps, and grow by a quarter. Only the small slots double, so a key takes 51 to 72 bytes.
 
 As in compaction (`ks_key_map.h`), equal hashes count as equal keys, and the hash has a secret. Unlike that map, this
-one grows and forgets keys. No change releases the GIL, so a look-up needs no lock.
+one grows and forgets keys. One thread at a time changes it. It is consistent whenever that thread releases the GIL,
+so a look-up needs no lock.
 """
 
 cimport cython
@@ -34,9 +35,6 @@ from kstore._native.libkstore cimport (
 import os
 from itertools import count as count_from
 
-cdef extern from *:
-    void prefetch "__builtin_prefetch"(const void *address)
-
 cdef enum:
     FEWEST_SLOTS = 64
 
@@ -59,14 +57,21 @@ cdef void *zeros(size_t count, size_t size) except NULL:
     return memory
 
 
-cdef Extent extent_of(Piece piece, const ks_record *raw) except *:
-    """The bytes that a look-up of the piece's current record has to read. The record has a key and a value."""
+cdef inline int set_extent(Extent *extent, Piece piece, const ks_record *raw, bint may_compute) except -1:
+    """The bytes that a look-up of the piece's current record has to read. The record has a key and a value.
+
+    If they need a CRC of their own, then without `may_compute` they are empty, and the first look-up finds them.
+    """
     cdef const uint8_t *batch = piece.batch.data
     cdef int64_t position = piece.file_position + piece.batch.position
-    if ks_load16(batch + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK or ks_load32(batch + KS_BATCH_COUNT) == 1:
-        return Extent(<int32_t>position, -piece.batch.size_in_bytes, <uint32_t>ks_load32(batch + KS_BATCH_CRC))
     cdef int32_t size = <int32_t>(raw.value + raw.value_size - raw.key)
-    return Extent(<int32_t>(position + (raw.key - batch)), size, crc32c_of(raw.key, size))
+    if ks_load16(batch + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK or ks_load32(batch + KS_BATCH_COUNT) == 1:
+        extent[0] = Extent(<int32_t>position, -piece.batch.size_in_bytes, <uint32_t>ks_load32(batch + KS_BATCH_CRC))
+    elif may_compute:
+        extent[0] = Extent(<int32_t>(position + (raw.key - batch)), size, crc32c_of(raw.key, size))
+    else:
+        extent[0] = Extent(0, 0, 0)
+    return 0
 
 
 @cython.final
@@ -124,33 +129,36 @@ cdef class KeyOffsets:
         """Notes the records of a piece. A tombstone removes its key, and a record without a key is left out."""
         cdef ks_record raw
         cdef Entry entry
+        cdef Slot *slot
+        cdef bint may_stay
         self.state = next(states)
         while piece.step(&raw):
-            if raw.key_size >= 0:
-                ks_siphash128(self.secret, raw.key, raw.key_size, entry.hash)
-                if raw.value_size >= 0:
-                    prefetch(&self.slots[entry.hash[0] & self.mask])
-                    entry.offset, entry.extent = piece.records.offset_of(&raw), extent_of(piece, &raw)
-                    self.put(&entry)
-                else:
-                    self.remove(self.slot_of(entry.hash))
+            if raw.key_size < 0:
+                continue
+            ks_siphash128(self.secret, raw.key, raw.key_size, entry.hash)
+            if 4 * self.size >= 3 * self.mask:
+                self.grow_slots()
+            slot = self.slot_of(entry.hash)
+            if raw.value_size < 0:
+                self.remove(slot)
+                continue
+            entry.offset = piece.records.offset_of(&raw)
+            # A key that changes long before the end will probably change again, so its CRC would be wasted.
+            may_stay = not slot.next_number or piece.until - entry.offset <= <int64_t>self.size
+            set_extent(&entry.extent, piece, &raw, may_stay)
+            self.put(slot, &entry)
 
     def relocate(self, Piece piece not None):
-        """Notes the new places of the known records in a piece, which compaction has moved."""
+        """Notes the places of the known records in a piece, which compaction may have moved."""
         cdef ks_record raw
-        cdef Extent extent
         cdef Entry *entry
         while piece.step(&raw):
             if raw.key_size >= 0 and raw.value_size >= 0:
-                extent = extent_of(piece, &raw)
                 entry = self.entry_of(raw.key, raw.key_size)
                 if entry != NULL and entry.offset == piece.records.offset_of(&raw):
-                    entry.extent = extent
+                    set_extent(&entry.extent, piece, &raw, True)
 
-    cdef int put(self, const Entry *entry) except -1:
-        if 4 * self.size >= 3 * self.mask:
-            self.grow_slots()
-        cdef Slot *slot = self.slot_of(entry.hash)
+    cdef int put(self, Slot *slot, const Entry *entry) except -1:
         if not slot.next_number:
             if self.size == self.capacity:
                 self.grow_entries()

@@ -35,7 +35,7 @@ cdef struct Extent:
     int32_t size
     uint32_t crc
 
-cdef Search new_search(int64_t offset, int64_t version, int64_t file_end, int64_t file_state) except *
+cdef Search new_search(int64_t offset, int64_t version, int64_t file_end, int64_t file_state) noexcept
 
 
 cdef class Place:

@@ -41,7 +41,7 @@ cdef enum:
 finder = RecordFinder()
 
 
-cdef Search new_search(int64_t offset, int64_t version, int64_t file_end, int64_t file_state) except *:
+cdef Search new_search(int64_t offset, int64_t version, int64_t file_end, int64_t file_state) noexcept:
     """A search in the whole file."""
     cdef Search search = Search(offset, version, 0, file_end, 0, False, file_end, file_state, 0, 0)
     search.run = follow(version, offset, &search.steps)
@@ -147,6 +147,7 @@ cdef inline uint64_t key_of(int64_t version, int64_t offset) noexcept:
 
 cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk *walk):
     cdef ks_found found
+    cdef Block block
     cdef int64_t status, offset = search.offset
     ks_walk_start(walk, handle.fd, search.position, search.end, True)
     if search.expected_bytes > 0:
@@ -155,19 +156,23 @@ cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk
         status = ks_walk_to_offset(walk, offset, &found)
     if status != 1 or found.base_offset > offset:
         return None
-    extend_reach(search.run, found.last_offset)
+    if found.last_offset > offset:
+        extend_reach(search.run, found.last_offset)
     cdef int64_t start = found.position - walk.window_start
+    cdef bint is_read = start >= 0 and start + found.size <= walk.window_size
+    # Without a state of the file only one batch may be kept, because `Block.is_in` could not check several.
+    cdef bint is_one_of_many = search.file_state and found.size <= AHEAD_BYTES // 4
+    cdef bint reads_ahead = search.steps and (found.last_offset > offset or is_one_of_many)
+    record = lone_record(walk.window + start, found.size, offset) if is_read and not reads_ahead else None
+    if record is not None:
+        return record
     try:
-        if search.steps and (found.last_offset > offset or found.size <= AHEAD_BYTES // 4):
-            block = read_ahead(handle, path, search, &found)
-            if block is not None and (<Record>block.records[0]).offset == offset:
-                return block.records[0]
-        if start < 0 or start + found.size > walk.window_size:
-            return record_of_batch(read_bytes(handle, path, found.position, found.size), offset)
-        record = lone_record(walk.window + start, found.size, offset)
-        if record is not None:
-            return record
-        return record_of_batch(PyBytes_FromStringAndSize(<char *>walk.window + start, found.size), offset)
+        block = read_ahead(handle, path, search, &found) if reads_ahead else None
+        if block is not None and (<Record>block.records[0]).offset == offset:
+            return block.records[0]
+        if is_read:
+            return record_of_batch(PyBytes_FromStringAndSize(<char *>walk.window + start, found.size), offset)
+        return record_of_batch(read_bytes(handle, path, found.position, found.size), offset)
     except (KafkaError, OSError):
         return None
 
@@ -179,15 +184,10 @@ cdef object record_of_batch(bytes batch, int64_t offset):
 
 
 cdef Block read_ahead(FileHandle handle, str path, const Search *search, const ks_found *found):
-    """Reads the batch that was found. The longer the run is, the more of the following ones come with it.
-
-    Without a state of the file only one batch is read, because `Block.is_in` could not check several.
-    """
+    """Reads the batch that was found. The longer the run is, the more of the following ones come with it."""
     cdef int64_t size = found.size
     if search.file_state:
         size = min(2 * min(search.steps, AHEAD_BYTES) * size, AHEAD_BYTES, search.file_end - found.position)
-    elif found.last_offset == search.offset:
-        return None
     cdef bytes buffer = read_bytes(handle, path, found.position, max(size, found.size))
     cdef Block block = read_block(search.run, search.version, buffer, found.position, search.offset)
     if block is not None:

@@ -5,7 +5,7 @@ from kstore._native.storage.file cimport FileHandle
 cdef enum:
     NO_RUN = -1
 
-cdef int follow(int64_t version, int64_t offset, int64_t *steps) except -1
+cdef int follow(int64_t version, int64_t offset, int64_t *steps) noexcept
 cdef void extend_reach(int run, int64_t last_offset) noexcept
 cdef Block block_of(int run, int64_t version, int64_t offset)
 cdef object record_for_table(int64_t table_state, int64_t offset)

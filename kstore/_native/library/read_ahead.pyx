@@ -41,7 +41,7 @@ cdef list blocks = [None] * RUNS
 cdef int64_t looks = 0
 
 
-cdef int follow(int64_t version, int64_t offset, int64_t *steps) except -1:
+cdef int follow(int64_t version, int64_t offset, int64_t *steps) noexcept:
     """Adds a look-up in this version of a file to its run, and returns the number of that.
 
     Sets `steps` to the length of the run, or to 0 if it is too short to read ahead. A new run replaces the one that has
@@ -60,8 +60,9 @@ cdef int follow(int64_t version, int64_t offset, int64_t *steps) except -1:
             return number
         if run.used < runs[oldest].used:
             oldest = number
+    if runs[oldest].steps >= FEWEST_STEPS:
+        blocks[oldest] = None
     runs[oldest], steps[0] = Run(version, offset, reach, 0, looks), 0
-    blocks[oldest] = None
     return oldest
 
 

@@ -104,7 +104,8 @@ class SharedLog(WritableLog, LogInFiles):
         return super()._bounds() if end_offset < 0 else (start_offset, end_offset)
 
     def _version(self) -> object:
-        page = self._host.join()
+        (host := self._host).check()
+        page = host._page or host.join()  # A call of `join` would be a large part of a look-up.
         start_offset, end_offset = LogInFiles._version(self), page.settled_offset()
         if end_offset < 0 or page[HAS_FAILED]:
             return self._bounds()
@@ -115,7 +116,8 @@ class SharedLog(WritableLog, LogInFiles):
         return super()._start(self._names())
 
     def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
-        page = self._host.join()
+        (host := self._host).check()
+        page = host._page or host.join()
         if offset < page[START_OFFSET] or page[HAS_FAILED]:
             return None
         return LogInFiles._find_record(self, offset, place)

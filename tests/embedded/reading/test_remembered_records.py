@@ -201,7 +201,8 @@ def test_run_gives_no_transaction_marker(writer, readable):
 def test_table_reads_only_the_record_also_after_a_compaction(tmp_path, kind):
     padding, order = bytes(500), KEYS[::-1]
     with Scene(tmp_path, kind, cleanup_policy="compact") as scene:
-        scene.write(padding)
+        for keys in (KEYS, KEYS[:100], *[KEYS[100:]] * 3):  # The table leaves some places to the first look-up.
+            scene.write(padding, keys)
         table = scene.reader.table()
         for _ in range(2):
             scene.settle()
