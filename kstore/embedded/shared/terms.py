@@ -3,10 +3,10 @@
 Each member appends and flushes by its own options. A deletion waits while the members differ in the options for it.
 """
 
+from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
 
-from kstore.embedded.queues.finished import NamedReaders
 from kstore.log.config import LogConfig
 
 
@@ -26,7 +26,7 @@ class Terms(NamedTuple):
     subjects: dict[Subject, str]
 
 
-def terms_of(config: LogConfig, readers: NamedReaders | None) -> Terms:
+def terms_of(config: LogConfig, readers: Iterable[str] | None) -> Terms:
     options = {name: str(each) for name, each in config._asdict().items()}
     options = {"delete_finished": str(None if readers is None else list(readers)), **options}
     subjects = {
