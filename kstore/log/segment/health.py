@@ -99,6 +99,7 @@ class SegmentHealth:
         "findings",
         "found_ms",
         "is_end_judged",
+        "is_missing",
         "rests_until_ms",
         "version",
     )
@@ -106,6 +107,9 @@ class SegmentHealth:
     def __init__(self) -> None:
         self.damaged_ranges: tuple[DamagedRange, ...] = ()
         self.findings: ScanResult | None = None
+        # True if the `.log` file does not exist. It outlasts the findings, because retention still has to delete the
+        # segment after the log start has passed it.
+        self.is_missing = False
         # The time since which there are findings.
         self.found_ms = -1
         # True once a read may pass the offsets that are missing before the next segment.
@@ -130,10 +134,6 @@ class SegmentHealth:
     @property
     def is_in_doubt(self) -> bool:
         return self.findings is not None and self.findings.has_doubts and not self._is_presumed_sound
-
-    @property
-    def is_missing(self) -> bool:
-        return self.findings is not None and self.findings.is_missing
 
     def state(self, log_start_offset: int) -> State:
         if ranges := self.open_ranges(log_start_offset):
@@ -166,7 +166,7 @@ class SegmentHealth:
     ) -> list[DamagedRange]:
         """Returns the ranges that are new. A doubt that the other replicas have confirmed stays damage."""
         self.version += 1
-        self.checked_ms = monotonic_ms
+        self.checked_ms, self.is_missing = monotonic_ms, found.is_missing
         self.is_end_judged |= is_sealed and found.missing_end is None
         if found.missing_end is not None and self._known(found.missing_end):
             found.damaged_ranges, found.missing_end = [*found.damaged_ranges, found.missing_end], None
@@ -211,8 +211,7 @@ class SegmentHealth:
     def on_written(self, damaged: DamagedRange, left: list[DamagedRange]) -> None:
         """The range has new bytes. `left` are its parts that stay closed to readers."""
         self.version += 1
-        if self.findings is not None:
-            self.findings.is_missing = False
+        self.is_missing = False
         self.damaged_ranges = tuple(sorted(self.ranges_beside(damaged) + left))
 
     def ranges_beside(self, damaged: DamagedRange) -> list[DamagedRange]:
@@ -233,10 +232,9 @@ class SegmentHealth:
 
     def on_truncated(self, position: int) -> None:
         self.damaged_ranges = tuple(each for each in self.damaged_ranges if each.position < position)
-        if self.findings is not None:
-            self.findings.is_missing = False
+        self.is_missing = False
 
     def on_log_truncated(self) -> None:
         """The findings may be outdated. The known ranges stay until the next scan."""
         if self.findings is not None:
-            self.findings = ScanResult(is_missing=self.findings.is_missing)
+            self.findings = ScanResult()

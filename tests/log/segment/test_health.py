@@ -67,6 +67,12 @@ def test_written_range_voids_running_scans():
     assert (health.version, health.damaged_ranges, health.is_missing) == (version + 1, (), False)
 
 
+def test_segment_is_still_missing_after_the_log_start_has_ended_its_repair():
+    health = scanned(damaged_ranges=[RANGE], is_missing=True)
+    health.on_attempt_ended(health.findings, log_start_offset=100)
+    assert (health.findings, health.is_missing) == (None, True)
+
+
 def test_damage_below_the_log_start_ends_the_repair_and_stays_closed():
     health = scanned(damaged_ranges=[RANGE])
     health.on_attempt_ended(health.findings, RANGE.end_offset)
