@@ -98,11 +98,16 @@ class FlushNotes:
         self._last = None
 
 
+def read_flushed_offset(directory: str) -> int:
+    """The offset that `FlushNotes` has stored, or 0. Raises OSError."""
+    flushed = (read_file(f"{directory}/{RECOVERIES_FILE}") or b"")[:FLUSHED_BYTES]
+    return int(flushed) if flushed.isdigit() else 0
+
+
 def note_recovery(directory: str, end_offset: int, latest_epoch: int, *, has_lost_flushed: bool) -> None:
     if not (known := read_recoveries(directory)):
         return
-    flushed = (read_file(f"{directory}/{RECOVERIES_FILE}") or b"")[:FLUSHED_BYTES]
-    has_lost_flushed |= flushed.isdigit() and end_offset < int(flushed)
+    has_lost_flushed |= end_offset < read_flushed_offset(directory)
     if latest_epoch > known[-1].leader_epoch:  # Another program has recovered the log, at an unknown offset.
         _add(directory, known, Kind.LOSS, 0, latest_epoch + 1)
     else:

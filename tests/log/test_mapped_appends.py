@@ -12,6 +12,7 @@ import pytest
 
 import kstore
 from kstore._native.batches.batch import HEADER_SIZE
+from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
 from kstore.errors import BackupError, ConfigError, CorruptRecordError, KafkaStorageError
 from kstore.log import mapped_appends
@@ -153,8 +154,7 @@ def test_kill_at_any_point_of_a_copy_is_no_loss(tmp_path, managers, caplog, rest
         flush_and_checkpoint(manager)
     size = log.segments.active.size
     write_at(tmp_path / FIRST, size, RESTS[rest])
-    with (tmp_path / FIRST).open("rb") as file:
-        assert rest not in ("zeros", "start copied") or used_bytes(file.fileno(), PIECE_BYTES) == size
+    assert rest not in ("zeros", "start copied") or used_bytes(FileRecords(tmp_path / FIRST, writable=False)) == size
     with kstore.Log.open(tmp_path / "topic-0", readonly=True) as reader:
         assert [record.offset for record in reader.read(0)] == [0, 1, 2]
     kill(manager)
@@ -238,7 +238,7 @@ def test_tools_find_no_damage_after_a_kill(tmp_path, managers, capfd, rest):
 def test_dump_finds_no_damage_if_the_writer_passes_the_size_that_it_saw(tmp_path, managers, capfd, monkeypatch):
     log = mapped(create(managers(tmp_path)))
     fill(log, 1)
-    monkeypatch.setattr("kstore.cli.logs.dump.may_end_with_zeros", lambda _: fill(log, 200, value=b"v" * 1000) or True)
+    monkeypatch.setattr("kstore.cli.logs.dump.is_active", lambda _: fill(log, 200, value=b"v" * 1000) or True)
     assert Kstore(capfd)("log", "dump", tmp_path / FIRST).status == 0
 
 

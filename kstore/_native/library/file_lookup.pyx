@@ -8,10 +8,10 @@ Only a table may get a record from a file that was replaced, because it knows th
 """
 
 cimport cython
-from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t
+from libc.stdint cimport INT32_MAX, INT64_MAX, int64_t, uint8_t
 from posix.fcntl cimport O_CLOEXEC, O_RDONLY, open as open_file
 
-from kstore._native.libkstore cimport ks_file_changed_ns
+from kstore._native.libkstore cimport ks_file_changed_ns, ks_file_read
 from kstore._native.library.lookup cimport Place, Search, finder, new_search
 from kstore._native.library.read_ahead cimport block_of
 from kstore._native.storage.file cimport FileHandle
@@ -108,6 +108,15 @@ cdef class OpenFile:
         with nogil:
             return ks_file_changed_ns(self.handle.fd, "")
 
+    cdef bint has_zeros_at(self, int64_t position) noexcept:
+        """True if no batch has been begun there."""
+        cdef int64_t size
+        cdef int64_t start[2]
+        start[0] = start[1] = 0
+        with nogil:
+            size = ks_file_read(self.handle.fd, <uint8_t *>start, sizeof(start), position, True)
+        return size >= 0 and not (start[0] or start[1])
+
 
 cdef class Keeper:
     """Keeps files open in a burst. `is_settled` tells whether the next change of a file will give it another ctime."""
@@ -154,9 +163,11 @@ cdef class FileTimes(Keeper):
 
     # (path, ctime) of each. None if a change of one might not show.
     cdef list times
+    # The position in the last of them at which zeros begin, or -1.
+    cdef int64_t zeros_position
 
     def __cinit__(self, is_settled):
-        self.is_settled, self.times = is_settled, []
+        self.is_settled, self.times, self.zeros_position = is_settled, [], -1
 
     def add(self, str path not None):
         """To be called before the caller reads what depends on the file, and before other threads get this object."""
@@ -165,9 +176,14 @@ cdef class FileTimes(Keeper):
             time_ns = changed_ns(encoded)
             self.times = [*self.times, (encoded, time_ns)] if time_ns and self.is_settled(time_ns) else None
 
+    def add_zeros(self, int64_t position):
+        """The last file ends with zeros. An append that overwrites them may not show in its ctime."""
+        self.zeros_position = position
+
     def are_unchanged(self):
-        cdef OpenFile file
+        cdef OpenFile file = None
         cdef int64_t time_ns
+        cdef bytes path = None
         if self.times is None:
             return False
         self.looks += 1
@@ -181,7 +197,11 @@ cdef class FileTimes(Keeper):
                 file = OpenFile(path, None)
                 if self.note_time(file) and file.kept_ns == time_ns:
                     self.keep(path, file)
-        return True
+        if self.zeros_position < 0:
+            return True
+        if file is None:
+            file = OpenFile(path, None)
+        return file.has_zeros_at(self.zeros_position)
 
 
 @cython.final

@@ -31,19 +31,20 @@ from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.checks.batches import Damage, OldMessage, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, META_PROPERTIES
-from kstore.log.segment.used_bytes import ignore_zeros, may_be_mapped
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, LOCK_FILE, META_PROPERTIES
+from kstore.log.segment.used_bytes import may_end_with_zeros, used_bytes
 from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
 
 
-def may_end_with_zeros(file: LogFile) -> bool:
-    """True for the active segment of a broker that runs or was killed."""
+def is_active(file: LogFile) -> bool:
+    """True for the active segment of a broker or a program that runs or was killed."""
     path = Path(file.path).absolute()
     root = path.parent.parent
-    is_unclean = (root / META_PROPERTIES).exists() and not (root / CLEAN_SHUTDOWN_FILE).exists()
+    is_log_dir = (root / META_PROPERTIES).exists() or (root / LOCK_FILE).exists()
+    is_unclean = is_log_dir and not (root / CLEAN_SHUTDOWN_FILE).exists()
     return is_unclean and path == max(path.parent.glob(f"*{LOG_SUFFIX}"), default=None)
 
 
@@ -112,8 +113,8 @@ class Dump:
             if not options.as_json:
                 yield BATCH_TITLE + "\n"
             start, size = self._start_position(file), records.size_in_bytes
-            if may_be_mapped(size) and may_end_with_zeros(file):
-                ignore_zeros(records, start)
+            if may_end_with_zeros(size) and is_active(file):
+                records.ignore_from(used_bytes(records, start))
             for position, found in walk(records, start):
                 if isinstance(found, RecordBatch):
                     if found.last_offset < options.first_offset:

@@ -11,7 +11,7 @@ from zlib import crc32
 
 from kstore._native.storage.file_records import FileRecords
 from kstore.errors import BackupError
-from kstore.log.segment.used_bytes import late_position, may_be_mapped, used_bytes
+from kstore.log.segment.used_bytes import may_end_with_zeros, used_bytes
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
 
 PATIENCE_S = 30.0
@@ -32,7 +32,7 @@ class Pin(NamedTuple):
 
     path: str
     status: os.stat_result
-    size: int  # without preallocated space
+    size: int  # without the zeros ahead of its end
     tail_crc: int
     # Equal versions mean equal content. Name and mtime would not do, because compaction keeps them.
     version: str
@@ -104,9 +104,9 @@ class Pins(ExitStack):
         file = self.enter_context(FileIO(path))
         status = os.fstat(file.fileno())
         size = status.st_size
-        if is_active:
-            position = late_position(FileRecords(path, writable=False)) if may_be_mapped(size) else 0
-            size = used_bytes(file.fileno(), size, min(position, size))
+        if is_active and may_end_with_zeros(size):
+            # If the name leads to another file by now, `pin` notices that.
+            size = min(size, used_bytes(FileRecords(path, writable=False)))
         tail_crc = _tail_crc(file, size)
         version = f"{status.st_ino} {size} {status.st_ctime_ns} {tail_crc}"
         if version in self._copied_versions or file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:

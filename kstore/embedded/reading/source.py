@@ -79,15 +79,20 @@ class Source(ABC):
         """The age at which records are deleted. -1 without a limit, or if it is unknown."""
         return -1
 
+    @property
+    @abstractmethod
+    def size_in_bytes(self) -> int:
+        """The size of the batches in the log's files."""
+
     def _bytes_from(self, offset: int) -> int:
-        """The size of the files from the batch with this offset on. Raises OffsetOutOfRangeError, OSError."""
+        """The size of the log from the batch with this offset on. Raises OffsetOutOfRangeError, OSError."""
         first = self._fetch(offset, 1)
         if isinstance(first, bytes):
             return 0
         first_name = os.path.basename(first.path)
         with os.scandir(self.path) as entries:
-            files = [each for each in entries if each.name >= first_name and each.name.endswith(LOG_SUFFIX)]
-            return sum(each.stat().st_size for each in files) - first.position
+            files = [each for each in entries if each.name < first_name and each.name.endswith(LOG_SUFFIX)]
+            return max(0, self.size_in_bytes - sum(each.stat().st_size for each in files) - first.position)
 
     def _stable_end(self) -> int:
         """An offset below which `_committed_finder` finds the same records at any later time."""

@@ -31,7 +31,7 @@ from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
 from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
-from kstore.log.segment.used_bytes import may_be_mapped
+from kstore.log.segment.used_bytes import may_end_with_zeros
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_offsets
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
@@ -90,7 +90,11 @@ class LogInFiles(QueueSource, Closable):
 
     @property
     def size_in_bytes(self) -> int:
-        return self._look(lambda names: sum(os.stat(self._paths_of(names, base).log).st_size for base in names.bases))
+        def look(names: Names) -> int:
+            sealed = sum(os.stat(self._paths_of(names, base).log).st_size for base in names.bases[:-1])
+            return sealed + sum(active.size for active in self._segments_from(names, LONG_MAX))
+
+        return self._look(look)
 
     def close(self) -> None:
         """Ends the iterators of `follow`, and the holds of unfinished reads."""
@@ -173,10 +177,12 @@ class LogInFiles(QueueSource, Closable):
         """Adds the other files on which the result depends to `times`. None if a change might not show."""
         names = self._names()
         with suppress(IndexError, FileNotFoundError):
-            times.add(last := self._paths_of(names, names.bases[-1]).log)
-            status = os.stat(last)
-            if is_settled(status.st_ctime_ns) and not may_be_mapped(status.st_size):
-                return self._start(names), names.bases[-1], status.st_ctime_ns, status.st_size
+            times.add((last := self._paths_of(names, names.bases[-1])).log)
+            status = os.stat(last.log)
+            if is_settled(status.st_ctime_ns):
+                if may_end_with_zeros(size := status.st_size):
+                    times.add_zeros(size := OpenSegment(last, is_last=True).size)
+                return self._start(names), names.bases[-1], status.st_ctime_ns, size
         return None
 
     # --- compaction ---

@@ -1,18 +1,20 @@
 """One segment that another process may be writing.
 
-An incomplete batch at the end of the last segment is ignored, and so are the zeros of a preallocated file. Everywhere
+An incomplete batch at the end of the last segment is ignored, and so are the zeros ahead of its end. Everywhere
 else, invalid bytes are damage and raise an error.
 """
 
-from kstore._native.batches.batch import LOG_OVERHEAD, RecordBatch
+from contextlib import suppress
+
+from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import find_record
 from kstore._native.storage.file_records import FileRecords, FileSlice
 from kstore._native.storage.index import TimeIndex
 from kstore.embedded.readonly.positions import Positions
-from kstore.errors import CorruptIndexError, CorruptRecordError
+from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_reader import BatchPosition
-from kstore.log.segment.used_bytes import ignore_zeros, may_be_mapped
+from kstore.log.segment.used_bytes import TORN_BYTES, End, extend, find_end, may_end_with_zeros
 from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 from kstore.model import LONG_MAX
 
@@ -27,6 +29,8 @@ class SegmentPaths:
             for kind in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX)
         )
         self.positions = Positions(self.log, offset_index, base_offset)
+        # The end that was last found before zeros, and the header of the batch before it, which shows a truncation.
+        self.known_end: tuple[End, bytes] | None = None
 
 
 class OpenSegment:
@@ -36,9 +40,38 @@ class OpenSegment:
         self._paths = paths
         self.base_offset = paths.base_offset
         self._is_last = is_last
+        # False once it is known that the remaining bytes are batches or damage.
+        self._may_end_at_zeros = is_last
         self._records = FileRecords(paths.log, writable=False)
-        if is_last and may_be_mapped(self._records.size_in_bytes):
-            ignore_zeros(self._records, self._position(LONG_MAX))
+        if is_last and may_end_with_zeros(self._records.size_in_bytes):
+            self._ignore_zeros()
+
+    @property
+    def size(self) -> int:
+        return self._records.size_in_bytes
+
+    def _ignore_zeros(self) -> None:
+        records, known = self._records, self._paths.known_end
+        end = None
+        if known is not None and known[0].position <= self.size and self._last_header(known[0]) == known[1]:
+            end = extend(records, known[0])
+        if end is None or any(records.read(end.position, HEADER_SIZE)):
+            end = find_end(records, self._position_before_torn_appends() if end is None else end.last_position)
+        if not end.is_damaged and (known is None or end is not known[0]):
+            self._paths.known_end = end, self._last_header(end)
+        self._may_end_at_zeros = False
+        records.ignore_from(end.position)
+
+    def _last_header(self, end: End) -> bytes:
+        return self._records.read(end.last_position, HEADER_SIZE)
+
+    def _position_before_torn_appends(self) -> int:
+        """An index entry near the end may point to a torn batch, or to one behind a missing sector."""
+        position, offset = self._position(LONG_MAX), self.base_offset
+        with suppress(CorruptRecordError, UnsupportedForMessageFormatError, StopIteration):
+            offset = max(offset, next(self._records.batch_headers(position)).base_offset)
+        earlier = (self._position(offset - 2**power) for power in range((offset - self.base_offset).bit_length()))
+        return next((each for each in earlier if each <= self.size - TORN_BYTES), 0)
 
     def find_record(self, offset: int) -> Record | None:
         return find_record(self._records, self._position(offset), offset)
@@ -102,7 +135,8 @@ class OpenSegment:
 
     def _raise_if_damaged(self, error: CorruptRecordError) -> None:
         """Raises `error`, except for zeros at the end of the last segment, where nothing was written yet."""
-        if not self._is_last or error.position is None or any(self._records.read(error.position, LOG_OVERHEAD)):
+        position = error.position
+        if not self._may_end_at_zeros or position is None or any(self._records.read(position, LOG_OVERHEAD)):
             raise error
 
     def _whole(self, position: int, end: int) -> int:

@@ -29,7 +29,7 @@ CRC = struct.Struct(">I")
 
 
 ZEROS = "zeros to the end of the file"
-UNFINISHED_COPY = "an unfinished mapped append"
+UNFINISHED_APPEND = "an unfinished append"
 
 
 class Readable(Protocol):
@@ -111,7 +111,7 @@ def read_at(records: Readable, position: int) -> RecordBatch | OldMessage | str:
     offset, length, _, magic = HEAD.unpack(head)
     size = length + LOG_OVERHEAD
     if length >> 24 == UNFINISHED and records.size_in_bytes % PIECE_BYTES == 0:
-        return UNFINISHED_COPY
+        return UNFINISHED_APPEND
     if magic in (0, 1) and size >= SMALLEST_MESSAGE:
         if size > remaining:
             return f"the file ends {count_bytes(remaining)} into a message of {count_bytes(size)}"

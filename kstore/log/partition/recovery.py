@@ -19,10 +19,12 @@ from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.producers.producer_replay import load_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
+from kstore.log.recoveries import read_flushed_offset
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
 from kstore.log.segment.gap_verdict import may_be_compacted
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
+from kstore.log.segment.torn_writes import is_torn_append
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import DELETED_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
@@ -222,18 +224,24 @@ class Recovery:
             self.doubtful_gaps += (last_gap,)  # No later batch shows whether the offset of the last one is right.
         if removed:
             count, last_offset = _count_batches_after(segment, position)
+            is_torn = truncate and self._is_unflushed_and_torn(segment, position, next_offset)
+            reason = error or checked.error or "not a record batch"
+            if is_torn:
+                reason = "a crash has left an unflushed append incomplete"
+            elif count:
+                reason = f"{reason}; {count} batches up to offset {last_offset} follow the damage"
             logger.log(
-                logging.ERROR if count else logging.WARNING,
-                "%s: segment %d ends at position %d of %d: %s%s",
+                logging.ERROR if count and not is_torn else logging.WARNING,
+                "%s: segment %d ends at position %d of %d: %s",
                 self.topic_partition,
                 segment.base_offset,
                 position,
                 segment.size,
-                error or checked.error or "not a record batch",
-                f"; {count} batches up to offset {last_offset} follow the damage" if count else "",
+                reason,
             )
             if truncate:
-                was_durable = self._was_durable(segment, position, next_offset, has_wrong_offsets=error is not None)
+                has_wrong_offsets = error is not None and not is_torn
+                was_durable = self._was_durable(segment, position, next_offset, has_wrong_offsets=has_wrong_offsets)
                 if was_durable:
                     keep_damaged_end(self.directory, segment, position)
                 if was_durable or count or not segment.holds_torn_write(position):
@@ -257,10 +265,19 @@ class Recovery:
             return None
 
     def _has_only_spare_zeros(self, segment: Segment, position: int, next_offset: int) -> bool:
-        """True if zeros follow the last batch, and no record is known to belong there (rule mapped-append)."""
+        """True if zeros follow the last batch, and no record is known to belong there (rule zeros-ahead)."""
         following = self.segments.higher(segment.base_offset)
         is_complete = next_offset >= self.recovery_point if following is None else next_offset == following.base_offset
         return is_complete and segment.holds_only_zeros(position)
+
+    def _is_unflushed_and_torn(self, segment: Segment, position: int, next_offset: int) -> bool:
+        """True if the crash explains why the batch at `position` is invalid, even if valid ones follow it."""
+        return (
+            not self.clean_shutdown
+            and next_offset >= self.recovery_point
+            and is_torn_append(segment.records, position)
+            and next_offset >= read_flushed_offset(self.directory.path)
+        )
 
     def _fits_neighbours(self, segment: Segment, batch: Header, next_offset: int) -> bool:
         """False if damage explains a base offset that is too large for its segment."""

@@ -1,61 +1,95 @@
-"""Finds the end of the batches in the active segment of another process, if zeros follow them.
+"""Finds the end of the batches in the active segment of another process, if zeros follow them (rule zeros-ahead).
 
-They come from Kafka's preallocation or from mapped appends. The bytes before that end do not change any more.
+The zeros come from frequent flushes, from mapped appends, or from Kafka's preallocation. The bytes before that end do
+not change any more. An append that is under way, or that a crash has torn, lies behind the end. Damage lies before
+it, so that the reader finds it.
 """
 
 import errno
 import os
+from contextlib import suppress
+from typing import NamedTuple
 
-from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
+from kstore._native.batches.batch import HEADER_SIZE
 from kstore._native.library.lookup import sparse_positions
 from kstore._native.storage.file_records import FileRecords
-from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
+from kstore._native.storage.mapped_tail import PIECE_BYTES
+from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
+from kstore.log.segment.torn_writes import claimed_end, is_torn_append, stored_flushed_offset
+from kstore.log.storage.directory import offset_of
 
 ZEROS = bytes(16 * 1024)
-# Its position in the header of a batch.
-LENGTH = slice(8, 12)
 SMALLEST_PAGE_BYTES = 4096
+# A writer adds zeros only shortly after a flush, so the unflushed appends over zeros lie in this end of its file.
+TORN_BYTES = 2 * PIECE_BYTES
 
 
-def may_be_mapped(size: int) -> bool:
-    """True if a file of this size may get records while its size and its times stay."""
+class End(NamedTuple):
+    """The end of a series of valid batches, the position of the last of them, and the offset after it."""
+
+    position: int
+    last_position: int
+    next_offset: int
+    # True if damage follows the valid batches. `position` then lies behind the damage.
+    is_damaged: bool = False
+
+
+def may_end_with_zeros(size: int) -> bool:
+    """True if a file of this size may get records while its size stays."""
     return size > 0 and size % SMALLEST_PAGE_BYTES == 0
 
 
-def ignore_zeros(records: FileRecords, position: int = 0) -> None:
-    """Lets a read-only active segment end with its batches, one of which begins at `position`. Raises OSError."""
-    if may_be_mapped(records.size_in_bytes):
-        records.ignore_from(used_bytes(records.fileno(), records.size_in_bytes, late_position(records, position)))
+def used_bytes(records: FileRecords, position: int = 0) -> int:
+    """The size of an active segment without the zeros. A batch begins at `position`. Raises OSError."""
+    size = records.size_in_bytes
+    return find_end(records, position).position if may_end_with_zeros(size) else size
 
 
-def late_position(records: FileRecords, position: int = 0) -> int:
-    """The position of a batch near the end, which saves `used_bytes` most of its way."""
-    return max((found for _, found in sparse_positions(records, position, PIECE_BYTES)), default=position)
-
-
-def used_bytes(descriptor: int, size: int, position: int = 0) -> int:
-    """The size without the zeros, and without an unfinished append before them. Raises OSError."""
-    if size < HEADER_SIZE or any(os.pread(descriptor, LOG_OVERHEAD, size - LOG_OVERHEAD)):
-        return size
-    written, start, end = _start_of_zeros(descriptor, size), position, position
-    while end < written:  # The last batch may end with zeros of its own.
-        length = _length_at(descriptor, end)
-        if length >> 24 == UNFINISHED:
-            # A damaged length would hide the batches after it.
-            is_last = written <= end + LOG_OVERHEAD + length % (1 << 24)
-            return end if is_last or _length_at(descriptor, end) != length else size
-        start, end = end, end + LOG_OVERHEAD + length
-        if not start + HEADER_SIZE <= end <= size:
-            return size
-    # Kafka may still be writing its last batch. A mapped append is complete, so the caller has to see its damage.
-    is_mapped = size % PIECE_BYTES == 0 and size - end < PIECE_BYTES + HEADER_SIZE
-    if is_mapped or end in (position, size) or RecordBatch(os.pread(descriptor, end - start, start)).is_crc_valid():
+def find_end(records: FileRecords, position: int) -> End:
+    """The end of the batches from `position` on. Raises OSError."""
+    size = records.size_in_bytes
+    # The last of these batches may be incomplete, and only a valid one before it shows which offset belongs there.
+    later = sparse_positions(records, position, PIECE_BYTES)[:-1]
+    position = max((found for _, found in later if found <= size - TORN_BYTES), default=position)
+    end = extend(records, End(position, position, offset_of(os.path.basename(records.path))))
+    written = _start_of_zeros(records.fileno(), size)
+    if written <= end.position:
         return end
-    return written
+    is_torn = is_torn_append(records, end.position) or _may_be_kafkas_last_write(records, end.position, written)
+    is_unflushed = is_torn and end.next_offset >= stored_flushed_offset(os.path.dirname(records.path))
+    # The writer may have completed the batch since it was read, and even flushed it.
+    again = extend(records, end)
+    if is_unflushed or again != end:
+        return again
+    return end._replace(position=_end_of_damage(records, end.position, written), is_damaged=True)
 
 
-def _length_at(descriptor: int, position: int) -> int:
-    return int.from_bytes(os.pread(descriptor, LOG_OVERHEAD, position)[LENGTH])
+def extend(records: FileRecords, end: End) -> End:
+    """Moves an end past the valid batches that follow it. Raises OSError."""
+    if not any(records.read(end.position, HEADER_SIZE)):
+        return end
+    last, next_offset = None, end.next_offset
+    with suppress(UnsupportedForMessageFormatError):  # A missing sector may have had the magic byte.
+        for header in records.check(end.position, chunk_size=len(ZEROS)):
+            if header.base_offset < next_offset:  # The CRC does not cover the base offset.
+                break
+            last, next_offset = header, header.next_offset
+    return end if last is None else End(last.position + last.size_in_bytes, last.position, next_offset)
+
+
+def _end_of_damage(records: FileRecords, position: int, written: int) -> int:
+    """The end of the last batch if the lengths lead to the zeros, and otherwise the size of the file."""
+    with suppress(CorruptRecordError, UnsupportedForMessageFormatError):
+        for header in records.batch_headers(position):
+            position = header.position + header.size_in_bytes
+    return position if position >= written else records.size_in_bytes
+
+
+def _may_be_kafkas_last_write(records: FileRecords, position: int, written: int) -> bool:
+    """Kafka does not mark an append as unfinished, so a reader may see any part of it."""
+    size, end = records.size_in_bytes, claimed_end(records, position)
+    is_kstores = size % PIECE_BYTES == 0 and size - end < PIECE_BYTES + HEADER_SIZE
+    return written <= end < size and not is_kstores
 
 
 def _start_of_zeros(descriptor: int, size: int) -> int:

@@ -19,10 +19,10 @@ from kstore.cli.logs.files import LogFile
 from kstore.cli.terminal.output import count_text, timestamp_text
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
-from kstore.log.checks.batches import UNFINISHED_COPY, ZEROS, Damage, Found, OldMessage, count_bytes, walk
+from kstore.log.checks.batches import UNFINISHED_APPEND, ZEROS, Damage, Found, OldMessage, count_bytes, is_zero, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.segment.gap_verdict import may_be_compacted
-from kstore.log.segment.used_bytes import ignore_zeros
+from kstore.log.segment.used_bytes import used_bytes
 from kstore.model import LONG_MAX
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
@@ -146,9 +146,10 @@ class SegmentCheck:
             records = FileRecords(self.file.path, writable=False)
             size = records.size_in_bytes
             torn: tuple[int, Damage] | None = None
+            spare: Damage | None = None
             try:
-                if self.is_last and self.log.situation.is_live:
-                    ignore_zeros(records, position)
+                if self.is_last and not self.log.situation.is_clean:
+                    spare = self._ignore_zeros(records, position)
                 for at, found in walk(records, position):
                     if isinstance(found, Damage) and found.is_tail and self.is_last and self.log.situation.is_live:
                         torn = at, found
@@ -157,6 +158,8 @@ class SegmentCheck:
             finally:
                 records.close()
             if torn is None:
+                if spare is not None and not self.log.situation.is_live:
+                    yield size - spare.size, spare
                 return
             position = torn[0]
             if os.stat(self.file.path).st_size == size:
@@ -165,6 +168,13 @@ class SegmentCheck:
                     return
                 time.sleep(SETTLE_STEP)
                 waited += SETTLE_STEP
+
+    def _ignore_zeros(self, records: FileRecords, position: int) -> Damage | None:
+        """Lets the last segment end before its zeros and its torn appends, and returns these."""
+        size, end = records.size_in_bytes, used_bytes(records, position)
+        spare = Damage(size - end, ZEROS if is_zero(records, end) else UNFINISHED_APPEND, True)
+        records.ignore_from(end)
+        return spare if end < size else None
 
     # --- batches, damage and old messages ---
 
@@ -236,9 +246,9 @@ class SegmentCheck:
             self.findings.damaged(self.label, "records", f"the batch at offset {batch.base_offset}: {error}", position)
 
     def _is_spare(self, damage: Damage) -> bool:
-        """True for an end of the segment in which no record belongs (rule mapped-append)."""
+        """True for an end of the segment in which no record belongs (rule zeros-ahead)."""
         if self.is_last:
-            return damage.reason in (ZEROS, UNFINISHED_COPY)
+            return damage.reason in (ZEROS, UNFINISHED_APPEND)
         return damage.reason == ZEROS and self.end_offset == self.next_base_offset
 
     def _damage(self, position: int, damage: Damage) -> None:
