@@ -14,6 +14,78 @@
 #include "ks_batch.h"
 #include "ks_file.h"
 
+/* Readers would take fewer zeros than a header for the start of a batch. */
+static int64_t wanted_end_of(size_t size, int64_t position) {
+    return position + (int64_t)size + KS_BATCH_HEADER_SIZE;
+}
+
+/* Extends a file that ends at `end` to at least `wanted_end`. Returns its new size, or -errno. */
+static int64_t add_zeros(int fd, int64_t end, int64_t wanted_end) {
+    static uint8_t zeros[KS_TAIL_PIECE];
+    while (end < wanted_end) {
+        int64_t written = ks_file_append(fd, zeros, (size_t)(KS_TAIL_PIECE - end % KS_TAIL_PIECE), end);
+        if (written < 0)
+            return written;
+        end += written;
+    }
+    return end;
+}
+
+/* Removes the zeros after `failure`, or with KS_OK. The batches may fit where the zeros did not. Zeros that
+ * cannot be removed fail the directory. */
+static int64_t append_without_zeros(int fd, int64_t failure, const uint8_t *data, size_t size,
+                                    int64_t position) {
+    if (ks_file_truncate(fd, position) != KS_OK)
+        return -EIO;
+    bool is_shortage = failure == -ENOSPC || failure == -EDQUOT || failure == -EFBIG || failure == -ENOMEM;
+    return failure == KS_OK || is_shortage ? ks_file_append(fd, data, size, position) : failure;
+}
+
+/* --- with pwrite --- */
+
+/* A read may overlap a write, and a kill may end a write half-way. So the first write begins with the
+ * unfinished length, and the last one ends with the right length. Readers then find the same states as in
+ * `copy_batches`. */
+static int64_t overwrite_zeros(int fd, const uint8_t *data, size_t size, int64_t position) {
+    uint8_t start[8192];
+    size_t copied = size < sizeof start ? size : sizeof start;
+    memcpy(start, data, copied);
+    start[KS_BATCH_LENGTH] = KS_TAIL_UNFINISHED;
+    int64_t status =
+        ks_file_append(fd, start + KS_BATCH_LENGTH, copied - KS_BATCH_LENGTH, position + KS_BATCH_LENGTH);
+    if (status >= 0)
+        status = ks_file_append(fd, data + copied, size - copied, position + (int64_t)copied);
+    if (status >= 0)
+        status = ks_file_append(fd, data, KS_BATCH_LENGTH + 1, position);
+    return status < 0 ? status : (int64_t)size;
+}
+
+bool ks_tail_needs_zeros(int64_t zeros_end, size_t size, int64_t position) {
+    return wanted_end_of(size, position) > zeros_end;
+}
+
+int64_t ks_tail_write(int fd, int64_t *zeros_end, bool may_grow, const uint8_t *data, size_t size,
+                      int64_t position) {
+    int64_t end = *zeros_end, wanted_end = wanted_end_of(size, position);
+    if (size < KS_BATCH_HEADER_SIZE)
+        return -EINVAL;
+    *zeros_end = 0;
+    if (wanted_end > end) {
+        /* Kafka refuses a segment of 2 GiB. */
+        if (!may_grow || wanted_end > INT32_MAX - KS_TAIL_PIECE)
+            return end ? append_without_zeros(fd, KS_OK, data, size, position)
+                       : ks_file_append(fd, data, size, position);
+        end = add_zeros(fd, end ? end : position, wanted_end);
+    }
+    int64_t status = end < 0 ? end : overwrite_zeros(fd, data, size, position);
+    if (status < 0)
+        return append_without_zeros(fd, status, data, size, position);
+    *zeros_end = end;
+    return status;
+}
+
+/* --- with a mapping --- */
+
 /* The place at which this thread goes on after a fault. NULL outside of a copy. */
 static _Thread_local sigjmp_buf *volatile after_fault;
 static struct sigaction previous_action;
@@ -49,16 +121,12 @@ void ks_tail_unmap(ks_tail *tail) {
  * mappings, so that a hung disk would stop the watchdog too.
  */
 static int64_t move_window(ks_tail *tail, int fd, int64_t position, int64_t wanted_end) {
-    static uint8_t zeros[KS_TAIL_PIECE];
     int64_t start = position - position % sysconf(_SC_PAGESIZE);
     int64_t end = tail->end > position ? tail->end : position;
     ks_tail_unmap(tail);
-    while (end < wanted_end) {
-        int64_t written = ks_file_append(fd, zeros, (size_t)(KS_TAIL_PIECE - end % KS_TAIL_PIECE), end);
-        if (written < 0)
-            return written;
-        end += written;
-    }
+    end = add_zeros(fd, end, wanted_end);
+    if (end < 0)
+        return end;
     void *window = mmap(NULL, (size_t)(end - start), PROT_READ | PROT_WRITE, MAP_SHARED, fd, start);
     if (window == MAP_FAILED)
         return -errno;
@@ -90,16 +158,11 @@ static int64_t copy_guarded(uint8_t *to, const uint8_t *data, size_t size) {
 }
 
 int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position) {
-    /* Readers would take fewer zeros than a header for the start of a batch. */
-    int64_t end = position + (int64_t)size + KS_BATCH_HEADER_SIZE;
+    int64_t end = wanted_end_of(size, position);
     if (size < KS_BATCH_HEADER_SIZE || position < tail->start)
         return -EINVAL;
     int64_t status = end > tail->end ? move_window(tail, fd, position, end) : KS_OK;
     if (KS_LIKELY(status == KS_OK))
         return copy_guarded(tail->window + (position - tail->start), data, size);
-    /* The batches may fit where the zeros did not. Zeros that cannot be removed fail the directory. */
-    if (ks_file_truncate(fd, position) != KS_OK)
-        return -EIO;
-    bool is_shortage = status == -ENOSPC || status == -EDQUOT || status == -EFBIG || status == -ENOMEM;
-    return is_shortage ? ks_file_append(fd, data, size, position) : status;
+    return append_without_zeros(fd, status, data, size, position);
 }

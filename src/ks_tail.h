@@ -1,10 +1,13 @@
-/* Appends to a segment by a copy into a mapping of its end (rule mapped-append).
+/* Appends to a segment that overwrite zeros at its end (rule zeros-ahead), either with pwrite or by a copy
+ * into a mapping (rule mapped-append).
  *
- * The file grows by zeros, to a multiple of KS_TAIL_PIECE. This is the only part of the core with state: the
- * handler of SIGBUS. So only one Cython module may call it.
+ * The file grows by zeros, to a multiple of KS_TAIL_PIECE. The mapping is the only part of the core with
+ * state: the handler of SIGBUS. So only one Cython module may call its functions.
  */
 #ifndef KS_TAIL_H
 #define KS_TAIL_H
+
+#include <stdbool.h>
 
 #include "ks_base.h"
 
@@ -14,7 +17,16 @@ enum {
     KS_TAIL_UNFINISHED = 0x7e
 };
 
-/* All zero at first. */
+/* True if a file whose zeros end at `zeros_end` needs more of them for an append. */
+bool ks_tail_needs_zeros(int64_t zeros_end, size_t size, int64_t position);
+
+/* As ks_file_append, for whole batches. `*zeros_end` is the size of a file that ends with zeros, and
+ * otherwise 0. If the batches do not fit into the zeros, it adds some with `may_grow`. Without that, or
+ * without space for them, it removes the remaining ones and appends as usual. */
+int64_t ks_tail_write(int fd, int64_t *zeros_end, bool may_grow, const uint8_t *data, size_t size,
+                      int64_t position);
+
+/* A mapping. All zero at first. */
 typedef struct {
     uint8_t *window; /* the bytes of the file from `start` to `end`, or NULL */
     int64_t start;

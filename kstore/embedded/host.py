@@ -163,6 +163,8 @@ class LocalHost(HostCore, Tending):
         self._is_finishing = False
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
+        for log_dir in logs.dirs:
+            log_dir.is_of_library = True
         Tending.__init__(self, name, logs, clock)
         if logs.has_cleaner:
             import_cleaner()

@@ -1,9 +1,16 @@
 """Helpers for the tests of the library."""
 
+import json
+import os
+import tempfile
 import time
+from collections.abc import Callable
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import kstore
+from kstore._native.storage.zeros_ahead import set_min_small_flushes
 
 NOW = 1_700_000_000_000
 
@@ -12,10 +19,38 @@ def open_log(path, **options) -> kstore.Log:
     return kstore.Log.open(path, clock=kstore.ManualClock(NOW), background=False, **options)
 
 
+def quick_directory() -> tempfile.TemporaryDirectory[str]:
+    """For tests with thousands of fsyncs. It is in memory, unless KSTORE_DISK names a directory for it."""
+    memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+    return tempfile.TemporaryDirectory(prefix="kstore-test-", dir=os.environ.get("KSTORE_DISK") or memory)
+
+
+@contextmanager
+def zeros_at_once():
+    """Segments get zeros ahead of their end without a series of flushes."""
+    usual = set_min_small_flushes(0)
+    try:
+        yield
+    finally:
+        set_min_small_flushes(usual)
+
+
 def fill(log, count: int, prefix: str = "value") -> None:
     """Appends single records that name their offset."""
     for offset in range(log.end_offset, log.end_offset + count):
         log.append(f"{prefix} {offset}")
+
+
+def fill_flushed(log, count: int = 12) -> None:
+    """As `fill`, with a flush after each record. By default these are enough to give the segment zeros."""
+    for _ in range(count):
+        fill(log, 1)
+        log.flush()
+
+
+def zeros_of(log) -> int:
+    """The number of bytes that the files of a log have besides its batches."""
+    return sum(file.stat().st_size for file in Path(log.path).glob("*.log")) - log.size_in_bytes
 
 
 def wait_for(condition) -> None:
@@ -23,6 +58,24 @@ def wait_for(condition) -> None:
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.005)
+
+
+def in_a_child(do: Callable[[], dict[str, Any]]) -> dict[str, Any]:
+    """Returns the result of `do` in a forked process, or the signal that ended it."""
+    reader, writer = os.pipe()
+    child = os.fork()
+    if child == 0:
+        try:
+            os.close(reader)
+            with os.fdopen(writer, "w") as pipe:
+                json.dump(do(), pipe)
+        finally:
+            os._exit(0)
+    os.close(writer)
+    with os.fdopen(reader) as pipe:
+        text = pipe.read()
+    _, status = os.waitpid(child, 0)
+    return json.loads(text) if text else {"died": status}
 
 
 def offsets(records) -> list[int]:

@@ -1,5 +1,7 @@
 """Apache Kafka serves a directory that the library wrote, and the library opens one that Kafka wrote."""
 
+import os
+import shutil
 import time
 from pathlib import Path
 
@@ -7,8 +9,10 @@ import pyarrow
 import pytest
 
 import kstore
+from kstore._native.storage.mapped_tail import UNFINISHED
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
 from kstore.log.file_table import TRUNCATION_MARK
+from tests.embedded.logs import fill_flushed, first_segment, zeros_of
 from tests.fix_broker import Client, batch, records_in
 from tests.fix_kafka import StartKafka
 from tests.judge.home import KAFKA_4
@@ -63,6 +67,22 @@ def test_kafka_and_a_store_continue_each_others_logs(version: str, tmp_path: Pat
         assert [record.value for record in log.cursor("mailer")] == [b"from kafka"]
         assert log.append(b"and on") == 102
         assert store._host.replicas.get("orders", 0).log.config.max_message_bytes == 123_456
+
+
+@VERSIONS
+def test_kafka_serves_a_killed_store_with_zeros(version: str, tmp_path: Path, start_kafka: StartKafka) -> None:
+    with kstore.LogStore.open(tmp_path / "data", clock=kstore.ManualClock(time.time_ns() // 10**6)) as store:
+        store.create("orders", partitions=2)
+        logs = store.log("orders", 0), store.log("orders", 1)
+        for log in logs:
+            fill_flushed(log)
+            assert zeros_of(log) > 0
+        with first_segment(logs[1]).open("r+b") as file:  # The kill has interrupted an append here.
+            os.pwrite(file.fileno(), bytes([UNFINISHED, 0, 0, 70, 0, 0, 0, 0, 2]), logs[1].size_in_bytes + 8)
+        expected = [appended(log) for log in logs]
+        killed = shutil.copytree(tmp_path / "data", tmp_path / "killed")
+    with Client(start_kafka(version, killed).port) as client:
+        assert [served(client, "orders", partition) for partition in range(2)] == expected
 
 
 @VERSIONS

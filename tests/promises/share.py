@@ -1,6 +1,7 @@
-"""`make roll-test FROM=CHECKOUT`: processes of release 0.3.0 and of this code share a log and a queue."""
+"""`make roll-test FROM=CHECKOUT`: processes of an earlier release and of this code share a log and a queue."""
 
 import os
+import shutil
 import subprocess
 import sys
 from contextlib import ExitStack, contextmanager
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from tests.embedded.logs import wait_for
+from tests.embedded.logs import fill_flushed, open_log, wait_for, zeros_of
 
 OPEN = """
 import sys, kstore
@@ -28,13 +29,24 @@ if name := sys.stdin.readline().strip():
             print(job.value.decode())
 log.close()
 """
+# Appends as many records as each line of its input says, and prints whether it reads the whole log then.
+APPEND = """
+import sys, kstore
+assert kstore.__file__.startswith(sys.argv[1]), kstore.__file__
+with kstore.Log.open(sys.argv[2], shared=sys.argv[3] == "shared", segment_bytes=20_000) as log:
+    print("joined", flush=True)
+    for line in sys.stdin:
+        for _ in range(int(line)):
+            log.append(f"value {log.end_offset}")
+        print([each.value for each in log] == [b"value %d" % each for each in range(log.end_offset)], flush=True)
+"""
 NEW = Path(kstore.__file__).parents[1]
 
 
 @contextmanager
-def member(checkout, path, flush_ms=1000):
+def member(checkout, path, argument=1000, program=OPEN):
     environment = os.environ | {"PYTHONPATH": str(checkout), "PYTHONSAFEPATH": "1"}
-    command = [sys.executable, "-c", OPEN, str(checkout), path, str(flush_ms)]
+    command = [sys.executable, "-c", program, str(checkout), path, str(argument)]
     with subprocess.Popen(
         command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as process:
@@ -49,8 +61,8 @@ def answer_of(checkout, path, flush_ms):
 
 
 @pytest.fixture(params=["old first", "new first"])
-def checkouts(request):
-    return [Path(os.environ["FROM"]).resolve(), NEW][:: 1 if request.param == "old first" else -1]
+def checkouts(request, old):
+    return [old, NEW][:: 1 if request.param == "old first" else -1]
 
 
 def test_each_job_is_done_once(tmp_path, checkouts):
@@ -63,21 +75,74 @@ def test_each_job_is_done_once(tmp_path, checkouts):
     assert kstore.Log.open(tmp_path, readonly=True).start_offset == len(done)
 
 
-def test_other_options_are_refused(tmp_path, checkouts):
+@pytest.fixture
+def old():
+    return Path(os.environ["FROM"]).resolve()
+
+
+def answer_to_other_options(old):
+    """Releases after 0.3.0 share a log whatever their options are."""
+    return "refused" if '"0.3.' in (old / "kstore/_version.py").read_text() else "joined"
+
+
+def test_other_options_are_refused_only_by_release_0_3(tmp_path, checkouts, old):
     with member(checkouts[0], tmp_path):
-        assert answer_of(checkouts[1], tmp_path, 5) == "refused"
+        assert answer_of(checkouts[1], tmp_path, 5) == answer_to_other_options(old)
 
 
-def test_old_release_joins_only_when_all_members_have_its_options(tmp_path):
-    old = Path(os.environ["FROM"]).resolve()
+def test_old_release_joins_when_all_members_have_its_options(tmp_path, old):
     with ExitStack() as first:
         first.enter_context(member(NEW, tmp_path, 1))
         with member(NEW, tmp_path, 2) as second:
-            assert [second.answer, answer_of(old, tmp_path, 1), answer_of(old, tmp_path, 2)] == [
-                "joined",
-                "refused",
-                "refused",
-            ]
+            assert second.answer == "joined"
+            assert answer_of(old, tmp_path, 1) == answer_of(old, tmp_path, 2) == answer_to_other_options(old)
             first.close()
             wait_for(lambda: answer_of(old, tmp_path, 2) == "joined")
-            assert answer_of(old, tmp_path, 1) == "refused"
+            assert answer_of(old, tmp_path, 1) == answer_to_other_options(old)
+
+
+# --- zeros ahead of the end ---
+
+
+def appends_and_reads(process, count):
+    print(count, file=process.stdin, flush=True)
+    return process.stdout.readline() == "True\n"
+
+
+def test_reload_from_the_old_release_adds_zeros_when_its_last_process_has_left(tmp_path, old):
+    with ExitStack() as running:
+        process = running.enter_context(member(old, tmp_path, "shared", APPEND))
+        with open_log(tmp_path, shared=True, segment_bytes=20_000) as log:
+            fill_flushed(log, 50)
+            assert zeros_of(log) == 0
+            assert appends_and_reads(process, 300)
+            running.close()
+            fill_flushed(log)
+            assert (zeros_of(log) > 0, len(list(log))) == (True, 362)
+
+
+@pytest.mark.parametrize("count", [0, 1, 300], ids=["reads", "appends", "rolls"])
+def test_old_release_joins_a_log_with_zeros_and_closes_it(tmp_path, old, count):
+    with ExitStack() as running:
+        log = running.enter_context(open_log(tmp_path, shared=True, segment_bytes=20_000))
+        fill_flushed(log)
+        assert zeros_of(log) > 0
+        with member(old, tmp_path, "shared", APPEND) as process:
+            for _ in range(2):
+                assert appends_and_reads(process, count)
+                fill_flushed(log)
+            size = log.size_in_bytes
+            running.close()
+    assert sum(file.stat().st_size for file in tmp_path.glob("*/*.log")) == size
+    assert len(list(kstore.Log.open(tmp_path, readonly=True))) == 36 + 2 * count
+
+
+@pytest.mark.parametrize("kind", ["single", "shared"])
+def test_old_release_opens_a_killed_log_with_zeros(tmp_path, old, kind):
+    with open_log(tmp_path / "running", shared=kind == "shared", segment_bytes=20_000) as log:
+        fill_flushed(log, 300)
+        assert zeros_of(log) > 0
+        killed = shutil.copytree(tmp_path / "running", tmp_path / "killed")
+    with member(old, killed, kind, APPEND) as process:
+        assert appends_and_reads(process, 1)
+    assert kstore.Log.open(killed, readonly=True).end_offset == 301

@@ -5,6 +5,7 @@ from typing import NoReturn, TypeVar, TypeVarTuple
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.shared_page import SharedPage
+from kstore._native.log.segment import SegmentCore
 from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileRecords
 
@@ -22,6 +23,7 @@ class AppenderCore(Monitor):
         builder: BatchBuilder | None = None,
         wait: bool = True,
     ) -> int: ...
+    def _write(self, segment: SegmentCore, batch: RecordBatch) -> None: ...
     def run_exclusive(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
 
     # The steps that `SharedHost` in `embedded/shared/host.py` adds:

@@ -12,14 +12,13 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
 from kstore._native.library.encoder cimport check_built
-from kstore._native.library.shared_page cimport FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, End, SharedPage
+from kstore._native.library.shared_page cimport CHANGING, FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, End, SharedPage
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_LAST_OFFSET_DELTA,
     KS_BATCH_MAX_TIMESTAMP,
     ks_batch_last_offset,
     ks_batch_stamp,
-    ks_file_append,
     ks_load32,
     ks_load64,
 )
@@ -31,6 +30,7 @@ from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_lock cimport lock_file, unlock_file
 from kstore._native.storage.file_records cimport FileRecords
+from kstore._native.storage.zeros_ahead cimport ZerosAhead
 
 from kstore._native.monitor import notice_fork
 from kstore.errors import DiskWaitError
@@ -44,30 +44,41 @@ def set_size(FileRecords records not None, int64_t size):
     records.size_in_bytes = size
 
 
+cdef int64_t write_and_publish(SharedPage page, ZerosAhead zeros, int fd, RecordBatch batch) noexcept nogil:
+    """Appends a stamped batch to a settled log. Returns the bytes written, or -errno. The lock is held."""
+    cdef End end = page.read_end()
+    zeros.end = page.fields.state
+    page.set_state(CHANGING)
+    cdef int64_t written = zeros.append(fd, batch.data, batch.size_in_bytes, end.size)
+    if written > 0:
+        page.write_end(End(end.base_offset, end.size + written, ks_batch_last_offset(batch.data) + 1), zeros.end)
+    return written
+
+
 cdef int64_t write_at_end(
-    SharedPage page, SegmentCore segment, int fd, RecordBatch batch, int64_t expected_offset
+    SharedPage page, SegmentCore segment, ZerosAhead zeros, int fd, RecordBatch batch, int64_t expected_offset
 ) noexcept nogil:
     """The bytes written, -errno, or 0 if a rare step has to come first. The lock is held."""
     cdef End end = page.read_end()
     cdef int64_t last_offset = end.offset + ks_load32(batch.data + KS_BATCH_LAST_OFFSET_DELTA)
-    if page.fields.is_changing or page.fields.marks[<int>HAS_FAILED] or end.base_offset != segment.base_offset:
+    if page.fields.state == CHANGING or page.fields.marks[<int>HAS_FAILED] or end.base_offset != segment.base_offset:
         return 0
     # Other processes may have used up the room that `fits` has seen.
     if end.size + batch.size_in_bytes > segment._segment_bytes or last_offset > segment._last_possible_offset:
         return 0
     if expected_offset != ANY_OFFSET and expected_offset != end.offset:
         return 0
+    zeros.end = page.fields.state
+    if zeros.would_grow(batch.size_in_bytes, end.size):
+        return 0
     ks_batch_stamp(batch.data, end.offset, <int32_t>page.fields.marks[<int>LEADER_EPOCH])
-    page.set_changing(True)
-    cdef int64_t written = ks_file_append(fd, batch.data, batch.size_in_bytes, end.size)
-    if written > 0:
-        page.write_end(End(end.base_offset, end.size + written, last_offset + 1))
-    return written
+    return write_and_publish(page, zeros, fd, batch)
 
 
 cdef class AppenderCore(Monitor):
     cdef public SharedPage _page
     cdef public SegmentCore _segment
+    cdef public ZerosAhead _zeros
     cdef public AppendRulesCore _rules
     cdef public int _lock_descriptor
     cdef public int64_t _flush_messages
@@ -119,6 +130,7 @@ cdef class AppenderCore(Monitor):
     cdef int64_t lock_and_write(self, RecordBatch batch, int64_t now_ms, int64_t expected, bint wait) except? -1:
         cdef SegmentCore segment = self._segment
         cdef SharedPage page = self._page
+        cdef ZerosAhead zeros = self._zeros
         cdef int64_t status, timestamp = ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP)
         # An empty segment does not know the time at which it rolls.
         if self.refusal is not None or page is None or segment is None or not segment.size:
@@ -129,9 +141,21 @@ cdef class AppenderCore(Monitor):
         with nogil:
             status = lock_file(self._lock_descriptor, wait)
             if status == 0:
-                status = write_at_end(page, segment, handle.fd, batch, expected)
+                status = write_at_end(page, segment, zeros, handle.fd, batch, expected)
                 unlock_file(self._lock_descriptor)
         return status
+
+    def _write(self, SegmentCore segment not None, RecordBatch batch not None):
+        """Appends a stamped batch to the active segment of a settled log. The lock is held. Raises OSError."""
+        cdef SharedPage page = <SharedPage?>self._page
+        cdef ZerosAhead zeros = self._zeros
+        cdef FileRecords records = <FileRecords?>segment._records
+        cdef FileHandle handle = records.handle()
+        cdef int64_t status
+        with nogil:
+            status = write_and_publish(page, zeros, handle.fd, batch)
+        raise_status(status, records.path)
+        segment.on_written(status, ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP))
 
     def run_exclusive(self, function, *arguments):
         """As `run_step`, with the lock of all appenders. Signal handlers also run during the wait for it."""

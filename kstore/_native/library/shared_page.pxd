@@ -10,9 +10,14 @@ cdef struct Fields:
     # `ends[version % 2]` is the published end.
     int64_t version
     End ends[2]
-    # The files may be ahead of the published end.
-    int64_t is_changing
+    # SETTLED, CHANGING, or the size of an active segment that is settled and ends with zeros.
+    int64_t state
     int64_t marks[16]
+
+cdef enum:
+    SETTLED = 0
+    # The files may be ahead of the published end.
+    CHANGING = 1
 
 cpdef enum:
     # The marks, which only rise:
@@ -37,6 +42,6 @@ cdef class SharedPage:
     cdef Fields *fields
 
     cdef End read_end(self) noexcept nogil
-    cdef void write_end(self, End end) noexcept nogil
-    cdef void set_changing(self, bint is_changing) noexcept nogil
+    cdef void write_end(self, End end, int64_t state) noexcept nogil
+    cdef void set_state(self, int64_t state) noexcept nogil
     cdef int64_t *mark(self, int number) except NULL

@@ -2,6 +2,9 @@
 
 The end has two copies. A writer fills the unused one and then switches, so a kill leaves the old or the new end, and a
 reader needs no lock.
+
+Releases up to 0.4.0 would leave zeros in a segment that they seal. But they take every `state` other than 0 for a
+change that a kill has interrupted. So before they append, roll or close, they repair the end, which removes the zeros.
 """
 
 cimport cython
@@ -61,14 +64,14 @@ cdef class SharedPage:
             if version == load(&self.fields.version, IN_ORDER):
                 return end
 
-    cdef void write_end(self, End end) noexcept nogil:
+    cdef void write_end(self, End end, int64_t state) noexcept nogil:
         cdef int64_t version = self.fields.version + 1
         self.fields.ends[version & 1] = end
         store(&self.fields.version, version, IN_ORDER)
-        self.set_changing(False)
+        self.set_state(state)
 
-    cdef void set_changing(self, bint is_changing) noexcept nogil:
-        store(&self.fields.is_changing, is_changing, IN_ORDER)
+    cdef void set_state(self, int64_t state) noexcept nogil:
+        store(&self.fields.state, state, IN_ORDER)
 
     @property
     def end(self):
@@ -81,23 +84,27 @@ cdef class SharedPage:
 
     @property
     def is_changing(self):
-        return load(&self.fields.is_changing, IN_ORDER) != 0
+        return load(&self.fields.state, IN_ORDER) == CHANGING
+
+    @property
+    def has_zeros(self):
+        return load(&self.fields.state, IN_ORDER) > CHANGING
 
     def settled_offset(self):
         """The end offset after the change that is under way. -1 if that takes longer than a usual append."""
         cdef int64_t _, version = load(&self.fields.version, IN_ORDER)
         for _ in range(LOOKS):
-            if not load(&self.fields.is_changing, IN_ORDER) or load(&self.fields.version, IN_ORDER) != version:
+            if load(&self.fields.state, IN_ORDER) != CHANGING or load(&self.fields.version, IN_ORDER) != version:
                 return self.read_end().offset
         return -1
 
     def begin_change(self):
         """Only for the process with the lock of the appenders, like `publish`."""
-        self.set_changing(True)
+        self.set_state(CHANGING)
 
     def publish(self, int64_t base_offset, int64_t size, int64_t offset):
-        """Ends a change."""
-        self.write_end(End(base_offset, size, offset))
+        """Ends a change that has left no zeros."""
+        self.write_end(End(base_offset, size, offset), SETTLED)
 
     # --- marks ---
 

@@ -17,6 +17,7 @@ from libc.stdint cimport int64_t
 
 from kstore._native.log.log cimport LogCore
 from kstore._native.log.segment cimport SegmentCore
+from kstore._native.storage.file_records cimport FileRecords
 
 import errno
 
@@ -110,6 +111,11 @@ def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is
     return job
 
 
+cdef bint may_add_zeros(LogCore log) except -1:
+    """A broker's files end with zeros only where Kafka's would (rule zeros-ahead)."""
+    return not log.log_dir.space.is_full and (log.log_dir.is_of_library or log.log_config.preallocate)
+
+
 def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
     """Raises the recovery point after a job has run. Raises KafkaStorageError if the job has failed."""
     if job.error is not None:
@@ -121,6 +127,8 @@ def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
         if records.is_missing:
             log.on_missing_file(records)
     log.last_flush_ms = now_ms
+    if isinstance(log._active._records, FileRecords):
+        (<FileRecords>log._active._records).count_flush(may_add_zeros(log), now_ms)
     if job.truncations == log._truncations and job.offset > log.recovery_point:
         log.recovery_point = min(job.offset, log.log_end_offset)
         for segment in job.sealed:

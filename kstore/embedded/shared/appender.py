@@ -1,7 +1,7 @@
 """The rare steps of an append to a shared log, and its flushes. `_native/library/appender.pyx` has the usual append.
 
 Always true:
-- The files end at the published end, unless the page `is_changing`.
+- The files end at the published end, unless the page `is_changing`. If it `has_zeros`, zeros follow that end.
 - A whole batch is never removed, because a read-only reader may have it.
 - A process keeps each file that it has written open until its own fsync, because Linux does not report a lost page to a
   descriptor that is opened after the first report.
@@ -23,6 +23,7 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
+from kstore._native.storage.zeros_ahead import ZerosAhead
 from kstore._native.system import calls
 from kstore.clock import Clock
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
@@ -93,6 +94,8 @@ class Appender(Guard, AppenderCore):
         # The segment of this process's last append, and all that it may have to sync, by their base offsets.
         self._segment: SharedSegment | None = None
         self._written: dict[int, SharedSegment] = {}
+        # Counts the appends and flushes of this process in the active segment.
+        self._zeros = ZerosAhead()
         # The end of the log and the time at the start of its last fsync.
         self._synced_offset = self._synced_ms = 0
         self._syncing = Guard(self.name)
@@ -101,6 +104,9 @@ class Appender(Guard, AppenderCore):
 
     @abstractmethod
     def join(self) -> SharedPage: ...
+
+    @abstractmethod
+    def _has_older_member(self) -> bool: ...
 
     @property
     def page(self) -> SharedPage:
@@ -158,9 +164,9 @@ class Appender(Guard, AppenderCore):
             if not segment.fits(size, batch.last_offset, batch.max_timestamp, now_ms):
                 check_fits_a_segment(self.topic_partition, self.config, size)
                 segment = self._segment_at(self._roll())
-            page.begin_change()
-            segment.write(batch.memoryview(), 0, size, batch.max_timestamp)
-        page.publish(segment.base_offset, segment.size, batch.next_offset)
+            if self._has_older_member():
+                self._zeros.hold_back()  # Each of its appends would remove the zeros again, with an fsync.
+            self._write(segment, batch)
         self._segment = segment
 
     def _segment_at(self, end: LogEnd) -> SharedSegment:
@@ -169,13 +175,13 @@ class Appender(Guard, AppenderCore):
             segment = SharedSegment(self._directory, end.base_offset, self.config, self.clock.now_ms())
             if segment.file.size_in_bytes < end.size:
                 raise self._shared(self._log_dir.fail("opening", OSError(f"{segment.file.path} has lost records")))
-            self._written[end.base_offset] = segment
+            self._written[end.base_offset], self._zeros = segment, ZerosAhead()
         segment.grow_to(end.size)
         return segment
 
     def _roll(self) -> LogEnd:
         """Begins a new segment, unless the active one is empty. The lock is held."""
-        end = self._settle()
+        end = self._remove_zeros()
         if end.size:
             self.page.begin_change()
             with self._reporting("rolling a segment of", self._log_dir.io_error):
@@ -183,6 +189,12 @@ class Appender(Guard, AppenderCore):
                     self._directory.append_file(file_name(end.offset, suffix), b"", 0)
             self.page.publish(end.offset, 0, end.offset)
         return self.page.end
+
+    def _remove_zeros(self) -> LogEnd:
+        """As `_settle`, and the active segment then ends with its last batch, also on the disk."""
+        if self.page.has_zeros:
+            self.page.begin_change()  # The repair removes them.
+        return self._settle()
 
     def _settle(self) -> LogEnd:
         """Returns the end of the log, after it has ended a change that was killed or has failed. The lock is held."""
@@ -246,6 +258,7 @@ class Appender(Guard, AppenderCore):
         page.raise_to(FLUSHED_OFFSET, end.offset)
         self._flush_notes.note(self._directory, page[FLUSHED_OFFSET])
         self._synced_offset, self._synced_ms = end.offset, now_ms
+        self._zeros.on_flush(now_ms)
         self._close_segments(before=end.base_offset, among=written)
 
     def _close_segments(self, *, before: int, among: Mapping[int, SharedSegment]) -> None:

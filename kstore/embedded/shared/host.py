@@ -105,6 +105,9 @@ class SharedHost(Appender):
             self._repeat(self._try_to_join)
         return self.page
 
+    def _has_older_member(self) -> bool:
+        return self._membership.has_older_member
+
     def _try_to_join(self) -> bool:
         self.check()
         if self._page is not None:
@@ -273,7 +276,7 @@ class SharedHost(Appender):
         """True if more work is possible after a roll."""
         page, now_ms = self.page, self.clock.now_ms()
         start_offset = page[START_OFFSET]  # It is read first, so that it is not above the end.
-        end = self.run_exclusive(self._roll if rolls else self._settle)
+        end = self.run_exclusive(self._roll if rolls else self._remove_zeros if is_last else self._settle)
         _note_keeping(page, end, now_ms)
         page[KEPT_START_OFFSET] = start_offset
         self._release_sealed()

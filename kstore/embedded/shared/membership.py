@@ -1,8 +1,9 @@
 """The locks of one process on a shared log. The system ends them with the process.
 
-    .lock             a shared lock, which keeps out Kafka and all other exclusive owners. It ends before OLD_RELEASE,
-                      so a lock there is that of release 0.3.0. A member also has the byte PRESENT, and for 0.3.0 a
-                      shared flock. These show it even if the other file was deleted
+    .lock             a shared lock, which keeps out Kafka and all other exclusive owners. It ends before NO_ZEROS, so a
+                      lock there is that of a release up to 0.4.0, and one at OLD_RELEASE is that of 0.3.0. A member
+                      also has the byte PRESENT, and for 0.3.0 a shared flock. These show it even if the other file
+                      was deleted
     .kstore_shared    [ SharedPage | the options of the members, as JSON ], and these locks:
 
     flock                     the appender that changes the end of the log
@@ -51,6 +52,7 @@ logger = logging.getLogger(__name__)
 TURN, KEEPER, MEMBER = range(3)
 REGION = 2**56
 OLD_RELEASE = 2**62
+NO_ZEROS = OLD_RELEASE - 1
 PRESENT = OLD_RELEASE + 1
 SEVERAL = "(several)"
 NETWORK_FILE_SYSTEMS = (b"nfs", b"nfs4", b"cifs", b"smb3", b"ceph", b"afs", b"lustre", b"fuse.sshfs", b"fuse.glusterfs")
@@ -81,7 +83,7 @@ class Membership:
             raise ConfigError(f"{self._root}: shared=True needs a local file system, not {kind.decode()}")
         path = os.path.join(self._root, LOCK_FILE)
         descriptor = _forks.run_locked(self._open_file, path)
-        if not try_lock(descriptor, SHARED, 0, OLD_RELEASE):
+        if not try_lock(descriptor, SHARED, 0, NO_ZEROS):
             raise in_use(path, holder_of(descriptor))
         self.descriptor = self.appends_descriptor = _forks.run_locked(self._open_file, self._path)
         if not calls.KEEPS_LOCKS_APART:
@@ -135,6 +137,11 @@ class Membership:
     @property
     def is_alone(self) -> bool:
         return locked_range(self.descriptor, MEMBER, 1) is None
+
+    @property
+    def has_older_member(self) -> bool:
+        """True if a process has the log open whose release writes no zeros ahead of the end."""
+        return locked_range(self._files[0].fileno(), NO_ZEROS, 1) is not None
 
     def _byte_for(self, subject: Subject) -> int:
         return (8 + subject) * REGION + 1 + crc32(self._terms.subjects[subject].encode(errors="replace"))

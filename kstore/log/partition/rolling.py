@@ -52,7 +52,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
     if log.durability.truncated_segment is not None:
         wait_for_disk(log, wait=True)
     try:
-        active.records.trim()  # first, because only the last segment may end with zeros (rule mapped-append)
+        active.records.trim()  # first, because only the last segment may end with zeros (rule zeros-ahead)
         for suffix in SEGMENT_SUFFIXES:
             if log.directory.delete(file_name(new_offset, suffix)):
                 logger.warning(

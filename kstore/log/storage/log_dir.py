@@ -108,6 +108,7 @@ class LogDir(LogDirCore):
         "has_flush_interval",
         "has_lost_batches",
         "is_in_cluster",
+        "is_of_library",
         "keeps_segments",
         "may_have_lost_pages",
         "needs_descriptors",
@@ -128,6 +129,8 @@ class LogDir(LogDirCore):
         self.may_have_lost_pages = False
         # True if other brokers may have copies that repair damage.
         self.is_in_cluster = False
+        # True if a log or a store of the library owns it. All its logs may then get zeros (rule zeros-ahead).
+        self.is_of_library = False
         # The segments that a broker has to check, by partition and base offset.
         self.to_check: dict[tuple[TopicPartition, int], None] = {}
         self.unsynced_partitions: dict[TopicPartition, None] = {}
