@@ -132,11 +132,14 @@ roll-test: peers ## a cluster under load from an earlier release to this code an
 
 ### Long searches
 
+# DISK=/some/dir runs kill-test, fail-calls and interrupts on the file system of that directory.
+ON_DISK = $(if $(DISK),KSTORE_DISK=$(DISK) PYTEST_DEBUG_TEMPROOT=$(DISK))
+
 # A process that appends is killed with -9 so many times (20 in `make test`).
 ROUNDS ?= 1000
 
 kill-test: $(VENV)/.test ## kills a writing process again and again
-	KSTORE_KILL_ROUNDS=$(ROUNDS) $(BIN)/pytest -q -o timeout=7200 tests/log/test_kill.py
+	$(ON_DISK) KSTORE_KILL_ROUNDS=$(ROUNDS) $(BIN)/pytest -q -o timeout=7200 tests/log/test_kill.py
 
 # Every byte of 256 KiB of log directories flipped, and every file cut at every length (some hundreds in `make test`).
 damage: $(VENV)/.test ## flips every byte and cuts every file
@@ -144,11 +147,11 @@ damage: $(VENV)/.test ## flips every byte and cuts every file
 
 # A process whose N-th open, write, fsync, rename, read, truncate or unlink fails, for every N (some in `make test`).
 fail-calls: $(VENV)/.test ## fails every system call in turn
-	KSTORE_FAIL_CALLS=all $(BIN)/pytest -q -n 2 tests/embedded/test_system_calls.py
+	$(ON_DISK) KSTORE_FAIL_CALLS=all $(BIN)/pytest -q -n 2 tests/embedded/test_system_calls.py
 
 # A program that gets a signal or an exception at the N-th line of the library, for every N (some in `make test`).
 interrupts: $(VENV)/.test ## interrupts the library at every line in turn
-	KSTORE_INTERRUPTS=all $(BIN)/pytest -q -n 2 tests/embedded/test_host_program.py
+	$(ON_DISK) KSTORE_INTERRUPTS=all $(BIN)/pytest -q -n 2 tests/embedded/test_host_program.py
 
 # Clusters on a real ZooKeeper whose sessions end and whose brokers are killed, beside Kafka's too (the short ones are in
 # `make test`).
@@ -240,7 +243,8 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
 	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/cli/test_log_verify.py tests/cli/test_log_repair.py \
-	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/server/network/test_event_loop.py \
+	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/embedded/zeros \
+	    tests/server/network/test_event_loop.py \
 	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py \
 	    tests/coordinator/group/test_*.py tests/server/handlers/test_list_offsets.py tests/fuzz/test_native_loops.py
 

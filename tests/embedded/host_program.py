@@ -4,6 +4,7 @@ import os
 import signal
 import sys
 import threading
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
@@ -91,16 +92,29 @@ class Lines:
         return self._on_line
 
 
-class UnguardedLines(Lines):
-    """Finds the lines at which a handler of SIGUSR1 runs at once, and the number at which each is first reached."""
+class NumberedLines(Lines):
+    """Notes the numbers at which a run reaches each line of the source."""
 
     def __init__(self) -> None:
         super().__init__(0, lambda: None)
-        self.numbers: dict[tuple[str, int], int] = {}
+        self.numbers: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
+        # The same for the lines at which a handler of SIGUSR1 runs at once.
+        self.unguarded: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
+        # The numbers of each step that defers the handler. It runs at the step's end, whichever line gets the signal.
+        self.steps: list[list[int]] = []
+        self._handler: object = None
 
     def _on_line(self, frame: FrameType, event: str, argument: object) -> Any:
-        if event == "line" and not isinstance(signal.getsignal(signal.SIGUSR1), Deferral):
-            self.numbers.setdefault((frame.f_code.co_filename, frame.f_lineno), self.count + 1)
+        if event == "line":
+            place, number = (frame.f_code.co_filename, frame.f_lineno), self.count + 1
+            previous, self._handler = self._handler, signal.getsignal(signal.SIGUSR1)
+            self.numbers[place].append(number)
+            if not isinstance(self._handler, Deferral):
+                self.unguarded[place].append(number)
+            elif self._handler is previous:
+                self.steps[-1].append(number)
+            else:
+                self.steps.append([number])
         return super()._on_line(frame, event, argument)
 
 

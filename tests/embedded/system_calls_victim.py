@@ -10,7 +10,6 @@ import contextlib
 import ctypes
 import gc
 import json
-import os
 import shutil
 import sys
 import traceback
@@ -20,7 +19,9 @@ from pathlib import Path
 from typing import Any
 
 import kstore
+from kstore._native.storage.zeros_ahead import set_min_small_flushes
 from kstore.errors import KstoreError
+from tests.embedded.logs import in_a_child
 
 calls = ctypes.CDLL(None)
 calls.failing_calls_arm.argtypes = [ctypes.c_char_p, ctypes.c_int, ctypes.c_long, ctypes.c_int]
@@ -66,6 +67,8 @@ def life(directory: Path, told: Told) -> None:
     clock = kstore.ManualClock()
     hit = b""
     for number in range(2):
+        # The second time, each segment gets zeros after its first flush.
+        set_min_small_flushes(0 if number else 1000)
         store = told.attempt(
             lambda: kstore.LogStore.open(directory, clock=clock, background=False), may_raise=(OSError,)
         )
@@ -117,6 +120,8 @@ def write(log: kstore.Log, told: Told, number: int, count: int) -> None:
                 told.wrong.append(f"offset {offset} was given twice")
             told.acknowledged[offset] = value
             told.maybe.discard(offset)
+        if index % 10 == 1:
+            flush(log, told)
 
 
 def flush(log: kstore.Log, told: Told) -> None:
@@ -185,24 +190,6 @@ def look(directory: Path) -> dict[str, Any]:
             return found
     except BaseException:
         return {"error": traceback.format_exc()}
-
-
-def in_a_child(do: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-    """Returns the result of `do` in a forked process, or the signal that ended it."""
-    reader, writer = os.pipe()
-    child = os.fork()
-    if child == 0:
-        try:
-            os.close(reader)
-            with os.fdopen(writer, "w") as pipe:
-                json.dump(do(), pipe)
-        finally:
-            os._exit(0)
-    os.close(writer)
-    with os.fdopen(reader) as pipe:
-        text = pipe.read()
-    _, status = os.waitpid(child, 0)
-    return json.loads(text) if text else {"died": status}
 
 
 def run(directory: Path, kinds: int, nth: int, error: int) -> dict[str, Any]:

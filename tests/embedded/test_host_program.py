@@ -1,32 +1,35 @@
 """The library in a program that is interrupted, or whose signal handler calls the log, at every line of Python.
 
 The program goes on, closes the log and opens it again. It finds each record whose append had returned. `make test`
-takes a sample of the lines, `make test-slow` a larger one, and `make interrupts` all of them.
+takes a sample of the lines, `make test-slow` a larger one, and `make interrupts` takes each line of the source once for
+each handler. A signal needs only one line of each step that defers it.
 """
 
 import os
+import random
 import shutil
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from operator import attrgetter
 
 import pytest
 
 import kstore
 from kstore.embedded import tending
-from kstore.embedded.paths.memory_directory import discard, memory_directory
 from tests.embedded.host_program import (
     BusyProgram,
     Lines,
+    NumberedLines,
     Open,
     Program,
-    UnguardedLines,
     open_broker,
     open_compacted_log,
     open_log,
     open_shared_log,
     open_store,
 )
+from tests.embedded.logs import quick_directory, zeros_at_once
 from tests.marks import slow
 
 EXHAUSTIVE = os.environ.get("KSTORE_INTERRUPTS") == "all"
@@ -44,10 +47,9 @@ pytestmark = pytest.mark.timeout(3600 if EXHAUSTIVE else 600, method="thread")
 
 @pytest.fixture
 def directory() -> Iterator[str]:
-    """In memory, because there are thousands of fsyncs."""
-    path = memory_directory()
-    yield path
-    discard(path)
+    """Its segments get zeros without many flushes, so the program appends both with and without them."""
+    with quick_directory() as path, zeros_at_once():
+        yield path
 
 
 @pytest.fixture
@@ -62,9 +64,13 @@ def disturbed_runs(
     open_it: Open,
     samples: int | None,
     disturbance: Callable[[Program], Callable[[], object]],
+    choose: Callable[[NumberedLines], Iterable[int]],
     kind: type[Program] = Program,
 ) -> Iterator[tuple[Program, str]]:
-    """Runs the program once for each line, compares it with its model, and yields it with the place of the line."""
+    """Runs the program once for each line, compares it with its model, and yields it with the place of the line.
+
+    `choose` selects the lines if `samples` is None.
+    """
 
     def run(number: int, lines: Lines | None = None) -> tuple[Program, Lines]:
         program = kind(path := os.path.join(directory, str(number)), open_it)
@@ -81,9 +87,14 @@ def disturbed_runs(
         return program, lines
 
     run(0)  # It imports modules and fills caches.
-    run(0, found := UnguardedLines())
-    evenly = range(1, found.count + 1, max(1, found.count // samples) if samples else 1)
-    for number in found.numbers.values() if samples == UNGUARDED else evenly:
+    run(0, found := NumberedLines())
+    if samples is None:
+        numbers = choose(found)
+    elif samples == UNGUARDED:
+        numbers = map(min, found.unguarded.values())
+    else:
+        numbers = range(1, found.count + 1, max(1, found.count // samples))
+    for number in numbers:
         program, lines = run(number)
         yield program, lines.place
 
@@ -93,8 +104,11 @@ def check_signals(directory: str, open_it: Open, samples: int | None, handler: s
         signal.signal(signal.SIGUSR1, lambda *_: getattr(program, handler)())
         return partial(signal.raise_signal, signal.SIGUSR1)
 
+    def choose(found: NumberedLines) -> Iterable[int]:
+        return map(random.Random(handler).choice, [*found.unguarded.values(), *found.steps])
+
     allowed = {kstore.ClosedError} if handler.startswith("close") else set()
-    for program, place in disturbed_runs(directory, open_it, samples, send_signal, kind):
+    for program, place in disturbed_runs(directory, open_it, samples, send_signal, choose, kind):
         assert {type(error) for error in program.refusals} <= allowed, (place, program.refusals)
 
 
@@ -133,5 +147,9 @@ def test_disturbance_that_cannot_be_deferred_loses_no_record(
     directory: str, open_it: Open, samples: int | None, handler: str
 ) -> None:
     """As from a debugger, a logging handler or another thread's `PyThreadState_SetAsyncExc`. The log may refuse."""
-    for _ in disturbed_runs(directory, open_it, samples, lambda program: getattr(program, handler)):
+
+    def choose(found: NumberedLines) -> Iterable[int]:
+        return map(random.Random(handler).choice, found.numbers.values())
+
+    for _ in disturbed_runs(directory, open_it, samples, attrgetter(handler), choose):
         pass

@@ -11,7 +11,6 @@ import os
 import random
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -19,6 +18,7 @@ from typing import Any
 
 import pytest
 
+from tests.embedded.logs import quick_directory
 from tests.marks import amount
 
 HERE = Path(__file__).parent
@@ -85,8 +85,7 @@ def library(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def running_victim(library: Path, module: str) -> Iterator[Victim]:
-    fast = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
-    with tempfile.TemporaryDirectory(prefix="kstore-calls-", dir=fast) as directory:
+    with quick_directory() as directory:
         running = Victim(Path(directory), library, module)
         yield running
         running.close()

@@ -3,7 +3,7 @@
 
     python -m tests.log.kill_victim DIRECTORY SEED
 
-With an odd seed its appends are mapped.
+By its seed, its appends extend the files, are mapped, or overwrite zeros with system calls.
 """
 
 import os
@@ -12,6 +12,7 @@ import sys
 import threading
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.zeros_ahead import set_min_small_flushes
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
@@ -19,6 +20,7 @@ from tests.log.build import NOW, batch
 
 PARTITIONS = 3
 PRODUCER_ID = 77
+MAPPED, OVER_ZEROS = 1, 2
 CONFIG = LogConfig(segment_bytes=40_000, index_interval_bytes=500)
 
 
@@ -30,6 +32,8 @@ def main(directory: str, seed: int) -> None:
     chance = random.Random(seed)
     manager = LogManager([directory], CONFIG, flush_checkpoint_ms=50, high_watermark_checkpoint_ms=20)
     manager.load_all(NOW, config_for)
+    manager.dirs[0].is_of_library = seed % 3 == OVER_ZEROS
+    set_min_small_flushes(0)
     logs = [
         manager.get_or_create(TopicPartition("victim", number), config=CONFIG, topic_id=bytes(16), now_ms=NOW)
         for number in range(PARTITIONS)
@@ -40,8 +44,10 @@ def main(directory: str, seed: int) -> None:
     while True:
         number = chance.randrange(PARTITIONS)
         log = logs[number]
-        if seed % 2:
+        if seed % 3 == MAPPED:
             log.segments.active.records.map_appends()
+        elif seed % 3 == OVER_ZEROS and chance.random() < 0.2:
+            log.flush(now_ms=now_ms)
         sequence = -1
         entry = log.producer_state.producers.get(PRODUCER_ID)
         if number == 0:

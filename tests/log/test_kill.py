@@ -11,12 +11,13 @@ import sys
 import time
 from pathlib import Path
 
+from kstore._native.storage.mapped_tail import PIECE_BYTES
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.model import TopicPartition
 from tests.log.build import NOW, append, batch, batches_of
-from tests.log.kill_victim import CONFIG, PARTITIONS, PRODUCER_ID, config_for
+from tests.log.kill_victim import CONFIG, OVER_ZEROS, PARTITIONS, PRODUCER_ID, config_for
 
 ROUNDS = int(os.environ.get("KSTORE_KILL_ROUNDS", "20"))
 ROUNDS_PER_DIRECTORY = 10
@@ -107,12 +108,15 @@ def test_acknowledged_records_survive_kill_9(tmp_path: Path) -> None:
     chance = random.Random(ROUNDS)
     acknowledged: Acknowledged = {}
     directory = tmp_path
-    total = 0
+    total = killed_with_zeros = 0
     for number in range(ROUNDS):
         if number % ROUNDS_PER_DIRECTORY == 0:
             total += len(acknowledged)
             acknowledged = {}
             directory = tmp_path / str(number)
         kill_one(directory, number, chance, acknowledged)
+        if number % 3 == OVER_ZEROS:
+            killed_with_zeros += any(file.stat().st_size == PIECE_BYTES for file in directory.glob("*/*.log"))
         check_all(directory, acknowledged)
     assert total + len(acknowledged) > ROUNDS  # the killed processes had appended records
+    assert killed_with_zeros

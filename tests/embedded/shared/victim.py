@@ -13,10 +13,11 @@ from contextlib import suppress
 from pathlib import Path
 
 import kstore
+from kstore._native.storage.zeros_ahead import set_min_small_flushes
 from kstore._native.system import calls as system
 from kstore.cli.logs.verify import verify
-from tests.embedded.logs import open_log
-from tests.embedded.system_calls_victim import calls, in_a_child
+from tests.embedded.logs import in_a_child, open_log
+from tests.embedded.system_calls_victim import calls
 
 OPTIONS = {"shared": True, "segment_bytes": 500, "index_interval_bytes": 100, "cleanup_policy": "compact"}
 DELETED = 2
@@ -31,6 +32,7 @@ def life(directory, returned, failure):
     calls.failing_calls_arm(str(directory).encode(), *failure)
     with suppress(kstore.KstoreError, OSError), open_log(directory, **OPTIONS) as log:
         for number, work in enumerate([log.flush, log.compact, lambda: log.delete_before(DELETED), log.tend]):
+            set_min_small_flushes(0 if number % 2 else 1000)  # Every other round appends over zeros.
             for key in ("same", f"a{number}", f"b{number}", "same", f"c{number}"):
                 with suppress(kstore.KafkaStorageError):
                     append(log, key, returned)
