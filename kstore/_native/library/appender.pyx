@@ -11,7 +11,7 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t
 
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
-from kstore._native.library.encoder cimport check_built
+from kstore._native.library.built_check cimport check_built
 from kstore._native.library.shared_page cimport CHANGING, FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, End, SharedPage
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,

@@ -1,12 +1,9 @@
 from libc.stdint cimport int64_t
 
-from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
-from kstore._native.log.append_rules cimport AppendRulesCore
 
 cpdef bytes bytes_of(str name, object data)
 cdef list header_pairs(object headers)
-cdef RecordBatch check_built(AppendRulesCore rules, bytearray data, BatchBuilder builder, int64_t now_ms)
 
 
 cdef class Encoder:

@@ -12,8 +12,6 @@ from posix.time cimport CLOCK_REALTIME
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder, plain_builder
 from kstore._native.batches.record cimport Record
-from kstore._native.libkstore cimport KS_CODEC_MASK, ks_records_walk
-from kstore._native.log.append_rules cimport AppendRulesCore, single_batch
 from kstore._native.system_clock cimport milliseconds
 
 import sys
@@ -21,8 +19,6 @@ import warnings
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from kstore._native.compression_types import PRODUCER_COMPRESSION
-from kstore._native.log.append_rules import CLIENT
 from kstore._native.system_clock import SystemClock
 from kstore.times import MILLISECOND, timestamp_ms_of
 
@@ -35,7 +31,6 @@ cdef int64_t LAST_SECOND = 10_000_000_000
 # As milliseconds this is the year 5138. As microseconds it is 1973.
 cdef int64_t FIRST_MICROSECOND = 100_000_000_000_000
 
-cdef int ANY_COMPRESSION = PRODUCER_COMPRESSION
 # The default of each append, which needs no call to tell that it is empty.
 cdef tuple NO_HEADERS = ()
 
@@ -134,23 +129,6 @@ cdef int warn_once(set given, str subject, str text) except -1:
         level += 1
     warnings.warn(text, stacklevel=level)
     return 0
-
-
-cdef RecordBatch check_built(AppendRulesCore rules, bytearray data, BatchBuilder builder, int64_t now_ms):
-    """`rules.check` for a batch of the library. `builder` has built it, or is None.
-
-    The builder has seen the records, so they are read again only if the rules may refuse or change them.
-    """
-    cdef RecordBatch batch = single_batch(data, 0, len(data))
-    cdef ks_records_walk records
-    cdef int target = rules.target_compression
-    if builder is not None and batch.size_in_bytes <= rules.max_message_bytes:
-        records.min_timestamp, records.max_timestamp = builder._min_timestamp, builder._max_timestamp
-        records.null_keys = builder._has_null_key
-        if target == ANY_COMPRESSION or target == builder._attributes & KS_CODEC_MASK:
-            if not rules.may_refuse_records(batch, &records, now_ms):
-                return batch
-    return rules.check(batch, now_ms, CLIENT)
 
 
 cdef int import_codec(int compression) except -1:

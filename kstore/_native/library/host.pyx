@@ -5,7 +5,7 @@ from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
-from kstore._native.library.encoder cimport check_built
+from kstore._native.library.built_check cimport check_built
 from kstore._native.library.lookup cimport OWN_FILE, Place, Search, finder, new_search
 from kstore._native.library.read_ahead cimport block_of
 from kstore._native.libkstore cimport (
