@@ -87,6 +87,7 @@ cdef class BatchCore:
             for name, content in pairs:
                 size += HEADER_OVERHEAD + size_of(name) + size_of(content)
         cdef PendingCore pending = self._last_pending
+        # The last one is used again if only the field and this variable refer to it, so the program has dropped it.
         if pending is None or Py_REFCNT(pending) > 2:
             pending = self._last_pending = new_pending(self._pending_type)
         pending._batch, pending._filling, pending._index = self, None, 0

@@ -41,9 +41,18 @@ cdef enum:
 finder = RecordFinder()
 
 
+cdef inline Search plain_search(int64_t offset, int64_t version, int64_t position, int64_t end) noexcept:
+    """A search that belongs to no run."""
+    return Search(
+        offset=offset, version=version, position=position, end=end, expected_bytes=0, is_exact=False, file_end=end,
+        file_state=0, run=NO_RUN, steps=0,
+    )
+
+
 cdef Search new_search(int64_t offset, int64_t version, int64_t file_end, int64_t file_state) noexcept:
     """A search in the whole file."""
-    cdef Search search = Search(offset, version, 0, file_end, 0, False, file_end, file_state, 0, 0)
+    cdef Search search = plain_search(offset, version, 0, file_end)
+    search.file_state = file_state
     search.run = follow(version, offset, &search.steps)
     return search
 
@@ -201,8 +210,7 @@ def find_record(FileRecords records not None, int64_t position, int64_t offset):
     None if there is no such record, or after any fault. An ordinary read then finds the reason.
     """
     cdef ks_walk walk
-    cdef int64_t end = records.size_in_bytes
-    cdef Search search = Search(offset, records.version, position, end, 0, False, end, 0, NO_RUN, 0)
+    cdef Search search = plain_search(offset, records.version, position, records.size_in_bytes)
     return record_in(records.handle(), records.path, &search, &walk)
 
 

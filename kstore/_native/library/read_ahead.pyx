@@ -42,10 +42,10 @@ cdef int64_t looks = 0
 
 
 cdef int follow(int64_t version, int64_t offset, int64_t *steps) noexcept:
-    """Adds a look-up in this version of a file to its run, and returns the number of that.
+    """Adds a look-up in this version of a file to its run, and returns the run's number.
 
-    Sets `steps` to the length of the run, or to 0 if it is too short to read ahead. A new run replaces the one that has
-    rested longest.
+    Sets `steps` to the length of the run, or to 0 if it is too short to read ahead. A new run replaces the least
+    recently used one.
     """
     global looks
     cdef int number, oldest = 0
