@@ -51,6 +51,7 @@ cdef int64_t write_and_publish(SharedPage page, ZerosAhead zeros, int fd, Record
     page.set_state(CHANGING)
     cdef int64_t written = zeros.append(fd, batch.data, batch.size_in_bytes, end.size)
     if written > 0:
+        zeros.on_append(written)
         page.write_end(End(end.base_offset, end.size + written, ks_batch_last_offset(batch.data) + 1), zeros.end)
     return written
 

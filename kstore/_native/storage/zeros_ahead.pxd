@@ -2,7 +2,8 @@ from libc.stdint cimport int64_t, uint8_t
 
 
 cdef class ZerosAhead:
-    # The size of the file if it ends with zeros, and otherwise 0.
+    # The size of the file if it ends with zeros, and otherwise 0. In a shared log the page has this number, and an
+    # append copies it to here under the lock.
     cdef int64_t end
     # The number of small flushes in a row, and the time of the last flush.
     cdef int64_t small_flushes
@@ -13,5 +14,6 @@ cdef class ZerosAhead:
 
     cdef bint would_grow(self, size_t size, int64_t position) noexcept nogil
     cdef int64_t append(self, int fd, const uint8_t *data, size_t size, int64_t position) noexcept nogil
+    cdef void on_append(self, int64_t size) noexcept nogil
     cpdef void on_flush(self, int64_t now_ms)
     cpdef void hold_back(self)

@@ -42,14 +42,16 @@ cdef class ZerosAhead:
         )
 
     cdef int64_t append(self, int fd, const uint8_t *data, size_t size, int64_t position) noexcept nogil:
-        """As `ks_file_append`, for whole batches."""
+        """As `ks_file_append`, for whole batches. The caller reports each written append to `on_append`."""
         cdef bint may_grow = self.would_grow(size, position)
         cdef int64_t status = ks_tail_write(fd, &self.end, may_grow, data, size, position)
         if may_grow and not self.end:
             self.small_flushes = 0  # The disk is full, so the next appends do not try it again.
+        return status
+
+    cdef void on_append(self, int64_t size) noexcept nogil:
         self.appends += 1
         self.appended_bytes += size
-        return status
 
     cpdef void on_flush(self, int64_t now_ms):
         cdef bint is_small = self.appends <= MAX_APPENDS and self.appended_bytes <= MAX_BYTES
