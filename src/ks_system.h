@@ -112,6 +112,11 @@ int64_t ks_file_inode(int fd, const char *path);
 /* The ctime of a file that is named as for ks_file_inode, or 0. */
 int64_t ks_file_changed_ns(int fd, const char *path);
 
+/* Waits while a word in shared memory has `value`, at most until `ks_wake_all` or for `timeout_ns`, which is
+ * below a second. It may return early. */
+void ks_wait_while(int32_t *word, int32_t value, int64_t timeout_ns);
+void ks_wake_all(int32_t *word);
+
 /* These four are for `ks_file.c`. The last three fail like their system calls. */
 
 /* How many pages of a range are not in the page cache; -1 where the kernel does not tell (before 6.5). */

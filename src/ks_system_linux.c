@@ -2,10 +2,12 @@
 
 #if !KS_PORTABLE
 
+#include <linux/futex.h>
 #include <sys/sendfile.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <sys/vfs.h>
+#include <time.h>
 #include <unistd.h>
 
 /* openat2(2), which the C library and older kernel headers lack. */
@@ -127,6 +129,14 @@ int64_t ks_file_preallocate(int fd, int64_t size) {
         if (errno != EINTR)
             return errno == EOPNOTSUPP || errno == ENOSYS ? KS_OK : -errno;
     return KS_OK;
+}
+
+void ks_wait_while(int32_t *word, int32_t value, int64_t timeout_ns) {
+    syscall(SYS_futex, word, FUTEX_WAIT, value, &(struct timespec){.tv_nsec = timeout_ns});
+}
+
+void ks_wake_all(int32_t *word) {
+    syscall(SYS_futex, word, FUTEX_WAKE, INT32_MAX);
 }
 
 int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bool wait) {

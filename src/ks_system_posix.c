@@ -5,6 +5,7 @@
 
 #include <limits.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #ifdef __APPLE__
@@ -74,6 +75,16 @@ int64_t ks_file_sync(int fd) {
 
 int64_t ks_file_preallocate(int fd KS_UNUSED, int64_t size KS_UNUSED) {
     return KS_OK;
+}
+
+/* POSIX has no wait for a word that outlives a killed process, so the caller looks again after a short pause.
+ */
+void ks_wait_while(int32_t *word KS_UNUSED, int32_t value KS_UNUSED, int64_t timeout_ns) {
+    enum { PAUSE_NS = 100000 };
+    nanosleep(&(struct timespec){.tv_nsec = timeout_ns < PAUSE_NS ? timeout_ns : PAUSE_NS}, NULL);
+}
+
+void ks_wake_all(int32_t *word KS_UNUSED) {
 }
 
 int64_t ks_file_write_back(int fd KS_UNUSED, int64_t position KS_UNUSED, int64_t size KS_UNUSED,

@@ -171,6 +171,8 @@ cdef extern from "ks_system.h" nogil:
     int64_t ks_file_write_back(int fd, int64_t position, int64_t size, bint wait)
     int64_t ks_file_preallocate(int fd, int64_t size)
     int64_t ks_file_changed_ns(int fd, const char *path)
+    void ks_wait_while(int32_t *word, int32_t value, int64_t timeout_ns)
+    void ks_wake_all(int32_t *word)
     void ks_prefer_large_pages(void *memory, size_t size)
 
 cdef extern from "ks_file.h" nogil:

@@ -1,4 +1,4 @@
-from libc.stdint cimport int64_t
+from libc.stdint cimport int32_t, int64_t
 
 cdef struct End:
     # The active segment, the size of its whole batches, and the offset after them.
@@ -12,7 +12,10 @@ cdef struct Fields:
     End ends[2]
     # SETTLED, CHANGING, or the size of an active segment that is settled and ends with zeros.
     int64_t state
-    int64_t marks[16]
+    int64_t marks[15]
+    # FREE, TAKEN or AWAITED: the turn to run the fsync that other processes wait for. It only saves fsyncs.
+    int32_t flush_turn
+    int32_t unused
 
 cdef enum:
     SETTLED = 0
@@ -35,6 +38,10 @@ cpdef enum:
     KEPT_START_OFFSET
     # 1 while the stored options keep out release 0.3.0, because members have had different ones.
     HAS_SEVERAL_OPTIONS
+    # These two only rise. The end of the log when a process last opened a segment to append to it, and the end of the
+    # last fsync that went through such a descriptor.
+    OPENED_OFFSET
+    SHARED_FLUSH_OFFSET
     MARKS
 
 
@@ -44,4 +51,5 @@ cdef class SharedPage:
     cdef End read_end(self) noexcept nogil
     cdef void write_end(self, End end, int64_t state) noexcept nogil
     cdef void set_state(self, int64_t state) noexcept nogil
+    cdef bint is_flushed_by_other(self, int64_t start_offset, int64_t end_offset) noexcept nogil
     cdef int64_t *mark(self, int number) except NULL

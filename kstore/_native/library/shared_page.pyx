@@ -9,11 +9,14 @@ change that a kill has interrupted. So before they append, roll or close, they r
 
 cimport cython
 from libc.errno cimport errno
-from libc.stdint cimport int64_t
+from libc.stdint cimport int32_t, int64_t
 from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, munmap
+from posix.time cimport CLOCK_MONOTONIC
 
+from kstore._native.libkstore cimport ks_wait_while, ks_wake_all
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle, open_handle
+from kstore._native.system_clock cimport milliseconds
 
 import os
 from collections import namedtuple
@@ -24,10 +27,18 @@ cdef extern from * nogil:
     void store "__atomic_store_n"(int64_t *place, int64_t value, int order)
     void fence "__atomic_thread_fence"(int order)
     bint replace "__sync_bool_compare_and_swap"(int64_t *place, int64_t old, int64_t new)
+    int32_t exchange "__atomic_exchange_n"(int32_t *place, int32_t value, int order)
+    int32_t replace_word "__sync_val_compare_and_swap"(int32_t *place, int32_t old, int32_t new)
 
 cdef enum:
     # About ten microseconds.
     LOOKS = 10_000
+    # The states of `flush_turn`.
+    FREE = 0
+    TAKEN = 1
+    AWAITED = 2
+    # The process with the turn may be stopped or killed, so the others run their own fsync after this time.
+    TURN_PATIENCE_MS = 50
 
 PAGE_BYTES = sizeof(Fields)
 LogEnd = namedtuple("LogEnd", ["base_offset", "size", "offset"])
@@ -105,6 +116,36 @@ cdef class SharedPage:
     def publish(self, int64_t base_offset, int64_t size, int64_t offset):
         """Ends a change that has left no zeros."""
         self.write_end(End(base_offset, size, offset), SETTLED)
+
+    # --- flushes ---
+
+    cdef bint is_flushed_by_other(self, int64_t start_offset, int64_t end_offset) noexcept nogil:
+        """Linux may not report a lost page to a descriptor that was opened after the write. So the fsync of another
+        process counts only for records that were appended after all processes had opened the segment."""
+        return (
+            load(&self.fields.marks[<int>SHARED_FLUSH_OFFSET], IN_ORDER) >= end_offset
+            and load(&self.fields.marks[<int>OPENED_OFFSET], IN_ORDER) <= start_offset
+        )
+
+    def take_flush_turn(self, int64_t start_offset, int64_t end_offset):
+        """Waits for the fsyncs of other processes. False if one has made the records in this range durable.
+
+        Otherwise the caller runs an fsync, and then calls `end_flush_turn`.
+        """
+        cdef int32_t *turn = &self.fields.flush_turn
+        cdef int64_t left_ms = TURN_PATIENCE_MS, deadline_ms = milliseconds(CLOCK_MONOTONIC) + left_ms
+        while not self.is_flushed_by_other(start_offset, end_offset):
+            if replace_word(turn, FREE, TAKEN) == FREE or left_ms <= 0:
+                return True
+            if replace_word(turn, TAKEN, AWAITED) != FREE:
+                with nogil:
+                    ks_wait_while(turn, AWAITED, left_ms * 1_000_000)
+            left_ms = min(deadline_ms - milliseconds(CLOCK_MONOTONIC), TURN_PATIENCE_MS)
+        return False
+
+    def end_flush_turn(self):
+        if exchange(&self.fields.flush_turn, FREE, IN_ORDER) == AWAITED:
+            ks_wake_all(&self.fields.flush_turn)
 
     # --- marks ---
 

@@ -4,7 +4,8 @@ Always true:
 - The files end at the published end, unless the page `is_changing`. If it `has_zeros`, zeros follow that end.
 - A whole batch is never removed, because a read-only reader may have it.
 - A process keeps each file that it has written open until its own fsync, because Linux does not report a lost page to a
-  descriptor that is opened after the first report.
+  descriptor that is opened after the first report. For the same reason it relies on the fsync of another process only
+  if that process had the file open before the write.
 """
 
 import os
@@ -20,6 +21,8 @@ from kstore._native.library.shared_page import (
     HAS_FAILED,
     LEADER_EPOCH,
     NAMED_OFFSET,
+    OPENED_OFFSET,
+    SHARED_FLUSH_OFFSET,
     LogEnd,
     SharedPage,
 )
@@ -175,6 +178,7 @@ class Appender(Guard, AppenderCore):
             segment = SharedSegment(self._directory, end.base_offset, self.config, self.clock.now_ms())
             if segment.file.size_in_bytes < end.size:
                 raise self._shared(self._log_dir.fail("opening", OSError(f"{segment.file.path} has lost records")))
+            self.page.raise_to(OPENED_OFFSET, end.offset)
             self._written[end.base_offset], self._zeros = segment, ZerosAhead()
         segment.grow_to(end.size)
         return segment
@@ -230,7 +234,7 @@ class Appender(Guard, AppenderCore):
         self.sync(self.settled_end().offset)
 
     def sync(self, end_offset: int) -> None:
-        """Threads that wait meanwhile share the next fsync. Appends go on."""
+        """Threads and processes that wait meanwhile share the next fsync. Appends go on."""
         if self._synced_offset < end_offset:
             self._syncing.run_step(self._sync, end_offset)
 
@@ -243,6 +247,23 @@ class Appender(Guard, AppenderCore):
         if self._synced_offset >= end_offset:
             return
         page, now_ms = self.page, self.clock.now_ms()
+        # A sealed segment is closed only after this process's own fsync.
+        if self._written.keys() != {page.end.base_offset}:
+            self._synced_offset = self._sync_files()
+        elif page.take_flush_turn(self._synced_offset, end_offset):
+            try:
+                self._synced_offset = self._sync_files()
+            finally:
+                page.end_flush_turn()
+        else:
+            self.check_online(page)
+            self._synced_offset = end_offset
+        self._synced_ms = now_ms
+        self._zeros.on_flush(now_ms)
+
+    def _sync_files(self) -> int:
+        """Makes all records durable, and returns their end offset."""
+        page = self.page
         self.check_online(page)
         end = page.end
         written = self._written.copy()
@@ -256,10 +277,11 @@ class Appender(Guard, AppenderCore):
         self.check_online(page)
         page.raise_to(NAMED_OFFSET, end.base_offset)
         page.raise_to(FLUSHED_OFFSET, end.offset)
+        if end.base_offset in written:
+            page.raise_to(SHARED_FLUSH_OFFSET, end.offset)
         self._flush_notes.note(self._directory, page[FLUSHED_OFFSET])
-        self._synced_offset, self._synced_ms = end.offset, now_ms
-        self._zeros.on_flush(now_ms)
         self._close_segments(before=end.base_offset, among=written)
+        return end.offset
 
     def _close_segments(self, *, before: int, among: Mapping[int, SharedSegment]) -> None:
         for base_offset, segment in among.items():
