@@ -225,31 +225,38 @@ cdef class Monitor:
 
     def wait_until(self, predicate, timeout_s=None):
         """Calls `predicate` with the lock, now and after each `notify_all`. False after `timeout_s`."""
-        cdef double left_s = -1, deadline = 0 if timeout_s is None else <double>monotonic() + float(timeout_s)
-        if self.is_in_step():
-            raise self.reentrant_error()
+        Monitor.check_not_in_step(self)
         self.enter()
         try:
-            while True:
-                # The waiter comes first, because a signal handler may make the change while `predicate` runs.
-                waiter = threading.Lock()
-                waiter.acquire()
-                self.waiters.append(waiter)
-                try:
-                    if predicate():
-                        return True
-                    if timeout_s is not None:
-                        left_s = deadline - <double>monotonic()
-                        if not left_s > 0:
-                            return False
-                    elif is_finalizing():
-                        raise FrozenThreadError
-                    self.call_unlocked(waiter.acquire, (True, min(left_s, threading.TIMEOUT_MAX)))
-                finally:
-                    if waiter in self.waiters:
-                        self.waiters.remove(waiter)
+            return Monitor.wait_without_lock(self, predicate, timeout_s)
         finally:
             self.mutex.release()
+
+    def wait_without_lock(self, predicate, timeout_s=None):
+        """As `wait_until`, but it does not take the lock, so `predicate` may see a change that is half done.
+
+        Threads that wake up together then do not have to pass the lock from one to the next.
+        """
+        cdef double left_s = -1, deadline = 0 if timeout_s is None else <double>monotonic() + float(timeout_s)
+        Monitor.check_not_in_step(self)
+        while True:
+            # The waiter comes first, because a signal handler may make the change while `predicate` runs.
+            waiter = threading.Lock()
+            waiter.acquire()
+            self.waiters.append(waiter)
+            try:
+                if predicate():
+                    return True
+                if timeout_s is not None:
+                    left_s = deadline - <double>monotonic()
+                    if not left_s > 0:
+                        return False
+                elif is_finalizing():
+                    raise FrozenThreadError
+                self.call_unlocked(waiter.acquire, (True, min(left_s, threading.TIMEOUT_MAX)))
+            finally:
+                if waiter in self.waiters:
+                    self.waiters.remove(waiter)
 
     cpdef int notify_all(self) except -1:
         cdef list waiters = self.waiters

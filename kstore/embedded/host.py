@@ -228,18 +228,21 @@ class LocalHost(HostCore, Tending):
                 if log.recovery_point < end_offset:
                     self.refuse()
                 return
-            if partition in self._flushing:
-                self._wait_for_other_flush(partition, end_offset)
+            if partition in self._flushing and self._wait_for_other_flush(partition, end_offset):
+                return
             if (interrupt := self.run_change(self._flush_once, partition, end_offset)) is not None:
                 raise interrupt
             end_offset = min(end_offset, log.log_end_offset)  # The log may have been truncated meanwhile.
 
-    def _wait_for_other_flush(self, partition: Partition, end_offset: int) -> None:
-        """Ends when the records are durable, even if another thread has begun the next fsync by then."""
+    def _wait_for_other_flush(self, partition: Partition, end_offset: int) -> bool:
+        """True as soon as the records are durable and visible, even if another thread has begun the next fsync."""
         log = partition.log
-        self.wait_until(
-            lambda: log.recovery_point >= end_offset or partition not in self._flushing or self._is_past_flushes
-        )
+
+        def is_done() -> bool:
+            return log.recovery_point >= end_offset and log.high_watermark >= end_offset
+
+        self.wait_without_lock(lambda: is_done() or partition not in self._flushing or self._is_past_flushes)
+        return is_done()
 
     @property
     def _is_past_flushes(self) -> bool:
@@ -262,12 +265,14 @@ class LocalHost(HostCore, Tending):
             if not abandon_flush(log, job):
                 raise
             return interrupt
+        else:
+            log.complete_flush(job, now_ms=self.clock.now_ms())
+            self._on_flushed(log)
+            return None
         finally:
+            # This comes last, because the waiting threads do not take the lock to see the result.
             self._flushing.discard(partition)
             self.notify_all()
-        log.complete_flush(job, now_ms=self.clock.now_ms())
-        self._on_flushed(log)
-        return None
 
     def _on_flushed(self, log: PartitionLog) -> None:
         """Makes flushed records visible, for `flush.messages`."""

@@ -11,7 +11,7 @@ from kstore.log.partition.flush_job import FlushJob
 def test_flush_returns_while_the_next_fsync_runs(tmp_path, monkeypatch):
     first_began, is_waiting, second_began, has_returned = (threading.Event() for _ in range(4))
     fsyncs = iter([(first_began, is_waiting), (second_began, has_returned)])
-    run, wait_until = FlushJob.run, LocalHost.wait_until
+    run, wait_without_lock = FlushJob.run, LocalHost.wait_without_lock
 
     def run_slowly(job):
         began, may_end = next(fsyncs)
@@ -22,7 +22,7 @@ def test_flush_returns_while_the_next_fsync_runs(tmp_path, monkeypatch):
     def wake_late(host, condition):
         is_waiting.set()
         assert second_began.wait(30)
-        return wait_until(host, condition)
+        return wait_without_lock(host, condition)
 
     def write():
         for value in (b"1", b"2"):
@@ -34,7 +34,7 @@ def test_flush_returns_while_the_next_fsync_runs(tmp_path, monkeypatch):
         log.flush()
         with monkeypatch.context() as patch, ThreadPoolExecutor(1) as pool:
             patch.setattr(FlushJob, "run", run_slowly)
-            patch.setattr(LocalHost, "wait_until", wake_late)
+            patch.setattr(LocalHost, "wait_without_lock", wake_late)
             writer = pool.submit(write)
             assert first_began.wait(30)
             log.flush()
