@@ -19,6 +19,7 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore._native.library.lookup import Place
+from kstore._native.storage.file_records import FileRecords
 from kstore.clock import Clock
 from kstore.embedded.compacting import Compacting, import_cleaner
 from kstore.embedded.process.closing import close_all
@@ -36,7 +37,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.flush import abandon_flush, sync_segments
 from kstore.log.partition.partition_log import FetchData, PartitionLog
-from kstore.log.recoveries import FlushNotes
+from kstore.log.recoveries import FlushNotes, begin_recoveries
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.partition import Partition
@@ -133,6 +134,11 @@ def _has_time_limit(log: PartitionLog) -> bool:
 
 def _has_unflushed_segment(log: PartitionLog) -> bool:
     return bool(log.durability.sealed) and log.recovery_point < log.log_end_offset
+
+
+def _has_zeros(log: PartitionLog) -> bool:
+    records = log.segments.active.records_if_open
+    return isinstance(records, FileRecords) and records.has_zeros
 
 
 def has_too_many_rolled(partition: Partition) -> bool:
@@ -276,7 +282,11 @@ class LocalHost(HostCore, Tending):
 
     def _on_flushed(self, log: PartitionLog) -> None:
         """Makes flushed records visible, for `flush.messages`."""
-        self._flush_notes.note(log.directory, log.recovery_point)
+        if not self._flush_notes.note(log.directory, log.recovery_point) and _has_zeros(log):
+            # A store has no such file yet. Without it, zeros in place of flushed records would look like a power cut.
+            with suppress(OSError):
+                begin_recoveries(log.directory.path, log.latest_epoch)
+            self._flush_notes.note(log.directory, log.recovery_point)
         partition = self.partitions.get(log.topic_partition)
         if partition is not None and partition.on_flush():
             self.wake(partition)

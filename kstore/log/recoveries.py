@@ -86,13 +86,16 @@ class FlushNotes:
     # The file of the last note stays open, because to open it would add a tenth to an fsync.
     _last: tuple[Directory, FileHandle] | None = None
 
-    def note(self, directory: Directory, flushed_offset: int) -> None:
+    def note(self, directory: Directory, flushed_offset: int) -> bool:
+        """False if the log has no such file, or it cannot be written."""
         try:
             if (last := self._last) is None or last[0] is not directory:
                 last = self._last = directory, open_to_write(f"{directory.path}/{RECOVERIES_FILE}")
             os.pwrite(last[1].fd, FLUSHED % flushed_offset, 0)
         except OSError:
             self.close()
+            return False
+        return True
 
     def close(self) -> None:
         self._last = None

@@ -36,6 +36,7 @@ from kstore.log.file_table import (
     names_in_backup,
 )
 from kstore.log.partition.gaps import lost_segments
+from kstore.log.recoveries import read_flushed_offset
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_file, read_offsets
 from kstore.log.storage.directory import (
     READER_SUFFIXES,
@@ -183,7 +184,8 @@ def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
         if lost := lost_segments(directory, directory.names(), starts.get(name, 0)):
             raise ChangedError(f"{root}/{name} has lost the segment at offset {lost[0]}", patience_s=1)
         start = max(starts.get(name, 0), offset_of(segments[0][0]))
-        logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), flushed.get(name, 0), is_closed))
+        least_end = max(flushed.get(name, 0), 0 if is_closed else read_flushed_offset(directory.path))
+        logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), least_end, is_closed))
     return logs
 
 

@@ -240,7 +240,9 @@ class LogInFiles(QueueSource, Closable):
         checkpoint = f"{self._root}/{LOG_START_OFFSET_CHECKPOINT}"
 
         def look(names: Names) -> Record | None:
-            if is_settled(time_ns := changed_ns(checkpoint)):
+            # A FileLookup reads to the end of a file, so it would find the batches behind a torn one.
+            is_torn = any(last.is_torn for last in self._segments_from(names, LONG_MAX))
+            if is_settled(time_ns := changed_ns(checkpoint)) and not is_torn:
                 self._replace_lookup(
                     FileLookup(names.bases, self._paths, is_settled, self._start(names), checkpoint, time_ns)
                 )

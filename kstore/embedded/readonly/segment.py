@@ -42,6 +42,8 @@ class OpenSegment:
         self._is_last = is_last
         # False once it is known that the remaining bytes are batches or damage.
         self._may_end_at_zeros = is_last
+        # True if the file may have valid batches behind its end, which a power cut has left there.
+        self.is_torn = False
         self._records = FileRecords(paths.log, writable=False)
         if is_last and may_end_with_zeros(self._records.size_in_bytes):
             self._ignore_zeros()
@@ -59,7 +61,7 @@ class OpenSegment:
             end = find_end(records, self._position_before_torn_appends() if end is None else end.last_position)
         if not end.is_damaged and (known is None or end is not known[0]):
             self._paths.known_end = end, self._last_header(end)
-        self._may_end_at_zeros = False
+        self._may_end_at_zeros, self.is_torn = False, end.is_torn
         records.ignore_from(end.position)
 
     def _last_header(self, end: End) -> bytes:

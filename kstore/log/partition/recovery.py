@@ -12,6 +12,7 @@ never read into memory as a whole, because a damaged header may claim the rest o
 import logging
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import cached_property
 
 from kstore._native.log.replay import SegmentRecovery
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
@@ -36,6 +37,7 @@ logger = logging.getLogger(__name__)
 
 # Recovery of a segment of this size takes long enough for a log line of its own.
 LARGE_SEGMENT_BYTES = 256 * 1024 * 1024
+TORN = "a crash has left an unflushed append incomplete"
 
 
 class SegmentOverflowError(Exception):
@@ -76,6 +78,11 @@ class Recovery:
         # The offsets between unflushed segments that compaction or a crash has removed, or before a damaged offset.
         self.doubtful_gaps: tuple[range, ...] = ()
         self._log_start_offset = options.log_start_offset
+
+    @cached_property
+    def _flushed_offset(self) -> int:
+        """The recovery point may be a minute old. The library also notes each of its flushes."""
+        return max(self.recovery_point, 0 if self.clean_shutdown else read_flushed_offset(self.directory.path))
 
     def rebuild_indexes(self, segment: Segment, log_start_offset: int) -> None:
         """Rebuilds missing or damaged indexes of a segment, up to its first damaged batch."""
@@ -131,7 +138,7 @@ class Recovery:
                 # Remove the segments up to the gap and go on, because the missing records are below the log start.
                 self._remove(self.segments.between(0, following[0].base_offset), keep_files=False)
                 continue
-            self.remove(following, keep_files=end_offset < self.recovery_point)
+            self.remove(following, keep_files=end_offset < self._flushed_offset)
             break
         self.epochs.flush_if_space()
 
@@ -225,11 +232,10 @@ class Recovery:
         if removed:
             count, last_offset = _count_batches_after(segment, position)
             is_torn = truncate and self._is_unflushed_and_torn(segment, position, next_offset)
-            reason = error or checked.error or "not a record batch"
-            if is_torn:
-                reason = "a crash has left an unflushed append incomplete"
-            elif count:
-                reason = f"{reason}; {count} batches up to offset {last_offset} follow the damage"
+            reason = TORN if is_torn else error or checked.error or "not a record batch"
+            if count:
+                cause = "it" if is_torn else "the damage"
+                reason = f"{reason}; {count} batches up to offset {last_offset} follow {cause}"
             logger.log(
                 logging.ERROR if count and not is_torn else logging.WARNING,
                 "%s: segment %d ends at position %d of %d: %s",
@@ -267,17 +273,13 @@ class Recovery:
     def _has_only_spare_zeros(self, segment: Segment, position: int, next_offset: int) -> bool:
         """True if zeros follow the last batch, and no record is known to belong there (rule zeros-ahead)."""
         following = self.segments.higher(segment.base_offset)
-        is_complete = next_offset >= self.recovery_point if following is None else next_offset == following.base_offset
+        is_complete = next_offset >= self._flushed_offset if following is None else next_offset == following.base_offset
         return is_complete and segment.holds_only_zeros(position)
 
     def _is_unflushed_and_torn(self, segment: Segment, position: int, next_offset: int) -> bool:
         """True if the crash explains why the batch at `position` is invalid, even if valid ones follow it."""
-        return (
-            not self.clean_shutdown
-            and next_offset >= self.recovery_point
-            and is_torn_append(segment.records, position)
-            and next_offset >= read_flushed_offset(self.directory.path)
-        )
+        is_unflushed = not self.clean_shutdown and next_offset >= self._flushed_offset
+        return is_unflushed and is_torn_append(segment.records, position, next_offset)
 
     def _fits_neighbours(self, segment: Segment, batch: Header, next_offset: int) -> bool:
         """False if damage explains a base offset that is too large for its segment."""
@@ -295,7 +297,7 @@ class Recovery:
         `next_offset` is expected there. Wrong offsets always count as flushed: no checksum covers them, so they do not
         show how far the log had been flushed.
         """
-        if next_offset < self.recovery_point or has_wrong_offsets:
+        if next_offset < self._flushed_offset or has_wrong_offsets:
             return True
         return self.clean_shutdown and not segment.holds_only_zeros(position)
 

@@ -22,13 +22,20 @@ LENGTH = slice(8, 12)
 MAX_SEARCHED_BYTES = 1024 * 1024
 
 
-def is_torn_append(records: RecordsFile, position: int) -> bool:
-    """True if a kill or a power cut can explain the invalid batch at `position`. Raises OSError."""
-    end = claimed_end(records, position)
-    content = read_at(records, position, min(end - position, MAX_SEARCHED_BYTES) + SECTOR_BYTES)
-    if content[LENGTH][:1] == bytes([UNFINISHED]) and not any(content[end - position :][: -end % SECTOR_BYTES]):
+def is_torn_append(records: RecordsFile, position: int, next_offset: int) -> bool:
+    """True if a kill or a power cut can explain why there is no batch with `next_offset` at `position`.
+
+    Raises OSError.
+    """
+    size = claimed_end(records, position) - position
+    content = read_at(records, position, min(size, MAX_SEARCHED_BYTES) + SECTOR_BYTES)
+    if content[LENGTH][:1] == bytes([UNFINISHED]) and not any(content[size:][: -(position + size) % SECTOR_BYTES]):
         return True  # If a later batch began in its last sector, the length would be damaged instead.
-    sectors = range(-(position % SECTOR_BYTES), min(end - position, len(content)), SECTOR_BYTES)
+    # The zeros in a correct base offset prove nothing. A wrong one needs its own sector to be missing.
+    pairs = zip(content, next_offset.to_bytes(LENGTH.start), strict=False)
+    first_wrong = next((number for number, (found, expected) in enumerate(pairs) if found != expected), None)
+    first, end = (LENGTH.start, min(size, len(content))) if first_wrong is None else (first_wrong, first_wrong + 1)
+    sectors = range(first - (position + first) % SECTOR_BYTES, end, SECTOR_BYTES)
     return any(not content[max(start, 0) : start + SECTOR_BYTES].strip(b"\0") for start in sectors)
 
 

@@ -20,7 +20,7 @@ from kstore.log.storage.directory import offset_of
 
 ZEROS = bytes(16 * 1024)
 SMALLEST_PAGE_BYTES = 4096
-# A writer adds zeros only shortly after a flush, so the unflushed appends over zeros lie in this end of its file.
+# A writer adds zeros only shortly after a flush, so while a file has zeros its unflushed appends lie in this end of it.
 TORN_BYTES = 2 * PIECE_BYTES
 
 
@@ -30,6 +30,8 @@ class End(NamedTuple):
     position: int
     last_position: int
     next_offset: int
+    # True if an incomplete append follows, and perhaps more batches behind it.
+    is_torn: bool = False
     # True if damage follows the valid batches. `position` then lies behind the damage.
     is_damaged: bool = False
 
@@ -41,26 +43,31 @@ def may_end_with_zeros(size: int) -> bool:
 
 def used_bytes(records: FileRecords, position: int = 0) -> int:
     """The size of an active segment without the zeros. A batch begins at `position`. Raises OSError."""
-    size = records.size_in_bytes
-    return find_end(records, position).position if may_end_with_zeros(size) else size
+    if not may_end_with_zeros(size := records.size_in_bytes):
+        return size
+    # The last of these batches may be incomplete, and only a valid one before it shows which offset belongs there.
+    later = sparse_positions(records, position, PIECE_BYTES)[:-1]
+    position = max((found for _, found in later if found <= size - TORN_BYTES), default=position)
+    return find_end(records, position).position
+
+
+def used_bytes_after_crash(records: FileRecords) -> int:
+    """As `used_bytes`, but it reads the whole file, because unflushed appends may have used up the zeros."""
+    return find_end(records, 0).position
 
 
 def find_end(records: FileRecords, position: int) -> End:
     """The end of the batches from `position` on. Raises OSError."""
-    size = records.size_in_bytes
-    # The last of these batches may be incomplete, and only a valid one before it shows which offset belongs there.
-    later = sparse_positions(records, position, PIECE_BYTES)[:-1]
-    position = max((found for _, found in later if found <= size - TORN_BYTES), default=position)
     end = extend(records, End(position, position, offset_of(os.path.basename(records.path))))
-    written = _start_of_zeros(records.fileno(), size)
+    written = _start_of_zeros(records.fileno(), records.size_in_bytes)
     if written <= end.position:
         return end
-    is_torn = is_torn_append(records, end.position) or _may_be_kafkas_last_write(records, end.position, written)
+    is_torn = is_torn_append(records, end.position, end.next_offset) or _may_be_kafkas(records, end.position, written)
     is_unflushed = is_torn and end.next_offset >= stored_flushed_offset(os.path.dirname(records.path))
     # The writer may have completed the batch since it was read, and even flushed it.
     again = extend(records, end)
     if is_unflushed or again != end:
-        return again
+        return again._replace(is_torn=again == end)
     return end._replace(position=_end_of_damage(records, end.position, written), is_damaged=True)
 
 
@@ -85,7 +92,7 @@ def _end_of_damage(records: FileRecords, position: int, written: int) -> int:
     return position if position >= written else records.size_in_bytes
 
 
-def _may_be_kafkas_last_write(records: FileRecords, position: int, written: int) -> bool:
+def _may_be_kafkas(records: FileRecords, position: int, written: int) -> bool:
     """Kafka does not mark an append as unfinished, so a reader may see any part of it."""
     size, end = records.size_in_bytes, claimed_end(records, position)
     is_kstores = size % PIECE_BYTES == 0 and size - end < PIECE_BYTES + HEADER_SIZE

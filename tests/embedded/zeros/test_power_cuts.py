@@ -14,7 +14,8 @@ import kstore
 from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
 from kstore.cli.logs.verify import verify
 from kstore.log.segment.torn_writes import SECTOR_BYTES
-from tests.embedded.logs import fill_flushed, first_segment, offsets, quick_directory, zeros_of
+from tests.cli.run import Kstore
+from tests.embedded.logs import fill_flushed, first_segment, offsets, open_log, quick_directory, zeros_of
 from tests.marks import amount
 
 
@@ -69,6 +70,9 @@ def test_missing_sectors_are_no_damage_and_no_later_batch_returns(top, opened, c
 
         with kstore.Log.open(path / "log-0", readonly=True) as reader:
             assert (values(reader), reader.end_offset) == (expected, len(expected))
+            for offset in 2 * list(range(len(expected), log.end_offset)):
+                with pytest.raises(kstore.KstoreError, match=f"offset {offset}"):
+                    reader[offset]
         assert not verify([str(path)], as_json=False, quiet=True).damage
         kstore.backup(path, top / f"backup{life}")
         assert values(kstore.Log.open(top / f"backup{life}/log-0", readonly=True)) == expected
@@ -123,10 +127,45 @@ def test_zeros_below_the_stored_recovery_point_are_reported(top, opened, end):
     assert (path / "log-0" / first_segment(log).name).read_bytes() == content
 
 
-def test_zeros_in_records_that_were_flushed_after_the_checkpoint_are_not_blamed_on_the_crash(top, caplog):
-    with kstore.Log.open(top / "running", background=False, clock=kstore.ManualClock()) as log:
-        fill_flushed(log, 40)
+def test_tools_stop_at_a_missing_sector_after_a_burst_has_used_up_the_zeros(top, opened, capfd, caplog):
+    fill_flushed(log := opened(top / "running"))
+    for _ in range(140):
+        log.append(b"v" * 1000)
+    content = bytearray(first_segment(log).read_bytes())
+    content[4096:8192] = bytes(4096)
+    path = killed(log, top / "killed", content)
+    for command in (["verify"], ["repair", "--give-up", "--execute"]):
+        assert Kstore(capfd)("log", *command, path).status == 0
+    kstore.backup(path, top / "backup")
+    assert offsets(opened(path)) == offsets(opened(top / "backup")) == list(range(14))
+    assert errors(caplog) == []
+
+
+@pytest.mark.parametrize("number", [2, 6, 20])
+def test_zeros_in_a_value_or_an_offset_do_not_excuse_a_damaged_offset(top, caplog, number):
+    with open_log(top / "running") as log:
+        log.extend([b""] * 100)
+        log.append(bytes(1000 + -(log.size_in_bytes + 1070) % SECTOR_BYTES))
+        starts = []
+        for _ in range(30):
+            starts.append(log.size_in_bytes)
+            log.append(bytes(3 * SECTOR_BYTES - 71))
+        assert (starts[number] + number) % SECTOR_BYTES == 0  # Only so many bytes of the batch are in its first sector.
         content = bytearray(first_segment(log).read_bytes())
-        content[1024:1536] = bytes(512)
-        kstore.Log.open(killed(log, top / "killed", content)).close()
-    assert ("stored CRC" in caplog.text, "unflushed" in caplog.text) == (True, False)
+        content[starts[number] + 7] ^= 0x40
+        open_log(path := killed(log, top / "killed", content)).close()
+    assert ("follow the damage" in "".join(errors(caplog)), len(list(path.rglob("*.damaged")))) == (True, 1)
+
+
+@pytest.mark.parametrize("harm", [slice(1024, 1536), slice(1510, PIECE_BYTES)], ids=["one sector", "to the end"])
+def test_zeros_in_records_that_were_flushed_after_the_checkpoint_are_reported(top, opened, caplog, harm):
+    fill_flushed(log := opened(top / "running"), 40)
+    content = bytearray(first_segment(log).read_bytes())
+    content[harm] = bytes(harm.stop - harm.start)
+    path = killed(log, top / "killed", content)
+    assert verify([str(path)], as_json=False, quiet=True).damage
+    with pytest.raises(kstore.BackupError, match="is damaged"):
+        kstore.backup(path, top / "backup")
+    opened(path)
+    assert "although they had been flushed" in "".join(errors(caplog))
+    assert len(list(path.rglob("*.damaged"))) == 1

@@ -21,8 +21,9 @@ from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
 from kstore.log.checks.batches import UNFINISHED_APPEND, ZEROS, Damage, Found, OldMessage, count_bytes, is_zero, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
+from kstore.log.recoveries import read_flushed_offset
 from kstore.log.segment.gap_verdict import may_be_compacted
-from kstore.log.segment.used_bytes import used_bytes
+from kstore.log.segment.used_bytes import used_bytes, used_bytes_after_crash
 from kstore.model import LONG_MAX
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
@@ -107,6 +108,8 @@ class SegmentCheck:
             open_txns=self.log.open_txns,
         )
         progress, before = self.log.progress, self.log.progress.done
+        is_active = self.is_last and not self.log.situation.is_clean
+        flushed_offset = read_flushed_offset(os.path.dirname(self.file.path)) if is_active else 0
         for position, found in self._walk():
             self.end_position = position
             if isinstance(found, RecordBatch):
@@ -118,6 +121,9 @@ class SegmentCheck:
             else:
                 self._old_message(position, found)
             progress.advance(before + self.end_position - progress.done, self.label)
+        if self.end_offset < flushed_offset:
+            text = f"the log ends at offset {self.end_offset}, but was flushed up to {flushed_offset}: records are lost"
+            self.findings.damaged(self.label, "torn", text, self.end_position)
         if not self._old_messages:
             for label, index in indexes.items():
                 index.end(self.end_offset, self.end_position)
@@ -171,7 +177,8 @@ class SegmentCheck:
 
     def _ignore_zeros(self, records: FileRecords, position: int) -> Damage | None:
         """Lets the last segment end before its zeros and its torn appends, and returns these."""
-        size, end = records.size_in_bytes, used_bytes(records, position)
+        size = records.size_in_bytes
+        end = used_bytes(records, position) if self.log.situation.is_live else used_bytes_after_crash(records)
         spare = Damage(size - end, ZEROS if is_zero(records, end) else UNFINISHED_APPEND, True)
         records.ignore_from(end)
         return spare if end < size else None

@@ -78,8 +78,10 @@ class Planner:
             if (cut := self._log.scan(flushed, pace)).missing_end is not None:
                 segment, found = flushed, cut
         self._has_gaps = may_be_compacted(is_compacted=self._log.is_compacted or None, has_inner_gaps=found.has_gaps)
+        torn_position = self._log.torn_position(segment) if found.damaged_ranges else LONG_MAX
         for damaged in found.damaged_ranges:
-            self._plan_range(segment, damaged)
+            if damaged.position < torn_position:
+                self._plan_range(segment, damaged)
         doubts = [range_of(run) for run in found.doubtful_runs]
         if found.missing_end is not None and not self._has_gaps:
             doubts.append(found.missing_end)

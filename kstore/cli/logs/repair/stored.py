@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.checks.directory_check import DirectoriesCheck
 from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.files import directory_names, is_partition_dir
@@ -25,6 +26,7 @@ from kstore.log.partition.gaps import removed_segments
 from kstore.log.partition.leader_epoch import LeaderEpochCache
 from kstore.log.segment.health import ScanResult
 from kstore.log.segment.transaction_index import parse_aborted
+from kstore.log.segment.used_bytes import find_end
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
@@ -63,6 +65,16 @@ class StoredLog:
             )
             for base, end in zip(bases, [*bases[1:], end_offset], strict=False)
         ]
+
+    def torn_position(self, segment: SegmentInfo) -> int:
+        """The next start removes the bytes from here on, because a crash has torn an unflushed append there."""
+        if segment.is_sealed:
+            return LONG_MAX
+        # The scan has the reasons for a missing file or a block that cannot be read.
+        with suppress(OSError), closing(FileRecords(segment.path(), writable=False)) as records:
+            if (end := find_end(records, 0)).is_torn:
+                return end.position
+        return LONG_MAX
 
     def scan(self, segment: SegmentInfo, pace: Pace) -> ScanResult:
         """It also judges the transaction index of a sealed segment."""
