@@ -24,6 +24,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.partition.gaps import removed_segments
 from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.recoveries import read_flushed_offset
 from kstore.log.segment.health import ScanResult
 from kstore.log.segment.transaction_index import parse_aborted
 from kstore.log.segment.used_bytes import find_end
@@ -50,7 +51,7 @@ class StoredLog:
         self.directory = DiskDirectory(path)
         self.name = os.path.basename(path)
         self.start_offset = start_offset
-        self.flushed_offset = flushed_offset
+        self.flushed_offset = flushed_offset if is_clean else max(flushed_offset, read_flushed_offset(path))
         self.is_compacted = is_compacted
         self.topic_id = parse_partition_metadata(self.directory.read_file(PARTITION_METADATA) or b"")
         epochs = LeaderEpochCache(self.directory)
