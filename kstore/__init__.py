@@ -9,7 +9,7 @@
 The layers, lowest first. A layer imports only lower layers (`tests/test_layering.py` checks this):
 
 0. errors, error_names, model, times, clock, config_def, text_file, rate_limited_logger, isolation, patterns, steps,
-   extras, units, _version
+   extras, units, late_imports, _version
 1. `src/`                             C, without Python
 2. _native                            Cython; its packages `network` and `requests` belong to layer 6
 3. log, protocol, security            one partition on disk; messages and framing; certificates and logins
@@ -22,6 +22,10 @@ The layers, lowest first. A layer imports only lower layers (`tests/test_layerin
 
 PYTEST_DONT_REWRITE: without this word pytest warns if a package with a plugin was imported before it.
 """
+
+from sys import modules as _modules
+
+from kstore.late_imports import load as _load
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -169,29 +173,12 @@ def __getattr__(name: str) -> object:
     if name == "__version__":
         value: object = _read_version()
     elif name in __all__:
-        value = getattr(_import_without_collector(_MODULES.get(name, "kstore.errors")), name)
+        _load(module := _MODULES.get(name, "kstore.errors"))
+        value = getattr(_modules[module], name)
     else:
         raise AttributeError(f"module 'kstore' has no attribute {name!r}")
     globals()[name] = value
     return value
-
-
-def _import_without_collector(module: str) -> object:
-    """The objects of kstore's modules stay, so the garbage collector would search them in vain."""
-    import gc
-    from importlib import import_module
-
-    if not gc.isenabled():
-        return import_module(module)
-    try:
-        gc.disable()
-        return import_module(module)
-    finally:
-        if not gc.get_freeze_count():
-            # Moves all objects to the oldest generation, unless that would undo a freeze of the program.
-            gc.freeze()
-            gc.unfreeze()
-        gc.enable()
 
 
 def _read_version() -> str:

@@ -15,6 +15,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple, TypeAlias
 
 from kstore.errors import InvalidConfigError
+from kstore.late_imports import load
 
 ConfigValue: TypeAlias = str | int | float | bool | list[str] | None
 # The value of a known key. The key fixes its type, which type checkers cannot see.
@@ -161,6 +162,7 @@ def java_double(value: float) -> str:
     """`value` in the format of Java's Double.toString: 0.5, 1.0E7."""
     if value == 0 or 1e-3 <= abs(value) < 1e7:
         return repr(value)
+    load("decimal")
     from decimal import Decimal  # imported here because few processes need it
 
     sign, digits, exponent = Decimal(repr(value)).normalize().as_tuple()

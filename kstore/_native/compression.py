@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore.errors import UnsupportedCompressionTypeError
+from kstore.late_imports import load
 
 Buffer = bytes | bytearray | memoryview
 Compress = Callable[[Buffer], bytes]
@@ -50,15 +51,16 @@ def _level(codec: int, level: int | None) -> int:
 
 
 class _Codec(NamedTuple):
+    library: str
     new_compressor: Callable[[int], Compress]
     compress_pieces: Callable[[Iterable[Buffer], int], Iterator[bytes]]
 
 
 def _codec_of(codec: int) -> _Codec:
-    try:
-        return _CODECS[codec]
-    except KeyError:
-        raise UnsupportedCompressionTypeError(f"compression type {codec} is not known") from None
+    if codec not in _CODECS:
+        raise UnsupportedCompressionTypeError(f"compression type {codec} is not known")
+    load(_CODECS[codec].library)
+    return _CODECS[codec]
 
 
 # gzip
@@ -173,8 +175,8 @@ def _compress_zstd_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[byte
 
 
 _CODECS: dict[int, _Codec] = {
-    GZIP: _Codec(_gzip_compressor, _compress_gzip_pieces),
-    SNAPPY: _Codec(_snappy_compressor, _compress_snappy_pieces),
-    LZ4: _Codec(_lz4_compressor, _compress_lz4_pieces),
-    ZSTD: _Codec(_zstd_compressor, _compress_zstd_pieces),
+    GZIP: _Codec("zlib", _gzip_compressor, _compress_gzip_pieces),
+    SNAPPY: _Codec("snappy", _snappy_compressor, _compress_snappy_pieces),
+    LZ4: _Codec("lz4.frame", _lz4_compressor, _compress_lz4_pieces),
+    ZSTD: _Codec("zstandard", _zstd_compressor, _compress_zstd_pieces),
 }

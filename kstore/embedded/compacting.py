@@ -5,9 +5,10 @@ from typing import TYPE_CHECKING
 
 from kstore.clock import Clock
 from kstore.errors import InvalidConfigError, KafkaStorageError, UnknownTopicOrPartitionError
+from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import Work
-from kstore.log.dirs.manager import LogManager, cleaner_class
+from kstore.log.dirs.manager import LogManager
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 
@@ -18,9 +19,9 @@ if TYPE_CHECKING:
 @cache
 def import_cleaner() -> None:
     """Imports all modules that a compaction or a trim needs, so that the background thread and `close` import none."""
+    load("kstore.log.cleaner.cleaner")
     from kstore.log.cleaner.cleaner import cleaning_class
 
-    cleaner_class()
     cleaning_class()
 
 

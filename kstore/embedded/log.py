@@ -40,6 +40,7 @@ from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationW
 from kstore.embedded.single import open_single
 from kstore.embedded.writable import WritableLog, has_ended
 from kstore.errors import ClosedError, DirectoryInUseError, KafkaStorageError, NotCachedError
+from kstore.late_imports import load
 from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import LogStartsWork
@@ -155,16 +156,19 @@ class Log(WritableLog):
                 raise ValueError("readonly=True excludes shared and delete_finished. It also reads a shared log")
             if path is None:
                 raise ValueError("there is nothing to read in a new log in memory")
+            load("kstore.embedded.readonly.log")
             from kstore.embedded.readonly.log import open_readonly
 
             return open_readonly(expand_home(path))
         own_codec = codec(compression)
         readers, values = None, cast("dict[str, OptionValue]", options)
         if delete_finished is not None:
+            load("kstore.embedded.queues.finished")
             from kstore.embedded.queues.finished import DEFAULTS, NamedReaders
 
             readers, values = NamedReaders(delete_finished), {**DEFAULTS, **values}
         if shared:
+            load("kstore.embedded.shared.log")
             from kstore.embedded.shared.log import SharedLog, open_shared
 
             import_cleaner()  # Any process may have to trim the records that another one has deleted.

@@ -12,6 +12,7 @@ from typing import TypeAlias, TypedDict
 
 from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.errors import InvalidConfigError
+from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, validate
 from kstore.times import MILLISECOND
@@ -92,6 +93,7 @@ def codec(name: str) -> int:
 
 
 def _suggestion(name: str) -> str:
+    load("difflib")
     import difflib
 
     close = difflib.get_close_matches(name.replace("_", "."), TOPIC_KEYS, n=1)

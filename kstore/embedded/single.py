@@ -21,6 +21,7 @@ from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
+from kstore.late_imports import load
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.partition.partition_log import PartitionLog
@@ -52,6 +53,7 @@ def open_single(
     config = log_config(topic_configs(options))
     own_clock = clock or SystemClock()
     if path is None:
+        load("kstore.embedded.paths.memory_directory")
         from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
 
         directory = take(undo, memory_directory, discard)
@@ -90,7 +92,7 @@ def check_is_single(directory: str) -> None:
         )
     refuse_foreign_folders(directory)
     if any(name.endswith(DIR_SUFFIXES) for name in names):
-        import shutil  # noqa: F401  The background thread removes deleted partitions with it, and must not import.
+        load("shutil")  # The background thread removes deleted partitions with it, and must not import.
     partitions = [name for name in names if parse_partition_dir_name(name) and not name.endswith(DIR_SUFFIXES)]
     if len(partitions) > 1:
         raise ConfigError(f"{directory} holds {len(partitions)} logs: LogStore.open opens it")

@@ -28,6 +28,7 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic
 from kstore.errors import KstoreError
+from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
@@ -205,6 +206,7 @@ class LogStore(Closable):
         more nodes, CorruptRecordError for damaged metadata, OSError.
         """
         if readonly:
+            load("kstore.embedded.readonly.store")
             from kstore.embedded.readonly.store import ReadonlyStore
 
             if path is None:

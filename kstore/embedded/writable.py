@@ -24,6 +24,7 @@ from kstore.embedded.process.closing import Closable, Parts
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.arguments import offset_of
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
+from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.storage.disk_space import FileSystemSize
 from kstore.model import LONG_MAX
@@ -63,6 +64,8 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         if config.target_compression != PRODUCER_COMPRESSION:
             # Use the compression of the topic, so that the append does not recompress the batches.
             compression, level = config.target_compression, config.compression_level
+        if compression:
+            load("kstore._native.compression", "kstore._native.decompression")
         self._encoder = Encoder(compression, level, Message, warnings_given, self._clock())
         self._batches = Parts(has_ended)
 
@@ -172,6 +175,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         """
         named = self._readers
         if readers or named is None:
+            load("kstore.embedded.queues.finished")
             from kstore.embedded.queues.finished import NamedReaders
 
             named = NamedReaders([*readers, *(named or ())])

@@ -9,7 +9,9 @@ The files, in dependency order: waiting, releases, records, record_files, compar
 node_config, nodes, topics, coordinators, expiry, snapshot, faults, ephemeral, web, control_api, pytest_plugin.
 """
 
-from kstore import _import_without_collector
+import sys
+
+from kstore.late_imports import load
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -34,5 +36,6 @@ _MODULES = {
 def __getattr__(name: str) -> object:
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = globals()[name] = getattr(_import_without_collector(f"{__name__}.{_MODULES[name]}"), name)
+    load(module := f"{__name__}.{_MODULES[name]}")
+    value = globals()[name] = getattr(sys.modules[module], name)
     return value

@@ -605,9 +605,9 @@ def test_a_log_that_ends_behind_its_last_record_is_followed_in_peace(tmp_path: P
 # --- import ---
 
 
-def test_importing_kstore_imports_no_submodule() -> None:
+def test_importing_kstore_imports_only_the_guard_for_late_imports() -> None:
     done = run_program("import sys; before = set(sys.modules); import kstore; print(sorted(set(sys.modules) - before))")
-    assert done.stdout == "['kstore']\n"
+    assert done.stdout == "['gc', 'kstore', 'kstore.late_imports']\n"
 
 
 def test_a_log_loads_no_server() -> None:

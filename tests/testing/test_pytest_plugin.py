@@ -6,7 +6,7 @@ import pytest
 
 def test_nothing_is_imported():
     loaded = {name for name in sys.modules if name.startswith(("kstore", "uvloop", "kazoo"))}
-    assert loaded == {"kstore", "kstore.testing", "kstore.testing.pytest_plugin"}
+    assert loaded == {"kstore", "kstore.late_imports", "kstore.testing", "kstore.testing.pytest_plugin"}
 
 def test_fault_never_happens(kstore_broker):
     kstore_broker.fill("t", ["a"])

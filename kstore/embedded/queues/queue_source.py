@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.embedded.reading.readable import ReadableLog
+from kstore.late_imports import load
 
 if TYPE_CHECKING:
     from typing import Unpack
@@ -25,6 +26,7 @@ class QueueSource(ReadableLog):
         return self._new_queue(name, path, options)._open()
 
     def _new_queue(self, name: str | None, path: str | os.PathLike[str] | None, options: "QueueOptions") -> "Queue":
+        load("kstore.embedded.queues.queue")
         from kstore.embedded.queues.queue import Queue
         from kstore.embedded.queues.settings import settings_of
 

@@ -15,6 +15,7 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.sending import Sent, Slice, send
 from kstore.embedded.reading.source import Source
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
+from kstore.late_imports import load
 from kstore.log.storage.directory import KNOWN_SUFFIX, READER_SUFFIXES
 from kstore.model import LONG_MAX
 from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
@@ -193,6 +194,7 @@ class ReadableLog(Source):
 
         Only records with a timestamp in [`since`, `before`) are taken.
         """
+        load("kstore.embedded.reading.views.scan")
         from kstore.embedded.reading.views.scan import Scan
 
         return Scan([(self, offset, until)], since, before, isolation)

@@ -43,6 +43,7 @@ from kstore._native.system.byte_locks import (
 from kstore.embedded.process.locks import becomes_true, try_flock
 from kstore.embedded.shared.terms import Subject, Terms
 from kstore.errors import ConfigError, InvalidConfigError
+from kstore.late_imports import hold_across_forks
 from kstore.log.dirs.dir_lock import holder_of, in_use, pid_in, process_number
 from kstore.log.file_table import APPENDS_FILE, LOCK_FILE, SHARED_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory
@@ -254,5 +255,5 @@ def _after_fork() -> None:
         membership.close_files()
 
 
-os.register_at_fork(before=_forks.hold, after_in_parent=_forks.let_go)
+hold_across_forks(_forks.hold, _forks.let_go)
 after_fork(_after_fork)

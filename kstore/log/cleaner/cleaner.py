@@ -13,6 +13,7 @@ from functools import cache
 from typing import TYPE_CHECKING, TypeVar
 
 from kstore.errors import CorruptRecordError, DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
+from kstore.late_imports import load
 from kstore.log.cleaner import deleted_head
 from kstore.log.cleaner.cleanable import Cleanable, Task, cleanable_part
 from kstore.log.cleaner.config import CleanerConfig
@@ -46,6 +47,7 @@ Result = TypeVar("Result")
 @cache
 def cleaning_class() -> "type[Cleaning]":
     """Imports the class at the first call, because most brokers do not need it at startup."""
+    load("kstore.log.cleaner.cleaning.cleaning")
     from kstore.log.cleaner.cleaning.cleaning import Cleaning
 
     return Cleaning

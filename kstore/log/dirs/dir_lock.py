@@ -29,6 +29,7 @@ from kstore._native.system.byte_locks import (
     try_lock_as_process,
 )
 from kstore.errors import DirectoryInUseError
+from kstore.late_imports import hold_across_forks
 from kstore.log.file_table import LOCK_FILE
 
 # Above every process id (PID_MAX_LIMIT).
@@ -46,7 +47,7 @@ def _after_fork() -> None:
         lock.release()
 
 
-os.register_at_fork(before=_registry.hold, after_in_parent=_registry.let_go)
+hold_across_forks(_registry.hold, _registry.let_go)
 after_fork(_after_fork)
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
 from kstore.isolation import isolated
+from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import (
     FlushQueue,
@@ -69,6 +70,7 @@ __all__ = ["CLEAN_SHUTDOWN_FILE", "IsStray", "LogManager"]
 @cache
 def cleaner_class() -> "type[LogCleaner]":
     """Imports the class at the first call, because a program that only appends to a log does not need it."""
+    load("kstore.log.cleaner.cleaner")
     from kstore.log.cleaner.cleaner import LogCleaner
 
     return LogCleaner

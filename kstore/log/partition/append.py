@@ -13,6 +13,7 @@ from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore._native.log.append_rules import CLIENT, COORDINATOR, AppendRulesCore, single_batch
 from kstore._native.log.log import LogAppendInfo
 from kstore.errors import InvalidRecordError, InvalidTimestampError, KstoreError, MessageTooLargeError
+from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.model import NO_TIMESTAMP, TopicPartition
 
@@ -103,6 +104,7 @@ class AppendRules(AppendRulesCore):
 
     def recompress(self, batch: RecordBatch) -> RecordBatch:
         """The same records with the topic's compression. They are processed in pieces, to limit the memory use."""
+        load("kstore._native.compression", "kstore._native.decompression")
         from kstore._native.compression import compress_pieces
         from kstore._native.decompression import decompress_pieces
 

@@ -26,6 +26,7 @@ from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore._native.storage.new_files import check_link, make_directory, open_file
 from kstore._native.system import calls
+from kstore.late_imports import load
 from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX as TXN_INDEX_SUFFIX
 from kstore.log.storage.checkpoint_file import (
     fsync_directory,
@@ -212,6 +213,7 @@ class DiskDirectory:
         return TimeIndex(f"{self.path}/{name}", base_offset, max_bytes, writable)
 
     def open_scratch(self) -> ScratchFile:
+        load("kstore.log.storage.scratch_file")
         from kstore.log.storage.scratch_file import DiskScratchFile  # not needed at a start
 
         return DiskScratchFile(self.path, DELETED_SUFFIX)
@@ -239,6 +241,7 @@ class DiskDirectory:
 
     def delete_self(self) -> None:
         """Deletes the directory and everything in it."""
+        load("shutil")
         import shutil
 
         with self._path_lock:

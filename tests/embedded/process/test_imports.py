@@ -179,3 +179,60 @@ def test_removal_of_a_deleted_partition_imports_nothing(tmp_path: Path) -> None:
 def test_import_leaves_the_garbage_collector_as_it_was(call: str) -> None:
     done = run_program(f"import gc, kstore; gc.{call}(); kstore.Log; print(gc.isenabled())")
     assert done.stdout == f"{call == 'enable'}\n"
+
+
+# One thread stops in the middle of an import until the main thread has begun to fork.
+FORK = """
+import gc, logging, os, signal, sys, threading, kstore
+path, importing, forking = sys.argv[1], threading.Event(), threading.Event()
+{before}
+def call():
+    {call}
+
+class Pause:
+    def find_spec(self, name, *_):
+        if name == "{module}" and not importing.is_set():
+            importing.set()
+            forking.wait()
+
+sys.meta_path.insert(0, Pause())
+(thread := threading.Thread(target=call)).start()
+assert importing.wait(20)
+os.register_at_fork(before=forking.set)
+if not (pid := os.fork()):
+    signal.alarm(20)
+    __import__("{module}")
+    kstore.Log.open(path + "/child", shared=True).close()
+    os._exit(not gc.isenabled())
+thread.join()
+print(os.waitpid(pid, 0)[1], gc.isenabled())
+"""
+OPEN = "log = kstore.Log.open(path + '/parent', background=False); log.extend(['a', 'b'])"
+
+
+@pytest.mark.parametrize(
+    ("before", "call", "module"),
+    [
+        ("", "kstore.Log", "kstore.log.dirs.dir_lock"),
+        (OPEN, "kstore.Log.open(path + '/other', shared=True).close()", "kstore.embedded.shared.membership"),
+        (OPEN, "kstore.Log.open(path + '/parent', readonly=True)", "kstore.embedded.readonly.segment"),
+        (OPEN, "log.queue('jobs')", "kstore.embedded.queues.dispenser"),
+        (OPEN, "log.delete_finished('jobs')", "kstore.embedded.queues.stored_queue"),
+        (OPEN, "log.delete_before(1), log.tend()", "kstore.log.cleaner.schedule"),
+        (OPEN, "kstore.Log.open(path + '/other', compression='zstd').close()", "zstandard"),
+    ],
+    ids=["name", "shared", "readonly", "queue", "delete_finished", "cleaner", "codec"],
+)
+def test_fork_waits_for_the_import_of_another_thread(tmp_path: Path, before: str, call: str, module: str) -> None:
+    assert run_program(FORK.format(before=before, call=call, module=module), tmp_path).stdout == "0 True\n"
+
+
+def test_first_use_of_a_name_leaves_young_objects_young() -> None:
+    program = """
+import gc, kstore
+gc.set_threshold(10**9)
+young = []
+kstore.ClosedError, kstore.Log
+print(any(each is young for each in gc.get_objects(0)))
+"""
+    assert run_program(program).stdout == "True\n"

@@ -9,6 +9,7 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
+from kstore.late_imports import load
 from kstore.model import LONG_MAX
 from kstore.times import Time, timestamp_ms_of
 
@@ -66,6 +67,7 @@ class Scan:
 
     def to_reader(self) -> "pa.RecordBatchReader":
         """A new stream of Arrow batches. It raises kstore's own errors, such as CorruptRecordError."""
+        load("kstore.embedded.reading.views.arrow")
         from kstore.embedded.reading.views import arrow
 
         return arrow.reader_of(self._pieces())
