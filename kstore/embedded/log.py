@@ -8,13 +8,13 @@ Each log has a host: `Log.open` creates one for a single log, a LogStore and a B
 belong together are appended with `extend` as one batch. After a crash, the log has all of them or none.
 
 A short program spends most of its time on imports, so `open` imports only the modules that its options need. Appends,
-flushes, reads, `close` and the background thread must not import others: they may run in a signal handler, at the
-exit, while another thread forks, or after the program has given up its permissions.
+flushes, reads, deletions and `close` must not import others: they may run in a signal handler, at the exit, or after
+the program has given up its permissions. The imports that remain use `kstore.late_imports`.
 """
 
 import os
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 from weakref import ref
 
@@ -350,10 +350,6 @@ class Log(WritableLog):
         """
         offset, host = offset_of("offset", offset), self._host
         now_ms = host.clock.now_ms()
-        if isinstance(host, LocalHost):
-            # The cleaner trims the first segment later. If the program cannot import any more, the next `open` adds it.
-            with suppress(ImportError):
-                host.add_cleaner()
 
         def delete() -> tuple[int, LogStartsWork | None]:
             log = self._partition.log

@@ -13,17 +13,21 @@ from kstore._native.monitor import Monitor
 from kstore.clock import Clock
 from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.guard import Guard
-from kstore.embedded.process.threads import is_exiting, join, start_thread
+from kstore.embedded.process.threads import is_exiting, is_in_exit_hook, is_in_signal_handler, join, start_thread
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.errors import ReentrantCallError
+from kstore.log.cleaner import deleted_head
 from kstore.log.dirs.background_work import FlushWork, Work
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import LONG_MAX
+from kstore.rate_limited_logger import RateLimitedLogger
 
 if TYPE_CHECKING:
     from kstore.log.cleaner.cleaner import CleaningWork
 
 logger = logging.getLogger(__name__)
+_rarely = RateLimitedLogger(logger, seconds=24 * 3600)
 
 Result = TypeVar("Result")
 
@@ -76,12 +80,30 @@ class Tending(Guard):
             return self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited)
 
         self.check()
+        if not self.logs.has_cleaner and self.modify(self._awaits_trim):
+            self._try_to_add_cleaner()
         if is_background:
             self.before_background_work()
             # The tending thread may join this one, when its signal handler closes the host.
             self._tender.run_if_free(tend)
         else:
             self._as_tender(tend)
+
+    def _awaits_trim(self) -> bool:
+        return any(deleted_head.due_ms(log) != LONG_MAX for log in self.logs.logs.values())
+
+    def _try_to_add_cleaner(self) -> None:
+        """If the cleaner cannot be imported now, a later `tend` or the next `open` adds it."""
+        if is_exiting() or is_in_exit_hook() or is_in_signal_handler():
+            return
+        try:
+            self.add_cleaner()
+        except (ImportError, OSError) as error:
+            line = "%s: deleted records stay in the first segment, because the cleaner cannot be imported: %s"
+            _rarely.log(self.name, logging.WARNING, line, self.name, error)
+
+    def add_cleaner(self) -> None:
+        """Gives a single log the cleaner that it was opened without."""
 
     def run_due_work(self) -> None:
         """Does the work that is due, without compaction, which may take long. This also starts the intervals."""

@@ -10,8 +10,9 @@ import logging
 import os
 import threading
 from collections.abc import Callable
-from sys import is_finalizing
+from sys import _getframe, is_finalizing
 from time import monotonic
+from types import FrameType
 from typing import NamedTuple
 
 from kstore.embedded.process.green_threads import has_green_threads
@@ -27,12 +28,31 @@ class Running(NamedTuple):
 
 # Each change is one operation of a dict, so it needs no lock.
 _running: dict[threading.Thread, Running] = {}
+
+
+def is_in_exit_hook() -> bool:
+    return threading.current_thread() is threading.main_thread() and not threading.main_thread().is_alive()
+
+
 # A hook of the program may load this module. Python does not call a hook that is registered then.
-_is_exiting = threading.current_thread() is threading.main_thread() and not threading.main_thread().is_alive()
+_is_exiting = is_in_exit_hook()
 
 
 def is_exiting() -> bool:
     return _is_exiting or is_finalizing()
+
+
+def is_in_signal_handler() -> bool:
+    """Python has no flag for this. A handler is recognized by the frame among its arguments."""
+    frame = _getframe().f_back if threading.current_thread() is threading.main_thread() else None
+    while frame is not None:
+        code = frame.f_code
+        for name in code.co_varnames[: code.co_argcount + code.co_kwonlyargcount + 1]:  # with `*arguments`
+            value = frame.f_locals.get(name)
+            if any(type(each) is FrameType for each in (value[-1:] if type(value) is tuple else (value,))):
+                return True
+        frame = frame.f_back
+    return False
 
 
 def start_thread(

@@ -156,9 +156,51 @@ log.close()
 """
 
 
-def test_first_deletion_imports_all_that_the_trim_needs(tmp_path: Path) -> None:
-    assert imports_of(DELETE.format(before="") + TRIM, tmp_path) == []
+def test_tend_after_a_deletion_imports_all_that_the_trim_needs(tmp_path: Path) -> None:
+    assert imports_of(DELETE.format(before="") + "log.tend()" + TRIM, tmp_path) == []
     assert not has_old_bytes(tmp_path)
+
+
+def test_background_thread_trims_after_a_deletion(tmp_path: Path) -> None:
+    wait = """
+from contextlib import suppress
+from pathlib import Path
+from kstore.testing.waiting import wait_for
+def is_trimmed():
+    clock.advance(days=2)
+    return not any(b"old " in each for each in contents())
+def contents():
+    for file in Path(log.path).glob("*.log"):
+        with suppress(FileNotFoundError):
+            yield file.read_bytes()
+wait_for("the trim", is_trimmed)
+log.close()
+"""
+    imports_of(DELETE.format(before="") + wait, tmp_path)
+    assert not has_old_bytes(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "signal.signal(signal.SIGTERM, lambda number, frame: end()); signal.raise_signal(signal.SIGTERM)",
+        "signal.signal(signal.SIGTERM, lambda *_: end()); signal.raise_signal(signal.SIGTERM)",
+        "atexit.register(end)",
+    ],
+    ids=["handler", "handler with any arguments", "exit"],
+)
+def test_deletion_imports_nothing_in_a_signal_handler_or_at_the_exit(tmp_path: Path, call: str) -> None:
+    program = f"""
+import signal
+log = kstore.Log.open(path, clock=clock, segment_ms=1000, background=False)
+fill(log)
+def end():
+    log.delete_before(50), grow_old(log), log.close()
+watch()
+{call}
+"""
+    assert imports_of(program, tmp_path) == []
+    assert (tmp_path / ".kafka_cleanshutdown").exists()
 
 
 def test_deletion_that_cannot_import_is_trimmed_after_the_next_open(tmp_path: Path) -> None:
