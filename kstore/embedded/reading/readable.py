@@ -1,5 +1,6 @@
 """Methods for reading, which all logs have."""
 
+import json  # noqa: F401  `Record.json` must find it loaded.
 import os
 import re
 from collections.abc import Iterator
@@ -10,10 +11,12 @@ from kstore._native.batches.record import Record
 from kstore._native.storage.new_files import check_link
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.reading.arguments import limit_of, offset_of
+from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.sending import Sent, Slice, send
 from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.views.table import Table
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
 from kstore.late_imports import load
 from kstore.log.storage.directory import KNOWN_SUFFIX, READER_SUFFIXES
@@ -23,9 +26,7 @@ from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
 if TYPE_CHECKING:
     import socket
 
-    from kstore.embedded.reading.cursor import Cursor
     from kstore.embedded.reading.views.scan import Scan
-    from kstore.embedded.reading.views.table import Table
 
 READER_NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
 # See `queues/error_file.py`. All releases accept this ending in a partition.
@@ -149,13 +150,11 @@ class ReadableLog(Source):
         """
         return self._following(offset, isolation).follow(seconds_of("timeout_s", timeout_s))
 
-    def cursor(self, name: str | None = None, *, path: str | os.PathLike[str] | None = None) -> "Cursor":
+    def cursor(self, name: str | None = None, *, path: str | os.PathLike[str] | None = None) -> Cursor:
         """A reader that goes on where it last committed, also in another process. A new one begins at the log's start.
 
         Its file has this `name` in the directory of the log, or is `path`. A read-only log needs `path`.
         """
-        from kstore.embedded.reading.cursor import Cursor
-
         return Cursor(self, self._reader_file("cursor", name, path))
 
     def _reader_file(self, kind: str, name: str | None, path: str | os.PathLike[str] | None) -> str:
@@ -199,10 +198,8 @@ class ReadableLog(Source):
 
         return Scan([(self, offset, until)], since, before, isolation)
 
-    def table(self) -> "Table":
+    def table(self) -> Table:
         """A read-only mapping from keys to their latest values, which follows the log. It reads the whole log once."""
-        from kstore.embedded.reading.views.table import Table
-
         return Table(self)
 
     def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:

@@ -20,10 +20,10 @@ NEVER_NEEDED = [
     *("asyncio", "ctypes", "dataclasses", "hashlib", "inspect", "pathlib", "random", "shutil", "socket", "tempfile"),
     *("crc32c", "lz4", "snappy", "zstandard"),
     *("kstore.cluster", "kstore.protocol", "kstore.server", "kstore.embedded.backups", "kstore.embedded.store"),
-    *("kstore.embedded.queues.queue", "kstore.embedded.reading.cursor", "kstore.embedded.reading.views"),
+    *("kstore.embedded.queues.queue", "kstore.embedded.reading.views.scan"),
 ]
 ONLY_FOR_SHARED_LOGS = [
-    *("json", "kstore.embedded.readonly", "kstore.embedded.shared", "kstore.embedded.queues.finished"),
+    *("kstore.embedded.readonly", "kstore.embedded.shared", "kstore.embedded.queues.finished"),
     *("kstore.log.checks", "kstore.log.cleaner.cleaner", "kstore.log.cleaner.holds", "kstore._native.queues"),
 ]
 
@@ -58,6 +58,7 @@ def read(log):
     assert log[-1].value == list(log)[-1].value == next(log.follow(log.end_offset - 1)).value == b"value"
     assert list(log.read(isolation="read_committed")) and list(log.read_batches())
     assert log.offset_for_timestamp(0) == next(iter(log)).offset and log[-1].datetime
+    assert log.table()[b"key"] == b"value"
 
 def grow_old(log):
     for _ in range(3):
@@ -120,6 +121,18 @@ def test_log_is_tended_and_closed_when_python_can_import_nothing(tmp_path: Path,
     program = f"user = ClosedAtShutdown(kstore.Log.open(path, {options}))"
     assert imports_of(program, tmp_path) == []
     assert (tmp_path / ".kafka_cleanshutdown").exists()
+
+
+def test_cursor_and_json_import_nothing(tmp_path: Path) -> None:
+    program = """
+with kstore.Log.open(path) as log:
+    watch()
+    log.append("[1]")
+    cursor = log.cursor("reader")
+    assert [record.json() for record in cursor] == [[1]]
+    cursor.commit()
+"""
+    assert imports_of(program, tmp_path) == []
 
 
 def test_log_in_memory_imports_nothing(tmp_path: Path) -> None:
