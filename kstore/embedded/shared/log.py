@@ -3,7 +3,7 @@
 import os
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
-from typing import NoReturn, Self, SupportsIndex
+from typing import TYPE_CHECKING, NoReturn, Self, SupportsIndex
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
@@ -17,7 +17,6 @@ from kstore.embedded.options import OptionValue, log_config, topic_configs
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
-from kstore.embedded.queues.finished import NamedReaders
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in
@@ -28,6 +27,9 @@ from kstore.embedded.writable import WritableLog
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.model import LONG_MAX
+
+if TYPE_CHECKING:
+    from kstore.embedded.queues.finished import NamedReaders
 
 # Appenders know neither the reserved blocks of a segment nor the size of its indexes.
 REFUSED_OPTIONS = ("preallocate", "segment_index_bytes")
@@ -139,7 +141,7 @@ class SharedLog(WritableLog, LogInFiles):
     def _may_delete_finished(self) -> bool:
         return super()._may_delete_finished() and self._host.may_delete_finished()
 
-    def _finished_offset(self, readers: NamedReaders, least: int) -> int | None:
+    def _finished_offset(self, readers: "NamedReaders", least: int) -> int | None:
         offset = super()._finished_offset(readers, least)
         return offset if offset is not None and self._host.hide_finished(offset) else None
 
@@ -174,7 +176,7 @@ class SharedLog(WritableLog, LogInFiles):
 def open_shared(
     path: str | os.PathLike[str] | None,
     options: Mapping[str, OptionValue],
-    readers: NamedReaders | None,
+    readers: "NamedReaders | None",
     undo: ExitStack,
     *,
     clock: Clock | None,
