@@ -2,6 +2,7 @@
 
 import logging
 import os
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -127,7 +128,7 @@ def _name_or_path(reader: object) -> str:
         return os.path.realpath(expand_home(reader, os.path.isfile))
     if not isinstance(reader, str):
         raise TypeError(f'delete_finished takes names or paths of readers, such as ["mailer"], not {reader!r:.80}')
-    if not READER_NAME.fullmatch(reader) or reader.endswith(READER_SUFFIXES):
+    if not re.fullmatch(READER_NAME, reader) or reader.endswith(READER_SUFFIXES):
         raise ValueError(f"delete_finished: {reader!r:.250} is no name of a reader; write a file as ./{reader:.250}")
     return reader
 

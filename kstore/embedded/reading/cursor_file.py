@@ -17,7 +17,7 @@ from kstore.errors import CursorError, NotCachedError
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.model import TopicPartition
 
-LINE = re.compile(rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})\s*")
+LINE = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})\s*"
 MAX_BYTES = 512
 
 
@@ -36,7 +36,7 @@ def place_after(record: Record | None, offset: int) -> Place:
 
 def parse_place(content: bytes, path: str, name: str) -> Place:
     """Raises CursorError unless the content is that of a cursor of the log with this name."""
-    line = LINE.fullmatch(content)
+    line = re.fullmatch(LINE, content)
     if line is None or crc32(line[1]) != int(line[6], 16):
         raise CursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
     if line[2] != name.encode():

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from kstore.embedded.reading.views.scan import Scan
 
-READER_NAME = re.compile(r"[A-Za-z0-9._-]{1,200}")
+READER_NAME = r"[A-Za-z0-9._-]{1,200}"
 # See `queues/error_file.py`. All releases accept this ending in a partition.
 ERRORS_SUFFIX = "+errors.queue"
 
@@ -172,7 +172,7 @@ class ReadableLog(Source):
         directory = self._reader_directory(kind)
         if not isinstance(name, str):
             raise TypeError(f"the name of a {kind} must be a str, not {name!r:.80}; pass a file as path=")
-        if not READER_NAME.fullmatch(name):
+        if not re.fullmatch(READER_NAME, name):
             raise ValueError(
                 f"the name of a {kind} must have 1 to 200 of the characters A-Z a-z 0-9 . _ -, not {name!r:.250};"
                 " pass a file as path="

@@ -23,18 +23,11 @@ __all__ = ["CLIENT", "COORDINATOR", "AppendRules", "CheckedBatch", "LogAppendInf
 MAX_RECORD_ERRORS = 1000
 
 
-class CheckedBatch(NamedTuple):
-    """A valid batch, recompressed if necessary. It is ready for `stamp`."""
-
-    batch: RecordBatch
-    rules: "AppendRules"
-
-
 class SlowBatchError(KstoreError):
     """A batch is too slow to check on the event loop. `check` runs in a thread, and its result is passed to a second
     append."""
 
-    def __init__(self, check: Callable[[], CheckedBatch]) -> None:
+    def __init__(self, check: "Callable[[], CheckedBatch]") -> None:
         super().__init__("this batch must be checked in another thread")
         self.check = check
 
@@ -125,3 +118,11 @@ def _some(errors: list[tuple[int, str]]) -> str:
     """The first three errors, for the message."""
     more = f" and {len(errors) - 3} more" if len(errors) > 3 else ""
     return "; ".join(text for _, text in errors[:3]) + more
+
+
+# It follows AppendRules, because a quoted annotation would make Python set up its compiler at each start.
+class CheckedBatch(NamedTuple):
+    """A valid batch, recompressed if necessary. It is ready for `stamp`."""
+
+    batch: RecordBatch
+    rules: AppendRules
