@@ -6,7 +6,7 @@ else, invalid bytes are damage and raise an error.
 
 from contextlib import suppress
 
-from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
+from kstore._native.batches.batch import LOG_OVERHEAD, RecordBatch
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import find_record
 from kstore._native.storage.file_records import FileRecords, FileSlice
@@ -14,7 +14,7 @@ from kstore._native.storage.index import TimeIndex
 from kstore.embedded.readonly.positions import Positions
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_reader import BatchPosition
-from kstore.log.segment.used_bytes import TORN_BYTES, End, extend, find_end, may_end_with_zeros
+from kstore.log.segment.used_bytes import TORN_BYTES, End, extend, find_end, has_zeros_at, may_end_with_zeros
 from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
 from kstore.model import LONG_MAX
 
@@ -29,8 +29,8 @@ class SegmentPaths:
             for kind in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX)
         )
         self.positions = Positions(self.log, offset_index, base_offset)
-        # The end that was last found before zeros, and the header of the batch before it, which shows a truncation.
-        self.known_end: tuple[End, bytes] | None = None
+        # The end that was last found before zeros.
+        self.known_end: End | None = None
 
 
 class OpenSegment:
@@ -44,6 +44,8 @@ class OpenSegment:
         self._may_end_at_zeros = is_last
         # True if the file may have valid batches behind its end, which a power cut has left there.
         self.is_torn = False
+        # The last batch, if the search for the zeros has found it.
+        self._last: BatchPosition | None = None
         self._records = FileRecords(paths.log, writable=False)
         if is_last and may_end_with_zeros(self._records.size_in_bytes):
             self._ignore_zeros()
@@ -54,18 +56,23 @@ class OpenSegment:
 
     def _ignore_zeros(self) -> None:
         records, known = self._records, self._paths.known_end
-        end = None
-        if known is not None and known[0].position <= self.size and self._last_header(known[0]) == known[1]:
-            end = extend(records, known[0])
-        if end is None or any(records.read(end.position, HEADER_SIZE)):
-            end = find_end(records, self._position_before_torn_appends() if end is None else end.last_position)
-        if not end.is_damaged and (known is None or end is not known[0]):
-            self._paths.known_end = end, self._last_header(end)
+        if known is None or not self._has_batch(known.last):
+            end = find_end(records, self._position_before_torn_appends())
+        elif not has_zeros_at(records, (end := known).position):
+            end = extend(records, known)
+            if end.last is not None and not has_zeros_at(records, end.position):
+                end = find_end(records, end.last.position)
+        if not end.is_damaged:
+            self._paths.known_end, self._last = end, end.last
         self._may_end_at_zeros, self.is_torn = False, end.is_torn
         records.ignore_from(end.position)
 
-    def _last_header(self, end: End) -> bytes:
-        return self._records.read(end.last_position, HEADER_SIZE)
+    def _has_batch(self, batch: BatchPosition | None) -> bool:
+        """False if a truncation has removed it."""
+        try:
+            return batch is not None and self._records.search_for_offset(0, batch.position) == batch
+        except (CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
+            return False
 
     def _position_before_torn_appends(self) -> int:
         """An index entry near the end may point to a torn batch, or to one behind a missing sector."""
@@ -92,12 +99,14 @@ class OpenSegment:
             return None
         _, _, position, size = found
         end = min(self._records.size_in_bytes, position + max(size, max_bytes))
-        if self._is_last and end > (last_known := self._position(LONG_MAX)):
+        if self._is_last and self._last is None and end > (last_known := self._position(LONG_MAX)):
             end = self._whole(max(position, last_known), end)
         return self._records.slice(position, end - position) if end > position else None
 
     def _search(self, offset: int) -> BatchPosition | None:
         """The first batch that ends at or after `offset`."""
+        if (last := self._last) is not None and offset >= last.base_offset:
+            return last if offset <= last.last_offset else None
         position = self._position(offset)
         try:
             found = self._records.search_for_offset(offset, position)
@@ -165,6 +174,8 @@ class OpenSegment:
 
     def end_offset(self) -> int:
         """The last offset in the segment + 1."""
+        if self._last is not None:
+            return self._last.last_offset + 1
         return max(self.base_offset, self._end_from(self._position(LONG_MAX)) or self._end_from(0) or 0)
 
     def _end_from(self, position: int) -> int | None:

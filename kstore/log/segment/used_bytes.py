@@ -15,6 +15,7 @@ from kstore._native.library.lookup import sparse_positions
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.mapped_tail import PIECE_BYTES
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
+from kstore.log.segment.segment_reader import BatchPosition
 from kstore.log.segment.torn_writes import claimed_end, is_torn_append, stored_flushed_offset
 from kstore.log.storage.directory import offset_of
 
@@ -25,11 +26,11 @@ TORN_BYTES = 2 * PIECE_BYTES
 
 
 class End(NamedTuple):
-    """The end of a series of valid batches, the position of the last of them, and the offset after it."""
+    """The end of a series of valid batches, the offset that belongs there, and the last batch if there is one."""
 
     position: int
-    last_position: int
     next_offset: int
+    last: BatchPosition | None = None
     # True if an incomplete append follows, and perhaps more batches behind it.
     is_torn: bool = False
     # True if damage follows the valid batches. `position` then lies behind the damage.
@@ -58,7 +59,7 @@ def used_bytes_after_crash(records: FileRecords) -> int:
 
 def find_end(records: FileRecords, position: int) -> End:
     """The end of the batches from `position` on. Raises OSError."""
-    end = extend(records, End(position, position, offset_of(os.path.basename(records.path))))
+    end = extend(records, End(position, offset_of(os.path.basename(records.path))))
     written = _start_of_zeros(records.fileno(), records.size_in_bytes)
     if written <= end.position:
         return end
@@ -71,17 +72,23 @@ def find_end(records: FileRecords, position: int) -> End:
     return end._replace(position=_end_of_damage(records, end.position, written), is_damaged=True)
 
 
+def has_zeros_at(records: FileRecords, position: int) -> bool:
+    """True if no batch has been begun there. Raises OSError."""
+    return ZEROS.startswith(records.read(position, HEADER_SIZE))
+
+
 def extend(records: FileRecords, end: End) -> End:
     """Moves an end past the valid batches that follow it. Raises OSError."""
-    if not any(records.read(end.position, HEADER_SIZE)):
-        return end
     last, next_offset = None, end.next_offset
     with suppress(UnsupportedForMessageFormatError):  # A missing sector may have had the magic byte.
         for header in records.check(end.position, chunk_size=len(ZEROS)):
             if header.base_offset < next_offset:  # The CRC does not cover the base offset.
                 break
             last, next_offset = header, header.next_offset
-    return end if last is None else End(last.position + last.size_in_bytes, last.position, next_offset)
+    if last is None:
+        return end
+    found = BatchPosition(last.base_offset, last.last_offset, last.position, last.size_in_bytes)
+    return End(found.position + found.size, next_offset, found)
 
 
 def _end_of_damage(records: FileRecords, position: int, written: int) -> int:
