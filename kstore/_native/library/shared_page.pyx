@@ -11,12 +11,11 @@ cimport cython
 from libc.errno cimport errno
 from libc.stdint cimport int32_t, int64_t
 from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, munmap
-from posix.time cimport CLOCK_MONOTONIC
 
 from kstore._native.libkstore cimport ks_wait_while, ks_wake_all
 from kstore._native.status cimport raise_status
 from kstore._native.storage.file cimport FileHandle, open_handle
-from kstore._native.system_clock cimport milliseconds
+from kstore._native.system_clock cimport KS_MONOTONIC, milliseconds
 
 import os
 from collections import namedtuple
@@ -133,14 +132,14 @@ cdef class SharedPage:
         Otherwise the caller runs an fsync, and then calls `end_flush_turn`.
         """
         cdef int32_t *turn = &self.fields.flush_turn
-        cdef int64_t left_ms = TURN_PATIENCE_MS, deadline_ms = milliseconds(CLOCK_MONOTONIC) + left_ms
+        cdef int64_t left_ms = TURN_PATIENCE_MS, deadline_ms = milliseconds(KS_MONOTONIC) + left_ms
         while not self.is_flushed_by_other(start_offset, end_offset):
             if replace_word(turn, FREE, TAKEN) == FREE or left_ms <= 0:
                 return True
             if replace_word(turn, TAKEN, AWAITED) != FREE:
                 with nogil:
                     ks_wait_while(turn, AWAITED, left_ms * 1_000_000)
-            left_ms = min(deadline_ms - milliseconds(CLOCK_MONOTONIC), TURN_PATIENCE_MS)
+            left_ms = min(deadline_ms - milliseconds(KS_MONOTONIC), TURN_PATIENCE_MS)
         return False
 
     def end_flush_turn(self):
