@@ -20,6 +20,7 @@ from kstore._native.libkstore cimport ks_load32
 from kstore._native.compression import XERIAL_HEADER
 from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, NONE, SNAPPY, ZSTD
 from kstore.errors import DecompressionError, DecompressionLimitError, UnsupportedCompressionTypeError
+from kstore.late_imports import load
 
 PIECE_SIZE = 256 * 1024  # size of one output piece
 
@@ -220,6 +221,7 @@ cdef class _GzipReader(_Reader):
     cdef int begin_member(self) except -1:
         global zlib
         if zlib is None:
+            load("zlib")
             import zlib
         if self.input.size == 0:
             raise self.damaged("there are none")
@@ -279,6 +281,7 @@ cdef class _SnappyReader(_Reader):
     cdef bytes read_block(self, Py_ssize_t size):
         global snappy
         if snappy is None:
+            load("snappy")
             import snappy
         cdef bytes block = PyBytes_FromStringAndSize(<const char *> self.input.data + self.position, size)
         self.position += size
@@ -349,6 +352,7 @@ cdef class _Lz4Reader(_Reader):
     cdef int begin_frame(self) except -1:
         global lz4_frame
         if lz4_frame is None:
+            load("lz4.frame")
             import lz4.frame as lz4_frame
         if self.input.size < LZ4_HEADER_MIN_SIZE or not self.input.has_at(0, LZ4_MAGIC, LZ4_MAGIC_SIZE):
             raise self.damaged("no frame begins here")
@@ -391,6 +395,7 @@ cdef class _ZstdReader(_Reader):
     cdef bytes read_piece(self):
         global zstandard
         if zstandard is None:
+            load("zstandard")
             import zstandard
         if self.context is None:
             self.context = idle_zstd_contexts.pop() if idle_zstd_contexts else zstandard.ZstdDecompressor()

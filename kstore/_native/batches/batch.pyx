@@ -14,6 +14,7 @@ from libc.stdint cimport INT64_MIN, int16_t, int32_t, int64_t, uint8_t, uint32_t
 from kstore._native.checksum import crc32c as _crc32c
 from kstore._native.batches.record import parse_control_record
 from kstore.errors import CorruptRecordError, InvalidRecordError, UnsupportedForMessageFormatError
+from kstore.late_imports import load
 
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
@@ -424,6 +425,7 @@ cdef object decompress_pieces = None  # imported for the first compressed batch,
 cdef object pieces_of(RecordBatch batch, object max_bytes):
     global decompress_pieces
     if decompress_pieces is None:
+        load("kstore._native.decompression")
         from kstore._native.decompression import decompress_pieces
     cdef int codec = ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK
     return decompress_pieces(codec, batch, max_bytes, KS_BATCH_HEADER_SIZE)

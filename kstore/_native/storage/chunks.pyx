@@ -5,6 +5,7 @@ from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
 
 from kstore.errors import CorruptRecordError, InvalidRecordError
+from kstore.late_imports import load
 
 from kstore._native.batches.record cimport placed
 from kstore._native.libkstore cimport KS_ECORRUPT, ks_check_batches, ks_load64, ks_records_whole
@@ -106,6 +107,7 @@ cdef class RecordRuns:
     def pieces(self):
         if not self.batch.compression:
             return (self.batch.packed(),)
+        load("kstore._native.decompression")
         from kstore._native.decompression import decompress_pieces
 
         return decompress_pieces(self.batch.compression, self.batch.packed())
