@@ -83,11 +83,11 @@ cdef class KeyOffsets:
     cdef Entry *entries
     cdef size_t size
     cdef size_t capacity
-    # Each `add` takes a new number.
+    # A block of records that were read ahead counts only for the state in which a look-up has checked it.
     cdef int64_t state
 
     def __cinit__(self):
-        self.secret = os.urandom(KS_SECRET_SIZE)
+        self.secret, self.state = os.urandom(KS_SECRET_SIZE), next(states)
         self.slots, self.mask = <Slot *>zeros(FEWEST_SLOTS, sizeof(Slot)), FEWEST_SLOTS - 1
 
     def __dealloc__(self):
@@ -125,13 +125,16 @@ cdef class KeyOffsets:
         cdef Entry *entry = self.entry_of(key, len(key))
         return -1 if entry == NULL else entry.offset
 
+    def on_log_changed(self):
+        """Makes look-ups check the records that were read ahead again."""
+        self.state = next(states)
+
     def add(self, Piece piece not None):
         """Notes the records of a piece. A tombstone removes its key, and a record without a key is left out."""
         cdef ks_record raw
         cdef Entry entry
         cdef Slot *slot
         cdef bint may_stay
-        self.state = next(states)
         while piece.step(&raw):
             if raw.key_size < 0:
                 continue

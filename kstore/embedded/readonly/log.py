@@ -182,7 +182,7 @@ class LogInFiles(QueueSource, Closable):
             if is_settled(status.st_ctime_ns):
                 if may_end_with_zeros(size := status.st_size):
                     times.add_zeros(size := OpenSegment(last, is_last=True).size)
-                return self._start(names), names.bases[-1], status.st_ctime_ns, size
+                return self._start(names), names.files, status.st_ctime_ns, size
         return None
 
     # --- compaction ---

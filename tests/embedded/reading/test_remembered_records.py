@@ -16,6 +16,7 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.key_offsets import KeyOffsets
 from kstore._native.library.piece import piece_of
 from kstore.embedded.paths import cached_file
+from tests.cli.run import Kstore
 from tests.embedded.logs import first_segment, flip, open_log, wait_for
 from tests.embedded.reading.test_isolation import Transactions
 from tests.marks import amount
@@ -156,6 +157,20 @@ def test_run_ends_when_its_records_are_removed(tmp_path, kind, removal):
         else:
             scene.writer.delete_before(180)
         assert (table.get(KEYS[170]), record_or_none(scene.reader, 170)) == (None, None)
+
+
+@pytest.mark.parametrize("segment_bytes", [3000, 100_000], ids=["sealed", "active"])
+def test_run_ends_when_a_repair_gives_up_its_records(tmp_path, capfd, segment_bytes):
+    with Scene(tmp_path, "readonly", segment_bytes=segment_bytes) as scene:
+        scene.write(b"old")
+        scene.writer.close()
+        scene.settle()
+        table = scene.reader.table()
+        for _ in range(2):
+            assert [table[key] for key in KEYS[:20]] == [b"old" + key for key in KEYS[:20]]
+        flip(first_segment(scene.reader), 100)
+        assert Kstore(capfd)("log", "repair", "--give-up", "--execute", tmp_path).status == 0
+        assert (table.get(KEYS[20]), record_or_none(scene.reader, 21)) == (None, None)
 
 
 def test_run_continues_in_a_replaced_directory(tmp_path):

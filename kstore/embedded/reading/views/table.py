@@ -106,6 +106,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
             self._log._check_intact()
             while not self._read_on():
                 self._begin_again()
+            self._keys.on_log_changed()
             self._version = version
         return self._keys
 
