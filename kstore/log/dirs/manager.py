@@ -410,7 +410,7 @@ class LogManager(LogTable):
                 piece.run()
                 piece.complete(now_ms)
             done += len(work)
-        return done + self.cleaner.run_due(now_ms, monotonic_ms)
+        return done + self.cleaner.run_due(now_ms, monotonic_ms) if self.has_cleaner else done
 
     # --- stopping ---
 
