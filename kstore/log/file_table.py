@@ -164,7 +164,7 @@ FILES = {
         ),
         KnownFile(
             RECOVERIES_FILE,
-            "in a log of the library, its end after each crash and truncation",
+            "in a log of the library, the end of its last flush, and its end after each crash and truncation",
             "a [queue](queues.md#a-log-that-loses-records) may need a reset after a power cut",
         ),
         KnownFile(".kstore_settled", "empty; release 0.3.0 wrote it for compacted replicas", "no effect"),
