@@ -31,7 +31,7 @@ pytestmark = pytest.mark.full
 
 # KSTORE_EXAMPLES=20000 (with --timeout=0) for a long search.
 EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", amount(40, long=300)))
-MANY = settings(max_examples=EXAMPLES, deadline=None)
+MANY = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 WITH_FILES = settings(
     max_examples=EXAMPLES // 3, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture]
 )

@@ -8,8 +8,8 @@ import tracemalloc
 from dataclasses import replace
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
+from hypothesis import HealthCheck, given, settings
+from hypothesis import HealthCheck, strategies as st
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.builder import BatchBuilder
@@ -32,7 +32,7 @@ from tests.oracle import compaction as oracle
 from tests.oracle.record_batch import OracleBatch, OracleRecord, read_batch, write_records
 
 EXAMPLES = int(os.environ.get("KSTORE_EXAMPLES", amount(40, long=300)))
-MANY = settings(max_examples=EXAMPLES, deadline=None)
+MANY = settings(max_examples=EXAMPLES, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 NOW = 1_000_000
 RULES = Rules(log_start_offset=0, now_ms=NOW, new_horizon=NOW + 500, expiry_end_offset=0, round_last_offset=-1)
 
