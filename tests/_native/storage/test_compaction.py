@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import pytest
 from hypothesis import HealthCheck, given, settings
-from hypothesis import HealthCheck, strategies as st
+from hypothesis import strategies as st
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.builder import BatchBuilder
