@@ -39,6 +39,7 @@ from kstore.log.partition.flush import abandon_flush, sync_segments
 from kstore.log.partition.partition_log import FetchData, PartitionLog
 from kstore.log.recoveries import FlushNotes, begin_recoveries
 from kstore.log.segment.page_cache_warmup import warm_page_cache
+from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.partition import Partition
 
@@ -284,8 +285,11 @@ class LocalHost(HostCore, Tending):
         """Makes flushed records visible, for `flush.messages`."""
         if not self._flush_notes.note(log.directory, log.recovery_point) and _has_zeros(log):
             # A store has no such file yet. Without it, zeros in place of flushed records would look like a power cut.
-            with suppress(OSError):
+            try:
                 begin_recoveries(log.directory.path, log.latest_epoch)
+            except OSError as error:
+                if error.errno in DISK_FAILURE_ERRNOS:  # The records are durable, but no later fsync could be trusted.
+                    log.log_dir.sync_error(f"noting the flushes of {log.topic_partition}", error)
             self._flush_notes.note(log.directory, log.recovery_point)
         partition = self.partitions.get(log.topic_partition)
         if partition is not None and partition.on_flush():
