@@ -14,7 +14,7 @@ from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import Warmup, warm_page_cache
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.log_dir import DeletedFiles, LogDir
+from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS, DeletedFiles, LogDir
 from kstore.log.storage.offset_checkpoint import Replacement
 
 logger = logging.getLogger(__name__)
@@ -208,6 +208,8 @@ class LogStartsWork:
         with self.log_dir.space.loan(None):
             for piece in self.pieces:
                 piece.run()
+                if piece.error is not None and piece.error.errno in DISK_FAILURE_ERRNOS:
+                    return  # The next file would repeat a failed fsync of the directory.
 
     def complete(self, now_ms: int) -> None:
         for piece in self.pieces:
