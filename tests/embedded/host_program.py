@@ -93,10 +93,11 @@ class Lines:
 
 
 class NumberedLines(Lines):
-    """Notes the numbers at which a run reaches each line of the source."""
+    """Notes the numbers at which a run reaches each line of the source, while `is_wanted` returns True."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_wanted: Callable[[], bool]) -> None:
         super().__init__(0, lambda: None)
+        self._is_wanted = is_wanted
         self.numbers: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
         # The same for the lines at which a handler of SIGUSR1 runs at once.
         self.unguarded: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
@@ -105,7 +106,7 @@ class NumberedLines(Lines):
         self._handler: object = None
 
     def _on_line(self, frame: FrameType, event: str, argument: object) -> Any:
-        if event == "line":
+        if event == "line" and self._is_wanted():
             place, number = (frame.f_code.co_filename, frame.f_lineno), self.count + 1
             previous, self._handler = self._handler, signal.getsignal(signal.SIGUSR1)
             self.numbers[place].append(number)
@@ -229,6 +230,10 @@ class Program:
             self._batch.flush()
 
     # --- handlers ---
+
+    def is_worth_calling(self, handler: str) -> bool:
+        """Until the log is open, `use` and `close` do nothing, and `close_and_leave` only interrupts."""
+        return handler == "interrupt" or self._opened is not None
 
     def interrupt(self) -> None:
         raise KeyboardInterrupt

@@ -11,7 +11,6 @@ import shutil
 import signal
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from operator import attrgetter
 
 import pytest
 
@@ -63,19 +62,21 @@ def disturbed_runs(
     directory: str,
     open_it: Open,
     samples: int | None,
-    disturbance: Callable[[Program], Callable[[], object]],
+    handler: str,
+    deliver: Callable[[Callable[[], object]], Callable[[], object]],
     choose: Callable[[NumberedLines], Iterable[int]],
     kind: type[Program] = Program,
 ) -> Iterator[tuple[Program, str]]:
     """Runs the program once for each line, compares it with its model, and yields it with the place of the line.
 
-    `choose` selects the lines if `samples` is None.
+    `deliver` turns the program's handler into the disturbance. `choose` selects the lines if `samples` is None.
     """
 
-    def run(number: int, lines: Lines | None = None) -> tuple[Program, Lines]:
+    def run(number: int) -> tuple[Program, Lines]:
+        """Run 0 is not disturbed, and numbers the lines."""
         program = kind(path := os.path.join(directory, str(number)), open_it)
-        disturb = disturbance(program)
-        lines = lines or Lines(number, disturb)
+        disturb = deliver(getattr(program, handler))
+        lines = Lines(number, disturb) if number else NumberedLines(partial(program.is_worth_calling, handler))
         try:
             with lines.counted():
                 program.run()
@@ -87,7 +88,8 @@ def disturbed_runs(
         return program, lines
 
     run(0)  # It imports modules and fills caches.
-    run(0, found := NumberedLines())
+    _, found = run(0)
+    assert isinstance(found, NumberedLines)
     if samples is None:
         numbers = choose(found)
     elif samples == UNGUARDED:
@@ -100,15 +102,15 @@ def disturbed_runs(
 
 
 def check_signals(directory: str, open_it: Open, samples: int | None, handler: str, kind: type[Program]) -> None:
-    def send_signal(program: Program) -> Callable[[], object]:
-        signal.signal(signal.SIGUSR1, lambda *_: getattr(program, handler)())
+    def send_signal(call: Callable[[], object]) -> Callable[[], object]:
+        signal.signal(signal.SIGUSR1, lambda *_: call())
         return partial(signal.raise_signal, signal.SIGUSR1)
 
     def choose(found: NumberedLines) -> Iterable[int]:
         return map(random.Random(handler).choice, [*found.unguarded.values(), *found.steps])
 
     allowed = {kstore.ClosedError} if handler.startswith("close") else set()
-    for program, place in disturbed_runs(directory, open_it, samples, send_signal, choose, kind):
+    for program, place in disturbed_runs(directory, open_it, samples, handler, send_signal, choose, kind):
         assert {type(error) for error in program.refusals} <= allowed, (place, program.refusals)
 
 
@@ -151,5 +153,5 @@ def test_disturbance_that_cannot_be_deferred_loses_no_record(
     def choose(found: NumberedLines) -> Iterable[int]:
         return map(random.Random(handler).choice, found.numbers.values())
 
-    for _ in disturbed_runs(directory, open_it, samples, attrgetter(handler), choose):
+    for _ in disturbed_runs(directory, open_it, samples, handler, lambda call: call, choose):
         pass
