@@ -6,7 +6,6 @@ from functools import cached_property
 from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
-from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import GROUP_VERSION, SHARE_VERSION, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import delete_topics
 from kstore.embedded.process.closing import close_all
@@ -202,7 +201,7 @@ class EphemeralCluster(Ephemeral):
 
         if size < 1:
             raise ValueError(f"a cluster needs at least 1 broker, not {size}")
-        super().__init__(size, cluster_config(config or {}, size), as_version, ZnodeTree(SystemClock().now_ms))
+        super().__init__(size, cluster_config(config or {}, size), as_version, ZnodeTree())
 
     @property
     def controller(self) -> int:

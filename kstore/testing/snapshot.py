@@ -8,7 +8,6 @@ import os
 import shutil
 from typing import TYPE_CHECKING
 
-from kstore._native.system_clock import SystemClock
 from kstore.log.file_table import META_PROPERTIES, RESERVE_FILE
 from kstore.protocol.messages.metadata_records import ProducerIdsRecord
 from kstore.testing.expiry import expire_all_members
@@ -77,7 +76,7 @@ def empty_snapshot(nodes: Nodes) -> Snapshot:
     from kstore.cluster.zk.znodes import CLUSTER_ID
     from kstore.testing.znodes.tree import ZnodeTree, parent_of
 
-    znodes = ZnodeTree(SystemClock().now_ms)
+    znodes = ZnodeTree()
     for path in (parent_of(CLUSTER_ID), CLUSTER_ID):
         znodes.put(path, nodes.znodes.nodes[path])
     return Snapshot(directories, znodes)

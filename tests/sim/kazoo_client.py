@@ -54,7 +54,7 @@ wiring: Wiring | None = None
 
 
 class SimKazooClient(KazooCalls):
-    def __init__(self, hosts: str, timeout: float = 10.0, **_options: Any) -> None:
+    def __init__(self, _connect: str, _security: object, timeout_ms: int, _connection_timeout_ms: int) -> None:
         assert wiring is not None
         process = PROCESS.get()
         assert process is not None
@@ -63,7 +63,7 @@ class SimKazooClient(KazooCalls):
         self._process = process
         wiring.clients[process] = self
         self._zookeeper = wiring.zookeeper
-        self._timeout_s = timeout
+        self._timeout_s = timeout_ms / 1000
         self.state = KeeperState.CLOSED
         self._told = KazooState.LOST
         self._listeners: list[Callable[[str], Any]] = []
@@ -129,6 +129,10 @@ class SimKazooClient(KazooCalls):
 
     def close(self) -> None:
         pass
+
+    @property
+    def client_state(self) -> str:
+        return self.state
 
     @property
     def client_id(self) -> tuple[int, bytes] | None:

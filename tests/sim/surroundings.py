@@ -80,7 +80,7 @@ def simulated(
         enter(patch.object(os, "fsync", lambda _descriptor: None))
         enter(patch.object(time, "monotonic", loop.time))
         enter(patch.object(time, "monotonic_ns", lambda: int(loop.now * 1e9)))
-        enter(patch.object(kstore.cluster.zk.session, "KazooClient", kazoo_client.SimKazooClient))
+        enter(patch.object(kstore.cluster.zk.session, "Client", kazoo_client.SimKazooClient))
         enter(patch.object(host_names, "_is_address", lambda _host: True))
         enter(patch.object(kstore.server.app, "Listeners", listeners.SimListeners))
         enter(patch.object(kstore.log.storage.directory, "FileRecords", disk.SimRecords))

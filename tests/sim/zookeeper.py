@@ -10,7 +10,7 @@ class ZooKeeper(ZnodeTree):
     NAME = "zk"
 
     def __init__(self, loop: SimLoop) -> None:
-        super().__init__(now_ms=lambda: 0)
+        super().__init__()
         self._loop = loop
         self.is_up = True
 

@@ -70,16 +70,19 @@ class Run:
     async def step(self, watcher):
         path, data, version = self.arguments()
         match self.random.choices(
-            ["get", "exists", "children", "create", "set", "multi", "end"], [8, 4, 4, 3, 4, 20, 1]
+            ["get", "exists", "children", "listing", "create", "set", "multi", "end"], [8, 4, 2, 3, 3, 4, 20, 1]
         ):
             case ["get"]:
                 found = await self.reader.get(path, watcher=watcher)
                 self.zxids += [found.created, found.modified] if found else []
-                return found and (found.data, found.version, found.owner == self.writer.id, found.created_ms > 0)
+                return found and (found.data, found.version, found.owner == self.writer.id)
             case ["exists"]:
                 return await self.reader.exists(path, watcher=watcher)
             case ["children"]:
                 return sorted(await self.reader.children(path, watcher=watcher))
+            case ["listing"]:
+                listing = await self.reader.listing(path, watcher=watcher)
+                return listing and (sorted(listing.names), listing.creations)
             case ["create"]:
                 return await self.writer.create(path, data, sequential=self.random.random() < 0.1)
             case ["set"]:
@@ -94,7 +97,7 @@ class Run:
 @pytest.mark.kafka
 @pytest.mark.parametrize("seed", [0, slow(1)])
 def test_memory_behaves_like_zookeeper(zookeeper, seed):
-    root, tree = f"/{uuid.uuid4()}", ZnodeTree(lambda: 1)
+    root, tree = f"/{uuid.uuid4()}", ZnodeTree()
     real_trace, real_order = asyncio.run(Run(seed, root, f"127.0.0.1:{zookeeper.port}", lambda: None).run())
     trace, order = asyncio.run(Run(seed, root, "memory", lambda: MemoryClient(tree)).run())
     assert trace == real_trace

@@ -13,11 +13,12 @@ from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerEndpoint, ClusterImage, TopicImage
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.admin_znodes import AdminZnodes
-from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.configs import ConfigStore, changed_resource
 from kstore.cluster.zk.fencing import ControllerMovedError
+from kstore.cluster.zk.notifications import Notifications
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.store import ClusterStore, new_partition
-from kstore.cluster.zk.znodes import ControllerEpoch
+from kstore.cluster.zk.znodes import CONFIG_CHANGES, ControllerEpoch
 from kstore.errors import SessionLostError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
@@ -220,10 +221,13 @@ def test_config_write_needs_the_version_that_was_read(empty_zookeeper: ZooKeeper
         configs = ConfigStore(store.session)
         resource = (TOPIC_RESOURCE, "orders")
         read = (await configs.read([resource]))[resource]
+        notifications = Notifications(store.session, CONFIG_CHANGES, lambda: None)
+        notifications.mark_read(await notifications.read(), 0)
         assert await configs.write(resource, {"retention.ms": "1"}, read.version)
         assert not await configs.write(resource, {"segment.ms": "1"}, read.version)
-        found = await configs.changes(watcher=lambda: None, seen=(), now_ms=0)
-        assert [change.resource for change in found.values()] == [resource]
+        unread = await notifications.read()
+        assert unread.is_complete
+        assert [changed_resource(*each) for each in unread.notifications.items()] == [resource]
         with pytest.raises(UnknownTopicOrPartitionError):
             await configs.write((TOPIC_RESOURCE, "none"), {}, -1)
 

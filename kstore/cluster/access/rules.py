@@ -53,7 +53,10 @@ class AccessRules:
 
     def replace(self, pattern: Pattern, acls: Iterable[Acl]) -> None:
         """Sets all ACLs of a pattern."""
-        self._acls[pattern] = frozenset(acls)
+        new = frozenset(acls)
+        if new == self._acls.get(pattern, frozenset()):
+            return
+        self._acls[pattern] = new
         if not self._acls[pattern]:
             del self._acls[pattern]
         elif pattern.pattern_type is PatternType.PREFIXED:

@@ -1,2 +1,3 @@
 """ZooKeeper, which stores the cluster's metadata. In dependency order: security, znodes, connection, pipeline,
-session, open_znodes, fencing, store, configs, admin_znodes, stores, request_errors, restore, turns, stalled."""
+client_calls, session, open_znodes, fencing, store, notifications, configs, admin_znodes, stores, restore, turns,
+stalled."""

@@ -6,46 +6,25 @@ notification, which all brokers watch.
 Kafka: AdminZkClient.changeEntityConfig, ZkConfigManager.scala, ZkNodeChangeNotificationListener.scala.
 """
 
-import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.cluster.topic_names import LEGAL
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.pipeline import pipelined
-from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, Session, SetData
-from kstore.errors import CorruptMetadataError, UnknownTopicOrPartitionError
-
-log = logging.getLogger(__name__)
+from kstore.cluster.zk.session import Check, Create, Operation, OperationFailed, Session, SetData
+from kstore.errors import UnknownTopicOrPartitionError
 
 # The znode of the defaults for all brokers (ConfigEntityName.DEFAULT).
 ALL_BROKERS = "<default>"
-# How long change notifications are kept. A broker that was disconnected for longer reads all configurations again
-# (ZkNodeChangeNotificationListener).
-CHANGES_KEPT_MS = 15 * 60 * 1000
 
 Resource = tuple[int, str]
-
-
-def pause_after_listing_s(notifications: int) -> float:
-    """The pause before notifications are listed again. ZooKeeper lists all of them, also the known ones, so a burst of
-    changes would otherwise cost the square of their number."""
-    return min(notifications / 5000, 1)
 
 
 class StoredConfig(NamedTuple):
     configs: dict[str, str]
     version: int = -1  # of the znode; -1 if it does not exist
-
-
-class ConfigChange(NamedTuple):
-    """A change notification. `resource` is None for a resource type that kstore does not use. `is_old` is True if all
-    brokers have had the time to read the notification."""
-
-    resource: Resource | None
-    is_old: bool
 
 
 class ConfigStore:
@@ -109,30 +88,6 @@ class ConfigStore:
     async def topic_exists(self, name: str) -> bool:
         return _may_exist((TOPIC_RESOURCE, name)) and await self._session.exists(znodes.topic(name))
 
-    # --- change notifications ---
-
-    async def changes(
-        self, *, watcher: Callable[[], None], seen: Iterable[str], now_ms: int
-    ) -> dict[str, ConfigChange]:
-        """Change notifications in the order of their names. Those in `seen` are not read again."""
-        names = sorted(await self._session.children(znodes.CONFIG_CHANGES, watcher=watcher))
-        known = frozenset(seen)
-        found_znodes = await self._session.get_all([_change(name) for name in names if name not in known])
-        new = dict(zip([name for name in names if name not in known], found_znodes, strict=True))
-        found = {}
-        for name in names:
-            znode = new.get(name)
-            if name in known:
-                found[name] = ConfigChange(None, is_old=False)
-            elif znode is not None:
-                resource = _parse_resource(name, znode.data)
-                found[name] = ConfigChange(resource, is_old=now_ms - znode.created_ms > CHANGES_KEPT_MS)
-        return found
-
-    async def delete_notifications(self, names: Iterable[str]) -> None:
-        """Deletes change notifications that all brokers have seen. Several brokers may try; the first one succeeds."""
-        await pipelined(lambda name: self._session.multi([Delete(_change(name))]), names)
-
 
 def _may_exist(resource: Resource) -> bool:
     """True if the name is valid in a znode path."""
@@ -142,10 +97,6 @@ def _may_exist(resource: Resource) -> bool:
     if kind == GROUP_RESOURCE:
         return bool(name)
     return kind == BROKER_RESOURCE and (not name or (name.isascii() and name.isdecimal()))
-
-
-def _change(name: str) -> str:
-    return f"{znodes.CONFIG_CHANGES}/{name}"
 
 
 def _entity(resource: Resource) -> str:
@@ -159,14 +110,9 @@ def _path(resource: Resource) -> str:
     return f"/config/{_entity(resource)}"
 
 
-def _parse_resource(name: str, data: bytes) -> Resource | None:
-    try:
-        entity_path = znodes.parse_config_change(_change(name), data)
-    except CorruptMetadataError as error:
-        # Log and skip a damaged notification, so that later ones are still processed.
-        log.error("%s", error)
-        return None
-    kind, _, name = entity_path.partition("/")
+def changed_resource(path: str, data: bytes) -> Resource | None:
+    """The resource that a change notification is about, or None for another type. Raises CorruptMetadataError."""
+    kind, _, name = znodes.parse_config_change(path, data).partition("/")
     if kind == "topics":
         return TOPIC_RESOURCE, name
     if kind == "groups":

@@ -1,8 +1,9 @@
 """A ZooKeeper session for a program with an event loop.
 
-Only this module deals with kazoo's threads: all calls are coroutines, and watchers and state changes are called on the
-loop. If the connection or the session is lost before a response arrives, the call raises SessionLostError, and the
-change may have happened or not. kazoo's own retries are not used, because they hide this (rule compare-and-set).
+The callers of this module never see kazoo's threads: all calls are coroutines, and watchers and state changes are
+called on the loop. If the connection or the session is lost before a response arrives, the call raises
+SessionLostError, and the change may have happened or not. kazoo's own retries are not used, because they hide this
+(rule compare-and-set).
 
 After an expiry kazoo begins a new session by itself, with any server that responds. No call uses that session, and it
 is not reported as connected, until it has shown the id of the cluster (rule known-zookeeper).
@@ -15,6 +16,7 @@ import threading
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from kazoo import exceptions
@@ -25,8 +27,9 @@ from kazoo.protocol.states import KazooState, KeeperState, WatchedEvent
 from kazoo.security import ACL, CREATOR_ALL_ACL, OPEN_ACL_UNSAFE, READ_ACL_UNSAFE
 
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.connection.client_options import client_options
-from kstore.cluster.zk.connection.connection_diagnosis import explain_failure, normalize
+from kstore.cluster.zk.client_calls import ClientCalls, is_for_client
+from kstore.cluster.zk.connection.client import Client
+from kstore.cluster.zk.connection.connection_diagnosis import explain_failure
 from kstore.cluster.zk.connection.members import Members
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.security import NO_SECURITY, Security, is_open_to_all, is_sensitive
@@ -69,8 +72,13 @@ class Znode(NamedTuple):
     version: int
     created: int  # czxid
     owner: int  # session id of an ephemeral znode, else 0
-    created_ms: int = 0
     modified: int = 0  # mzxid
+
+
+class Listing(NamedTuple):
+    names: list[str]
+    created: int  # czxid of the directory
+    creations: int  # how many children it has ever had
 
 
 class ZnodeAcl(NamedTuple):
@@ -153,7 +161,7 @@ class Session:
         self._loop = loop
         self._connection_timeout_ms = connection_timeout_ms
         self._changed = changed
-        self._client = client or _new_client(connect, security, timeout_ms, connection_timeout_ms)
+        self._client = client or Client(connect, security, timeout_ms, connection_timeout_ms)
         # Connect without the chroot, because kazoo fails if it does not exist. `start` creates it first.
         self._chroot, self._client.chroot = self._client.chroot, ""
         self._closing = False
@@ -161,6 +169,7 @@ class Session:
         self.state = LOST
         self.connects = self.disconnects = self.expirations = 0
         self._pending: set[asyncio.Future[Result]] = set()
+        self._client_calls = ClientCalls()
         self._cluster_id: str | None = None
         self._numbers = SessionNumbers()
         self._checking: asyncio.Task[None] | None = None
@@ -229,6 +238,7 @@ class Session:
     async def close(self) -> None:
         """Ends the session. ZooKeeper deletes its ephemeral znodes at once."""
         self._closing = True
+        self._client_calls.may_send.set()  # so that they fail at once
         if self._checking is not None:
             self._checking.cancel()
         await self._loop.run_in_executor(None, self._end_in_time)
@@ -275,11 +285,16 @@ class Session:
     def _on_state_change(self, state: str) -> None:
         if self.state != LOST or self._is_checked:
             self._report(state)
-        elif state == CONNECTED and self._checking is None and not self._closing:
+        # Do not wait for the next connection, because after a refused login there is none until the check starts one.
+        if not self._is_checked and self.state == LOST and self._checking is None and not self._closing:
             self._checking = self._loop.create_task(self._check_cluster())
 
     def _report(self, state: str) -> None:
         self.state = state
+        if state == CONNECTED:
+            self._client_calls.may_send.set()
+        else:
+            self._client_calls.may_send.clear()
         self.connects += state == CONNECTED
         self.disconnects += state == SUSPENDED
         self.expirations += state == LOST
@@ -357,7 +372,14 @@ class Session:
 
     async def _result(self, begin: Callable[..., IAsyncResult], *arguments: object) -> Result:
         """The result of an asynchronous kazoo call. Raises kazoo's exceptions, but SessionLostError for all in
-        CONNECTION_ERRORS. It waits for the check of a new session, as kazoo waits for a connection."""
+        CONNECTION_ERRORS."""
+        if not is_for_client():
+            return await self._checked_result(begin, *arguments)
+        async with self._client_calls.turn():
+            return await self._checked_result(begin, *arguments)
+
+    async def _checked_result(self, begin: Callable[..., IAsyncResult], *arguments: object) -> Result:
+        """Waits for the check of a new session, as kazoo waits for a connection."""
         while not self._is_checked and not self._closing:
             await sleep(RETRY_S)
         return await self._result_in(self._numbers.checked, begin, *arguments)
@@ -377,8 +399,10 @@ class Session:
                 future.set_exception(SessionLostError("the ZooKeeper session has expired"))
             elif result.exception is None:
                 future.set_result(result.value)
-            else:
+            elif isinstance(result.exception, exceptions.KazooException):
                 future.set_exception(result.exception)
+            else:
+                future.set_exception(SessionLostError(f"malformed response from ZooKeeper: {result.exception!r}"))
 
         try:
             begin(*arguments).rawlink(lambda result: self._loop.call_soon_threadsafe(settle, result))
@@ -396,7 +420,7 @@ class Session:
             return None
         except ACCESS_ERRORS as error:
             raise CorruptMetadataError(_describe_refusal(error, path, "read")) from None
-        return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner, stat.ctime, stat.mzxid)
+        return Znode(data, stat.version, stat.czxid, stat.ephemeralOwner, stat.mzxid)
 
     async def exists(self, path: str, *, watcher: Callable[[], None] | None = None) -> bool:
         """True if the znode exists. `watcher` is called once, when the znode is created, changed or deleted."""
@@ -414,6 +438,18 @@ class Session:
         except ACCESS_ERRORS as error:
             raise CorruptMetadataError(_describe_refusal(error, path, "read")) from None
         return found
+
+    async def listing(self, path: str, *, watcher: Callable[[], None] | None = None) -> Listing | None:
+        """The children of a znode and their history; None if the znode does not exist."""
+        try:
+            begin = partial(self._client.get_children_async, include_data=True)
+            names, stat = await self._result(begin, path, self._on_loop(watcher))
+        except exceptions.NoNodeError:
+            return None
+        except ACCESS_ERRORS as error:
+            raise CorruptMetadataError(_describe_refusal(error, path, "read")) from None
+        # cversion counts both the creations and the deletions of children.
+        return Listing(names, stat.czxid, (stat.cversion + stat.numChildren) // 2)
 
     async def get_all(
         self, paths: Sequence[str], *, watcher: Callable[[str], None] | None = None
@@ -495,20 +531,6 @@ class Session:
             if isinstance(result, Exception):
                 raise SessionLostError(f"ZooKeeper refused: {result!r}")
         return list(results)
-
-
-def _new_client(connect: str, security: Security, timeout_ms: int, connection_timeout_ms: int) -> KazooClient:
-    members = Members(connect)
-    client = KazooClient(
-        hosts=normalize(connect),
-        timeout=timeout_ms / 1000,
-        # Reconnect at least every second. kazoo's default delay doubles up to a minute, longer than a session lasts.
-        connection_retry={"max_tries": -1, "delay": 0.1, "max_delay": 1.0},
-        logger=logging.getLogger("kazoo"),
-        **client_options(security, members, min(timeout_ms, connection_timeout_ms) / 1000),
-    )
-    client.hosts = members
-    return client
 
 
 def _describe_refusal(error: Exception, path: str, verb: str) -> str:

@@ -55,8 +55,8 @@ class KazooCalls(ABC):
     def sync_async(self, path: str) -> Result:
         return self.exists_async(path)  # One tree is never behind.
 
-    def get_children_async(self, path: str, watch: Watcher | None = None) -> Result:
-        return self._call(Operation("children", path, watched=watch is not None), watch)
+    def get_children_async(self, path: str, watch: Watcher | None = None, include_data: bool = False) -> Result:
+        return self._call(Operation("children", path, watched=watch is not None, with_stat=include_data), watch)
 
     def set_async(self, path: str, value: bytes | None, version: int = ANY_VERSION) -> Result:
         return self._call(Operation("set", path, value, version))

@@ -18,13 +18,12 @@ FIRST_SESSION_ID = 0x100000000
 
 
 class Node:
-    __slots__ = ("children", "created", "created_ms", "data", "modified", "next_number", "owner", "version")
+    __slots__ = ("children", "created", "data", "modified", "next_number", "owner", "version")
 
-    def __init__(self, data: bytes | None, zxid: int, owner: int, now_ms: int) -> None:
+    def __init__(self, data: bytes | None, zxid: int, owner: int) -> None:
         self.data = data
         self.version = 0
         self.created = self.modified = zxid
-        self.created_ms = now_ms
         self.owner = owner  # session id of an ephemeral znode, else 0
         self.children: dict[str, None] = {}
         self.next_number = 0
@@ -32,9 +31,8 @@ class Node:
     def stat(self) -> ZnodeStat:
         """Fields that no broker reads are 0."""
         size, count = len(self.data or b""), len(self.children)
-        return ZnodeStat(
-            self.created, self.modified, self.created_ms, 0, self.version, 0, 0, self.owner, size, count, 0
-        )
+        child_changes = 2 * self.next_number - count
+        return ZnodeStat(self.created, self.modified, 0, 0, self.version, child_changes, 0, self.owner, size, count, 0)
 
     def copy(self) -> "Node":
         node = copy.copy(self)
@@ -50,6 +48,7 @@ class Operation(NamedTuple):
     ephemeral: bool = False
     sequential: bool = False
     watched: bool = False
+    with_stat: bool = False
     operations: "tuple[Operation, ...]" = ()
 
 
@@ -68,19 +67,18 @@ class Session:
 
 
 class ZnodeTree:
-    def __init__(self, now_ms: Callable[[], int]) -> None:
-        self.nodes = {"/": Node(b"", 0, 0, 0)}
+    def __init__(self) -> None:
+        self.nodes = {"/": Node(b"", 0, 0)}
         self.zxid = 0
         self.sessions: dict[int, Session] = {}
         # Called with the path, the data and the writer of every change.
         self.on_write: Callable[[str, bytes | None, Session], None] = lambda path, data, session: None
-        self._now_ms = now_ms
         # (kind, path) -> session ids.
         self._watches: dict[tuple[str, str], dict[int, None]] = {}
 
     def copy(self) -> "ZnodeTree":
         """The same znodes, without sessions and watches."""
-        tree = ZnodeTree(self._now_ms)
+        tree = ZnodeTree()
         tree.nodes = {path: node.copy() for path, node in self.nodes.items()}
         tree.zxid = self.zxid
         return tree
@@ -120,9 +118,9 @@ class ZnodeTree:
                 self._watch(session, operation, DATA)
                 return self.nodes[operation.path].stat() if operation.path in self.nodes else None
             case "children":
-                children = list(self._node(operation.path).children)
+                node = self._node(operation.path)
                 self._watch(session, operation, CHILDREN)
-                return children
+                return (list(node.children), node.stat()) if operation.with_stat else list(node.children)
             case "multi":
                 return self._multi(session, operation.operations)
         self._check(operation)
@@ -174,7 +172,7 @@ class ZnodeTree:
                     path += f"{parent.next_number:010d}"
                 parent.next_number += 1
                 owner = session.id if operation.ephemeral else 0
-                self.nodes[path] = Node(operation.data, self.zxid, owner, self._now_ms())
+                self.nodes[path] = Node(operation.data, self.zxid, owner)
                 parent.children[name_of(path)] = None
                 changes.append(Change(path, operation.data or b"", EventType.CREATED))
                 return path

@@ -39,6 +39,7 @@ class Client:
 
 @pytest.mark.parametrize("wrong", [OTHER, b"?", NoNodeError(), AuthFailedError()], ids=repr)
 def test_session_with_a_wrong_zookeeper_is_replaced_unused(monkeypatch, wrong):
+    """kazoo reports no connection after a refused login."""
     monkeypatch.setattr(session, "WRONG_CLUSTER_S", 0)
     client = Client(wrong, OWN)
 
@@ -48,7 +49,8 @@ def test_session_with_a_wrong_zookeeper_is_replaced_unused(monkeypatch, wrong):
         own.belongs_to("own")
         own.state = CONNECTED
         own._state_changed(KazooState.LOST)
-        own._state_changed(KazooState.CONNECTED)
+        if not isinstance(wrong, AuthFailedError):
+            own._state_changed(KazooState.CONNECTED)
         return [await states.get(), await states.get()]
 
     assert (asyncio.run(reconnect()), client.answers) == ([LOST, CONNECTED], [OWN])

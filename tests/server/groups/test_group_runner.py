@@ -2,7 +2,6 @@
 
 import pytest
 
-from kstore._native.system_clock import SystemClock
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.groups.group_runner import GroupRunner
@@ -19,7 +18,7 @@ OFFSETS, KEY = "__consumer_offsets", ("orders", 0)
 
 @pytest.fixture
 def broker(tmp_path, monkeypatch):
-    tree = ZnodeTree(SystemClock().now_ms)
+    tree = ZnodeTree()
     overrides = ["zookeeper.connect=memory:2181", "broker.id=1", "controlled.shutdown.enable=false"]
     overrides += ["offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1"]
     broker = Broker(ServerConfig.from_arguments(str(tmp_path), 0, overrides))

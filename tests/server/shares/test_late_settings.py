@@ -33,7 +33,7 @@ def lose_zookeeper(patch):
 
 @pytest.mark.parametrize("loses_zookeeper", [False, True])
 def test_start_and_letter_do_not_depend_on_notifications(new_queue, monkeypatch, loses_zookeeper):
-    monkeypatch.setattr(ConfigListener, "_on_change_znode", lambda _: None)
+    monkeypatch.setattr(ConfigListener, "update_soon", lambda _: None)
     with EphemeralCluster() as cluster:
         cluster.create_topic("jobs")
         cluster.create_topic("dlq.jobs", replicas=1, errors_deadletterqueue_group_enable=True)
@@ -70,7 +70,7 @@ def test_group_whose_znode_is_damaged_skips_nothing(new_queue, monkeypatch):
     async def fail(*_):
         raise CorruptMetadataError("the znode is no JSON")
 
-    monkeypatch.setattr(ConfigListener, "_on_change_znode", lambda _: None)
+    monkeypatch.setattr(ConfigListener, "update_soon", lambda _: None)
     with EphemeralCluster() as cluster:
         cluster.create_topic("jobs")
         queue = jobs_of(cluster, new_queue)

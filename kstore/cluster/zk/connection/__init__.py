@@ -1,4 +1,4 @@
 """The options of a connection to ZooKeeper, and the reasons why it fails.
 
-In dependency order: tls_context, connection_diagnosis, members, client_options.
+In dependency order: tls_context, connection_diagnosis, members, client.
 """

@@ -261,7 +261,6 @@ class ClusterMember:
         if state == SUSPENDED or self.is_stopping:
             return
         if state == LOST:
-            self.config_listener.on_session_lost()
             self.on_unregistered("the ZooKeeper session has expired")
         elif state == CONNECTED and self._context.loop.is_running():
             self._context.start_task(self.rejoin())

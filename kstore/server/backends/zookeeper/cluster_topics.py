@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from kstore._native.network.connection import Connection
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, TopicImage
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.configs import Resource, StoredConfig
 from kstore.cluster.zk.pipeline import pipelined
-from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.errors import (
     InvalidUpdateVersionError,
 )

@@ -1,6 +1,6 @@
 """Topic, group and broker configurations of a cluster member, read from ZooKeeper.
 
-They are read at the start, when the broker gets a replica of a new topic, and after every change, which a znode in
+They are read at startup, when the broker gets a replica of a new topic, and after every change, which a znode in
 /config/changes announces. A read that fails with the session is retried until it succeeds. A znode that is missing or
 damaged never brings the defaults back, because they may delete records (rule no-default-setting). Kafka:
 ZkConfigManager.scala, ConfigHandler.scala, DynamicBrokerConfig.scala.
@@ -13,11 +13,14 @@ from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.zk.configs import Resource, pause_after_listing_s
+from kstore.cluster.zk import znodes
+from kstore.cluster.zk.configs import Resource, changed_resource
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import TopicPartition
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
+from kstore.server.backends.zookeeper.stores.change_listener import RETRY_S, ChangeListener
 from kstore.server.config.config_keys import without_secrets
 from kstore.server.groups.group_configs import OFFSET_RESET
 from kstore.server.metadata.catalog import configure_logs
@@ -27,28 +30,25 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-RETRY_S = 0.5
 SAFE_CONFIGS = {TOPIC_RESOURCE: KEEP_EVERYTHING, GROUP_RESOURCE: {OFFSET_RESET: "earliest"}}
 
 
-class ConfigListener:
+class ConfigListener(ChangeListener[Resource]):
     """Keeps the configurations in the image up to date. `on_change` is called after each change."""
 
     def __init__(self, context: "CoreContext", broker: ClusterBroker, on_change: Callable[[], None]) -> None:
+        super().__init__(broker.session, [znodes.CONFIG_CHANGES], context.clock, context.start_task)
         self._context = context
         self._broker = broker
         self._on_change = on_change
         # Applies a changed configuration of this broker. `app` sets it.
         self.reconfigure_broker: Callable[[ClusterImage], None] = lambda _image: None
-        # Names of the change znodes that were processed.
-        self._seen: set[str] = set()
-        # True after a session was lost: changes may have been announced and deleted in the meantime.
-        self._is_stale = False
         # Resources whose last read failed.
         self._missing: set[Resource] = set()
+        # Every round of rereading finds the same missing znodes.
+        self._rarely = RateLimitedLogger(log, seconds=15 * 60)
         self._found_at_start: set[Resource] = set()
         self._reading: asyncio.Task[None] | None = None
-        self._lock = asyncio.Lock()
         # Held from a read until its values are applied. A short read could overtake a long one, whose older values
         # would then stay.
         self._read_lock = asyncio.Lock()
@@ -59,9 +59,12 @@ class ConfigListener:
         To be called before the logs are loaded. Raises CorruptMetadataError, SessionLostError.
         """
         image = self._broker.image
+        # No watch yet, because a change could not be applied without the logs.
+        unread = [await each.read(watches=False) for each in self._directories]
         found = await self._broker.configs.all(broker_id)
         self._broker.image = image._replace(configs={resource: each for resource, each in found.items() if each})
         self._found_at_start = set(found)
+        self._mark_read(unread)
 
     def on_logs_loaded(self) -> None:
         """Protects the logs of the topics that `read_all` has not found."""
@@ -69,14 +72,11 @@ class ConfigListener:
         self._set({each: self._without_znode(each) for each in sorted(topics - self._found_at_start)})
         self._found_at_start = set()
 
-    def on_session_lost(self) -> None:
-        self._is_stale = True
-
     async def read_topics(self, names: Iterable[str]) -> None:
         """Reads the configurations of topics that are new to this broker, and waits for ZooKeeper if it has to."""
         wanted = [(TOPIC_RESOURCE, name) for name in names]
         while True:
-            await self._read(wanted, are_new=True)
+            await self._reload(wanted, are_new=True)
             if not (wanted := [each for each in wanted if each in self._missing]) or self._broker.is_stopping:
                 break
             await sleep(RETRY_S)
@@ -86,43 +86,25 @@ class ConfigListener:
     async def refresh(self, resources: Sequence[Resource]) -> None:
         """Reads configurations without waiting for their notifications. Raises SessionLostError."""
         await self._broker.configs.sync()
-        await self._read(resources)
+        await self._reload(resources)
         if not self._missing.isdisjoint(resources):
             raise SessionLostError("a configuration was not read")
 
-    async def update(self) -> None:
-        """Applies the changes since the last call, and watches for more."""
-        async with self._lock:
-            changes = await self._broker.configs.changes(
-                watcher=self._on_change_znode, seen=self._seen, now_ms=self._context.clock.now_ms()
-            )
-            new = [change.resource for name, change in changes.items() if name not in self._seen]
-            if self._is_stale:
-                new += await self._broker.configs.resources()
-                new += self._broker.image.configs
-            self._seen, self._is_stale = set(changes), False
-            await self._read(each for each in dict.fromkeys(new) if each is not None and self._is_ours(each))
-            await self._broker.configs.delete_notifications(name for name, change in changes.items() if change.is_old)
+    @property
+    def _is_stopped(self) -> bool:
+        return self._broker.is_stopping
 
-    def _is_ours(self, resource: Resource) -> bool:
-        kind, name = resource
-        return kind != BROKER_RESOURCE or name in ("", str(self._context.node_id))
+    async def _all_keys(self) -> Iterable[Resource]:
+        own = (BROKER_RESOURCE, str(self._context.node_id))
+        return [*await self._broker.configs.resources(), own, *self._broker.image.configs]
 
-    def _on_change_znode(self) -> None:
-        async def update() -> None:
-            if self._lock.locked():
-                await sleep(pause_after_listing_s(len(self._seen)))
-            while not self._broker.is_stopping:
-                try:
-                    return await self.update()
-                except SessionLostError as error:
-                    log.info("configuration changes not read yet: %s", error)
-                    await sleep(RETRY_S)
+    def _changed_key(self, path: str, data: bytes) -> Resource | None:
+        resource = changed_resource(path, data)
+        if resource is not None and resource[0] == BROKER_RESOURCE:
+            return resource if resource[1] in ("", str(self._context.node_id)) else None
+        return resource
 
-        if not self._broker.is_stopping:
-            self._context.start_task(update())
-
-    async def _read(self, resources: Iterable[Resource], *, are_new: bool = False) -> None:
+    async def _reload(self, resources: Iterable[Resource], *, are_new: bool = False) -> None:
         wanted = list(resources)
         if not wanted:
             return
@@ -149,7 +131,7 @@ class ConfigListener:
             else:
                 # Read the znodes one by one, so that a damaged one does not keep the others from being read.
                 for resource in wanted:
-                    await self._read([resource], are_new=are_new)
+                    await self._reload([resource], are_new=are_new)
 
     def _in_use(self, resources: list[Resource]) -> list[Resource]:
         """Leaves out the topics without logs here, because deleted topics have no znode either."""
@@ -162,9 +144,12 @@ class ConfigListener:
         """Kafka's tools and kstore write a znode for each topic, and remove none while its owner exists."""
         known, name = self._broker.image.configs.get(resource), resource[1] or "all brokers"
         if known is not None and known != KEEP_EVERYTHING:
-            log.warning("configuration is missing in ZooKeeper, and its last values stay, resource=%s", name)
+            line = "configuration is missing in ZooKeeper, and its last values stay, resource=%s"
+            self._rarely.log(resource, logging.WARNING, line, name)
             return known
-        log.warning(
+        self._rarely.log(
+            resource,
+            logging.WARNING,
             "topic %s: ZooKeeper has no configuration, so no record is deleted. Set its configuration again, or remove"
             " its directories if the topic was deleted",
             name,
@@ -180,7 +165,7 @@ class ConfigListener:
         try:
             while self._missing and not self._broker.is_stopping:
                 await sleep(RETRY_S)
-                await self._read(list(self._missing))
+                await self._reload(list(self._missing))
         finally:
             self._reading = None
 

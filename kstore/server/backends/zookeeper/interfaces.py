@@ -6,6 +6,7 @@ from typing import Protocol
 from kstore.cluster.image import BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.store import ClusterStore
 from kstore.server.metadata.catalog import Decision
 from kstore.server.metadata.member import Member
@@ -13,6 +14,7 @@ from kstore.server.metadata.member import Member
 
 class ClusterBroker(Member, Protocol):
     image: ClusterImage
+    session: Session
     store: ClusterStore
     configs: ConfigStore
     admin_znodes: AdminZnodes

@@ -35,7 +35,6 @@ def member(monkeypatch: pytest.MonkeyPatch) -> ClusterMember:
     found.first_metadata = SimpleNamespace()  # type: ignore[assignment]
     found.on_connected = []
     found.full_disk_handover = SimpleNamespace(stop=lambda: None)  # type: ignore[assignment]
-    found.config_listener = SimpleNamespace(on_session_lost=lambda: None)  # type: ignore[assignment]
     found.controller = SimpleNamespace(resign=lambda reason: None)  # type: ignore[assignment]
     found._context = SimpleNamespace(  # type: ignore[assignment]
         loop=SimpleNamespace(is_running=lambda: True), start_task=lambda work: work.close()

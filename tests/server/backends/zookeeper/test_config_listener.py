@@ -3,16 +3,19 @@
 import asyncio
 from collections.abc import Iterable
 from types import SimpleNamespace
-from typing import Any
-from unittest.mock import AsyncMock, patch
+
+import pytest
 
 from kstore._native.system_clock import SystemClock
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.zk.configs import ConfigChange, Resource, StoredConfig
+from kstore.cluster.zk.configs import Resource, StoredConfig
+from kstore.cluster.zk.session import Delete
+from kstore.cluster.zk.znodes import CHANGE_PREFIX, config_change_json
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.config_listener import ConfigListener
+from tests.cluster.zk.memory_session import memory_session
 
 ORDERS, LETTERS = (TOPIC_RESOURCE, "orders"), (TOPIC_RESOURCE, "letters")
 
@@ -23,9 +26,6 @@ class FakeStore:
     def __init__(self) -> None:
         self.stored: dict[Resource, dict[str, str]] = {}
         self.damaged: set[Resource] = set()
-        self.told: dict[str, Resource] = {}
-        self.old: set[str] = set()
-        self.forgotten: list[str] = []
         self.failures = 0
 
     async def read(self, resources: Iterable[Resource]) -> dict[Resource, StoredConfig]:
@@ -41,13 +41,10 @@ class FakeStore:
         }
 
     async def resources(self) -> list[Resource]:
-        return [*self.stored, (BROKER_RESOURCE, "")]
+        return [*(each for each in self.stored if each[0] == TOPIC_RESOURCE), (BROKER_RESOURCE, "")]
 
-    async def changes(self, *, watcher: Any, seen: Iterable[str], now_ms: int) -> dict[str, ConfigChange]:
-        return {name: ConfigChange(resource, name in self.old) for name, resource in self.told.items()}
-
-    async def delete_notifications(self, names: Iterable[str]) -> None:
-        self.forgotten += names
+    async def all(self, _broker_id: int) -> dict[Resource, dict[str, str]]:
+        return dict(self.stored)
 
 
 class Scene:
@@ -61,11 +58,16 @@ class Scene:
         self.changes = 0
         self.member = SimpleNamespace(
             image=ClusterImage(),
+            session=memory_session(),
             configs=self.store,
             is_stopping=False,
         )
         self.configs = ConfigListener(context, self.member, self.changed)  # type: ignore[arg-type]
         self.configs.reconfigure_broker = self.reconfigured.append
+
+    async def notify(self, *entities: str) -> None:
+        for entity in entities:
+            await self.member.session.create(CHANGE_PREFIX, config_change_json(entity), sequential=True)
 
     def changed(self) -> None:
         self.changes += 1
@@ -99,7 +101,6 @@ def test_missing_znodes_bring_no_defaults_back(monkeypatch) -> None:
         context.config = context.effects = None
         context.replicas.logs.logs = dict.fromkeys([TopicPartition("orders", 0), TopicPartition("letters", 0)])
         scene.configs.on_logs_loaded()
-        scene.configs.on_session_lost()
         await scene.configs.update()
         await scene.configs.read_topics(["new"])
         assert scene.known == {**known, LETTERS: KEEP_EVERYTHING, (TOPIC_RESOURCE, "new"): KEEP_EVERYTHING}
@@ -107,38 +108,43 @@ def test_missing_znodes_bring_no_defaults_back(monkeypatch) -> None:
     asyncio.run(story())
 
 
-def test_change_is_applied_once_and_its_old_znode_deleted() -> None:
+def test_notified_change_is_applied_once() -> None:
     async def story() -> None:
         scene = Scene()
-        scene.store.stored[ORDERS] = {"retention.ms": "1"}
-        scene.store.told = {"config_change_1": ORDERS, "config_change_2": (BROKER_RESOURCE, "2")}
-        scene.store.old = {"config_change_1"}
         await scene.configs.update()
-        assert scene.known == {ORDERS: {"retention.ms": "1"}}
-        assert (scene.reconfigured, scene.store.forgotten) == ([], ["config_change_1"])
+        scene.store.stored = {ORDERS: {"retention.ms": "1"}, (BROKER_RESOURCE, "2"): {"log.retention.ms": "1"}}
+        await scene.notify("topics/orders", "brokers/2")
+        await scene.configs.update()
+        assert (scene.known, scene.reconfigured) == ({ORDERS: {"retention.ms": "1"}}, [])
         scene.store.stored[ORDERS] = {}
         await scene.configs.update()
         assert scene.known == {ORDERS: {"retention.ms": "1"}}
-        scene.store.told["config_change_3"] = ORDERS
+        await scene.notify("topics/orders")
         await scene.configs.update()
         assert (scene.known, scene.changes) == ({}, 2)
 
     asyncio.run(story())
 
 
-def test_configuration_of_this_broker_reconfigures_it() -> None:
+@pytest.mark.parametrize("is_missed", [False, True])
+def test_first_configuration_of_this_broker_reconfigures_it(is_missed: bool) -> None:
+    """The notification is written between the read at startup and the first watch."""
+
     async def story() -> None:
         scene = Scene()
+        await scene.configs.read_all(1)
         mine = (BROKER_RESOURCE, "1")
         scene.store.stored[mine] = {"log.retention.ms": "1"}
-        scene.store.told = {"config_change_1": mine}
+        await scene.notify("brokers/1")
+        if is_missed:
+            await scene.member.session.multi([Delete(f"{CHANGE_PREFIX}{0:010}")])
         await scene.configs.update()
         assert [image.configs for image in scene.reconfigured] == [{mine: {"log.retention.ms": "1"}}]
 
     asyncio.run(story())
 
 
-def test_new_session_reads_everything_again_despite_a_damaged_znode() -> None:
+def test_everything_is_read_despite_a_damaged_znode() -> None:
     async def story() -> None:
         scene = Scene()
         scene.member.image = ClusterImage(configs={LETTERS: {"retention.ms": "1"}})
@@ -146,7 +152,6 @@ def test_new_session_reads_everything_again_despite_a_damaged_znode() -> None:
         damaged = (TOPIC_RESOURCE, "damaged")
         scene.store.stored[damaged] = {}
         scene.store.damaged.add(damaged)
-        scene.configs.on_session_lost()
         await scene.configs.update()
         assert scene.known == {ORDERS: {"retention.ms": "2"}, damaged: KEEP_EVERYTHING}
 
@@ -198,29 +203,10 @@ def test_slow_read_does_not_bring_back_an_old_configuration() -> None:
         scene.store.stored[ORDERS] = {"retention.ms": "1000"}
         first = asyncio.ensure_future(scene.configs.read_topics(["orders"]))
         await has_read.wait()
-        scene.store.stored[ORDERS], scene.store.told["change"] = {"retention.ms": "-1"}, ORDERS
+        scene.store.stored[ORDERS] = {"retention.ms": "-1"}
         asyncio.get_running_loop().call_soon(may_end.set)
-        await scene.configs.update()
+        await scene.configs.read_topics(["orders"])
         await first
         assert scene.known == {ORDERS: {"retention.ms": "-1"}}
 
     asyncio.run(run())
-
-
-def test_only_a_burst_of_notifications_is_listed_with_pauses() -> None:
-    async def story() -> None:
-        scene, tasks = Scene(), []
-        scene.configs._context.start_task = tasks.append
-        scene.store.told = {f"change_{number}": ORDERS for number in range(1000)}
-        await scene.configs.update()
-        scene.configs.update = AsyncMock()
-        with patch("kstore.server.backends.zookeeper.config_listener.sleep") as sleep:
-            scene.configs._on_change_znode()
-            await tasks.pop()
-            async with scene.configs._lock:
-                scene.configs._on_change_znode()
-                await tasks.pop()
-        sleep.assert_awaited_once_with(0.2)
-        assert scene.configs.update.await_count == 2
-
-    asyncio.run(story())

@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.system_clock import SystemClock
 from kstore.cluster.zk import znodes
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
@@ -26,7 +25,7 @@ Restarted = tuple[Broker, Callable[[], None]]
 
 @pytest.fixture
 def tree() -> ZnodeTree:
-    return ZnodeTree(SystemClock().now_ms)
+    return ZnodeTree()
 
 
 @pytest.fixture

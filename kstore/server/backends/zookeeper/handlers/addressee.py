@@ -7,7 +7,7 @@ name up again, and repeats the request.
 import logging
 
 from kstore._native.network.connection import PENDING, Request
-from kstore.cluster.zk.request_errors import zookeeper_call
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.errors import KafkaError
 from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger

@@ -1,1 +1,1 @@
-"""ACLs, users and quotas in znodes. In dependency order: znode_mirror, access, quotas."""
+"""ACLs, users and quotas in znodes. In dependency order: change_listener, znode_mirror, access, quotas."""

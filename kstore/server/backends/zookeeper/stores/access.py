@@ -9,14 +9,15 @@ from kstore.cluster.access.acl import Acl, Pattern, Permission
 from kstore.cluster.access.rules import AccessRules, group_by_pattern
 from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.zk import znodes
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.pipeline import chunks_of, pipelined
-from kstore.cluster.zk.request_errors import zookeeper_call
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.stores import acl_znodes, user_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
 from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.stores import Failures
-from kstore.server.backends.zookeeper.stores.znode_mirror import StartTask, ZnodeMirror
+from kstore.server.backends.zookeeper.stores.change_listener import StartTask
+from kstore.server.backends.zookeeper.stores.znode_mirror import ZnodeMirror
 
 log = logging.getLogger(__name__)
 

@@ -10,11 +10,12 @@ from kstore.clock import Clock
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import QuotaChanges, QuotaValues
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.request_errors import zookeeper_call
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.session import Session
 from kstore.cluster.zk.stores import quota_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
-from kstore.server.backends.zookeeper.stores.znode_mirror import StartTask, ZnodeMirror
+from kstore.server.backends.zookeeper.stores.change_listener import StartTask
+from kstore.server.backends.zookeeper.stores.znode_mirror import ZnodeMirror
 from kstore.server.quotas.client_quotas import ClientQuotas
 
 log = logging.getLogger(__name__)

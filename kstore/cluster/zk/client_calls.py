@@ -1,0 +1,73 @@
+"""Limits the calls that clients' requests make to ZooKeeper, and turns failures into errors for those clients.
+
+A monitor keeps asking while ZooKeeper is slow or down. Its calls must not fill the broker's memory, and the broker's
+own calls, such as its registration, must not wait behind them. So they wait on the event loop, where a request that
+times out takes its calls with it, and only a few at a time reach kazoo.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
+
+from kstore.cluster.zk.pipeline import CALLS_AT_ONCE
+from kstore.errors import CorruptMetadataError, RequestTimedOutError, SessionLostError, UnknownServerError
+
+TIMEOUT_S = 10
+MAX_RUNNING_CALLS = 2 * CALLS_AT_ONCE
+# A waiting call takes about 3 KB.
+MAX_CALLS = 25 * CALLS_AT_ONCE
+
+
+class _Request:
+    """A background task inherits the context in which it was started, so the request has to say when it is over."""
+
+    is_over = False
+
+
+_request: ContextVar[_Request | None] = ContextVar("request", default=None)
+
+
+@asynccontextmanager
+async def zookeeper_call() -> AsyncIterator[None]:
+    """Marks the calls of the block as a client's, limits their time, and turns failures into a KafkaError."""
+    token = _request.set(request := _Request())
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            yield
+    except TimeoutError:
+        raise RequestTimedOutError(f"ZooKeeper gave no answer within {TIMEOUT_S} s") from None
+    except SessionLostError as error:
+        raise RequestTimedOutError(f"ZooKeeper gave no answer: {error}") from None
+    except CorruptMetadataError as error:
+        raise UnknownServerError(str(error)) from None
+    finally:
+        request.is_over = True
+        _request.reset(token)
+
+
+def is_for_client() -> bool:
+    request = _request.get()
+    return request is not None and not request.is_over
+
+
+class ClientCalls:
+    """The calls of clients in one session. The session sets `may_send` while it is connected."""
+
+    def __init__(self) -> None:
+        self.may_send = asyncio.Event()
+        self._running = asyncio.Semaphore(MAX_RUNNING_CALLS)
+        self._count = 0
+
+    @asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Waits until the call may be sent. Raises SessionLostError if too many calls are waiting."""
+        if self._count >= MAX_CALLS:
+            raise SessionLostError(f"{MAX_CALLS} calls of other requests are already waiting")
+        self._count += 1
+        try:
+            async with self._running:
+                await self.may_send.wait()
+                yield
+        finally:
+            self._count -= 1
