@@ -21,7 +21,7 @@ UNVERIFIED = {"transaction.partition.verification.enable": "false"}
 
 @pytest.fixture
 def clock():
-    """An hour behind the command's clock, so that records are older than transaction.max.timeout.ms."""
+    """An hour behind the command's clock."""
     return ManualClock(int((time.time() - 3600) * 1000))
 
 
@@ -65,16 +65,20 @@ def test_unknown_ids_and_states(run):
     assert (failed.status, "TRANSACTIONAL_ID_NOT_FOUND" in failed.err) == (1, True)
 
 
-def open_hanging(client):
+def open_hanging(client, clock):
     producer = TransactionalProducer(client)
     assert producer.produce(0, b"lost") == 0
     assert committed_values(client) == []
+    clock.step_wall(16 * 60 * 1000)
     return producer
 
 
-def test_hanging_transaction_is_found_and_aborted(run, broker):
+@pytest.mark.parametrize("hours", [0, 2])
+def test_hanging_transaction_is_found_and_aborted(run, broker, clock, hours):
+    """The broker's clock is behind the command's, or ahead of it."""
+    clock.step_wall(hours * 3_600_000)
     client = broker.connect()
-    producer = open_hanging(client)
+    producer = open_hanging(client, clock)
     (found,) = run("hanging", "--json").rows
     assert (found["topic"], found["partition"], found["producer_id"]) == ("orders", 0, producer.id)
     assert found["aborted"] is False
@@ -83,9 +87,9 @@ def test_hanging_transaction_is_found_and_aborted(run, broker):
 
 
 @pytest.mark.kafka
-def test_kafkas_tool_finds_and_aborts_the_same(broker, tools_39: KafkaTools):
+def test_kafkas_tool_finds_and_aborts_the_same(broker, clock, tools_39: KafkaTools):
     client = broker.connect()
-    producer = open_hanging(client)
+    producer = open_hanging(client, clock)
     there = ("--bootstrap-server", f"127.0.0.1:{broker.port}")
     assert "t " in tools_39.run(TOOL, *there, "list")
     assert f"{producer.id}" in tools_39.run(TOOL, *there, "describe", "--transactional-id", "t")
@@ -97,9 +101,8 @@ def test_kafkas_tool_finds_and_aborts_the_same(broker, tools_39: KafkaTools):
     assert committed_values(client) == [b"after"]
 
 
-def test_transaction_younger_than_the_longest_timeout_is_not_aborted(run, broker, clock):
-    """Its record claims to be very old."""
-    clock.step_wall(46 * 60 * 1000)
+def test_transaction_younger_than_the_longest_timeout_is_not_aborted(run, broker):
+    """Its record claims to be very old, and so does the broker's clock."""
     client = broker.connect()
     producer = TransactionalProducer(client)
     data = batch(b"x", timestamp=1, producer_id=producer.id, producer_epoch=0, base_sequence=0, is_transactional=True)
@@ -109,7 +112,7 @@ def test_transaction_younger_than_the_longest_timeout_is_not_aborted(run, broker
 
 
 @pytest.mark.parametrize("topic", ["orders", "__transaction_state"])
-def test_nothing_is_aborted_while_a_partition_has_no_leader(run, broker, monkeypatch, topic):
+def test_nothing_is_aborted_while_a_partition_has_no_leader(run, broker, clock, monkeypatch, topic):
     def without_leader(client, topics=None, metadata=ClusterClient.metadata):
         response = metadata(client, topics)
         for each in response.topics:
@@ -118,7 +121,7 @@ def test_nothing_is_aborted_while_a_partition_has_no_leader(run, broker, monkeyp
         return response
 
     client = broker.connect()
-    open_hanging(client)
+    open_hanging(client, clock)
     monkeypatch.setattr(ClusterClient, "metadata", without_leader)
     refused = run("hanging", "orders", "--abort")
     assert (refused.status, f"Missing: a leader of {topic}-1" in refused.err) == (1, True)
@@ -145,7 +148,7 @@ def test_abort_needs_the_rights_to_see_everything(kstore, start_broker, clock, t
     broker = start_broker(overrides=settings(free_port(), port, ["operator"]) | UNVERIFIED, clock=clock)
     client = broker.connect()
     client.create_topic("orders")
-    open_hanging(client)
+    open_hanging(client, clock)
     assert not any(create_acls(client, [acl("operator", each) for each in rights]))
     login = tmp_path / "client.properties"
     login.write_text(

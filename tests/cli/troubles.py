@@ -3,6 +3,7 @@
 import random
 from collections.abc import Callable
 
+from kstore.clock import ManualClock
 from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.stalls import DiskState, LoopState
 from kstore.server.access.actions import DESCRIBE_CLUSTER
@@ -63,6 +64,11 @@ def delay_deletion(cluster, _monkeypatch):
         first.was_loaded, first._rolling_timestamp = True, node.context.clock.now_ms() - YEAR_MS
 
 
+def set_clock_ahead(cluster, monkeypatch):
+    context = cluster.all[1].context
+    monkeypatch.setattr(context, "clock", ManualClock(context.clock.now_ms() + 20 * 60_000))
+
+
 def stop_broker(cluster, _monkeypatch):
     cluster.nodes.stop(next(node for node in cluster.all if node is not cluster.leader))
 
@@ -84,6 +90,7 @@ TROUBLES: dict[Callable, tuple[int, str, tuple[str, ...]]] = {
     hang_disk: (0, "Disk hangs", ("Disk hangs", "on broker 2", "since 20", "Do not restart")),
     hang_transaction: (0, "Transaction hangs", ("producer 99", "kstore transactions hanging orders")),
     delay_deletion: (0, "Deletion late", ("Deletion late", "orders-0 on brokers 1, 2, 3", "retention")),
+    set_clock_ahead: (0, "Clocks differ", ("Clocks differ", "broker 2", "20 min ahead of broker", "NTP")),
     stop_broker: (3, "1 broker down or hung", ("down, or its disk hangs", "Before a restart")),
     deny_describe: (0, "In sync, rest unknown", ("nknown", "lacks Describe on the cluster")),
 }

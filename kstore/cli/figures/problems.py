@@ -1,9 +1,11 @@
 """The problems that brokers report of themselves: where, since when, and the next step."""
 
-from collections.abc import Mapping
+import time
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from kstore.cli.clients.survey import Survey
+from kstore.cli.terminal.progress import duration_text
 from kstore.errors import NONE, ClusterAuthorizationError
 from kstore.model import JsonObject
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -11,6 +13,8 @@ from kstore.protocol.problem_kinds import ProblemKind
 
 VERSIONS = range(3)
 SILENT_BROKER = "silent-broker"
+WRONG_CLOCK = "wrong-clock"
+MAX_CLOCK_DIFFERENCE_S = 60
 
 # The reasons why the problems of a broker are unknown.
 DENIED = "this client lacks Describe on the cluster"
@@ -61,6 +65,12 @@ WORDINGS: Mapping[str, Wording] = {
         "No leader can be elected. Look at ZooKeeper's machines, and for `ZooKeeper is not used` in the broker's log."
         " The broker returns by itself (docs/cluster-operations.md).",
     ),
+    WRONG_CLOCK: Wording(
+        "Clocks differ",
+        "warn",
+        "Synchronize the clocks of all machines, for example with NTP. A broker whose clock is ahead deletes records"
+        " and group offsets too early (docs/limits.md).",
+    ),
     ProblemKind.DAMAGED_RECORDS: Wording(
         "Repair running",
         "warn",
@@ -109,7 +119,10 @@ class Problems(NamedTuple):
 
 
 def read_problems(survey: Survey) -> Problems:
+    began_s = time.monotonic()
     responses = survey.ask_all(DescribeClusterRequest(include_problems=True), VERSIONS)
+    times_ms = {broker: each.time_ms for broker, each in responses.items() if each.time_ms >= 0}
+    clocks = list(_wrong_clocks(times_ms, MAX_CLOCK_DIFFERENCE_S + time.monotonic() - began_s))
     reported = frozenset(broker for broker, each in responses.items() if each.problems_status == NONE)
     unknown = {}
     for broker in survey.brokers.keys() - reported - survey.silent.keys():
@@ -119,7 +132,18 @@ def read_problems(survey: Survey) -> Problems:
             is_denied = responses[broker].problems_status == ClusterAuthorizationError.code
             unknown[broker] = DENIED if is_denied else NOT_REPORTED
     rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
-    return Problems(_merged(rows), unknown)
+    return Problems(_merged(rows + clocks), unknown)
+
+
+def _wrong_clocks(times_ms: Mapping[int, int], tolerance_s: float) -> Iterator[JsonObject]:
+    """Compares each broker with the one whose time is in the middle, because this machine's clock may be wrong too."""
+    ordered = sorted(times_ms, key=times_ms.__getitem__)
+    for broker in ordered:
+        middle = ordered[(len(ordered) - 1) // 2]
+        if abs(ahead_s := (times_ms[broker] - times_ms[middle]) / 1000) > tolerance_s:
+            amount = duration_text(abs(ahead_s)) if abs(ahead_s) >= 3600 else f"{round(abs(ahead_s) / 60)} min"
+            detail = f"{amount} {'ahead of' if ahead_s > 0 else 'behind'} broker {middle}"
+            yield _row(DescribeClusterResponse.BrokerProblem(kind=WRONG_CLOCK, since_ms=-1, detail=detail), broker)
 
 
 def _row(problem: "DescribeClusterResponse.BrokerProblem", broker: int) -> JsonObject:

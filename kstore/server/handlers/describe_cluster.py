@@ -52,4 +52,5 @@ def _with_problems(context: Context, request: Request, answer: DescribeClusterRe
         answer.problems_status, answer.problems = NONE, (yield from find_problems(context))
     else:
         answer.problems_status = ClusterAuthorizationError.code
+    answer.time_ms = context.clock.now_ms()
     return answer

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kstore.cli.clients.cluster_client import ClusterClient, HasAddress
+from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.commands.transactions.requests import check, describe, listed
 from kstore.cli.terminal.errors import CommandError
 from kstore.cluster.access.acl import WILDCARD, PatternType, ResourceType
@@ -18,9 +18,11 @@ from kstore.cluster.image import BROKER_RESOURCE
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.errors import ClusterAuthorizationError, SecurityDisabledError, TransactionalIdAuthorizationError
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest
+from kstore.protocol.messages.describe_cluster import DescribeClusterRequest
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
 from kstore.protocol.messages.describe_transactions import DescribeTransactionsRequest
+from kstore.protocol.messages.metadata import MetadataResponse
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 
 MAX_TIMEOUT_KEY = "transaction.max.timeout.ms"
@@ -35,6 +37,7 @@ class OpenTransaction(NamedTuple):
     coordinator_epoch: int
     first_offset: int
     last_timestamp_ms: int
+    leader_id: int
 
 
 class Search:
@@ -53,8 +56,8 @@ class Search:
         opened = list(self._open_in_partitions())
         if not opened:
             return []
-        latest_ms = time.time() * 1000 - self._max_timeout_ms()
-        old = [each for each in opened if each.last_timestamp_ms < latest_ms]
+        timeout_ms, now_ms = self._max_timeout_ms(), self._read_clocks({each.leader_id for each in opened})
+        old = [each for each in opened if now_ms.get(each.leader_id, 0) - each.last_timestamp_ms > timeout_ms]
         if not old:
             return []
         self._check_rights()
@@ -66,6 +69,15 @@ class Search:
         # A transaction may have ended, or gone on, while the coordinators were asked.
         unchanged = set(self._open_in_partitions())
         return [each for each in unknown if each in unchanged]
+
+    def _read_clocks(self, leader_ids: set[int]) -> dict[int, int]:
+        """A leader notes the time of a record by its own clock. Kafka does not tell its time, so ours has to do."""
+        now_ms = {}
+        for broker in self._client.metadata([]).brokers:
+            if broker.node_id in leader_ids:
+                told_ms = self._client.send_to(broker, DescribeClusterRequest(include_problems=True), 0).time_ms
+                now_ms[broker.node_id] = told_ms if told_ms >= 0 else round(time.time() * 1000)
+        return now_ms
 
     def _is_known(self, transactional_id: str | None, transaction: OpenTransaction) -> bool:
         """True if the coordinator will end the transaction in this partition."""
@@ -84,14 +96,17 @@ class Search:
                 else:
                     self.missing.append(f"a leader of {topic.name}-{partition.partition_index}")
 
-    def _open_in(self, leader: HasAddress, topic: str, index: int) -> Iterator[OpenTransaction]:
+    def _open_in(
+        self, leader: "MetadataResponse.MetadataResponseBroker", topic: str, index: int
+    ) -> Iterator[OpenTransaction]:
         asked = DescribeProducersRequest.TopicRequest(name=topic, partition_indexes=[index])
         (found,) = self._client.send_to(leader, DescribeProducersRequest(topics=[asked]), 0).topics[0].partitions
         check(found.error_code, f"{topic}-{index}")
         for each in found.active_producers:
             if each.current_txn_start_offset >= 0:
                 producer = each.producer_id, each.producer_epoch, each.coordinator_epoch
-                yield OpenTransaction(topic, index, *producer, each.current_txn_start_offset, each.last_timestamp)
+                first_offset = each.current_txn_start_offset
+                yield OpenTransaction(topic, index, *producer, first_offset, each.last_timestamp, leader.node_id)
 
     def _max_timeout_ms(self) -> int:
         """The longest time that any broker allows a transaction."""
