@@ -9,6 +9,8 @@
 Each broker has a listener for clients and one for brokers, and advertises a door for each: a port of the network that
 relays to the listener. At the inter-broker door, the network finds out which process has connected. Each broker has its
 own doors to the voters.
+
+As on real machines, a monitor keeps asking every broker, and the clocks of kstore's brokers differ.
 """
 
 import time
@@ -26,7 +28,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from tests.chaos.disk import Disk, environment_of
 from tests.chaos.end_requests import EndRequestWatcher
 from tests.chaos.history import EndRequest
+from tests.chaos.monitor import Monitor
 from tests.chaos.network import Network
+from tests.chaos.preload import with_shifted_clock
 from tests.judge import log_file
 from tests.judge.java import JudgeError, free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
@@ -40,6 +44,9 @@ Voter = ZooKeeper | Controller
 KSTORE, KAFKA = "kstore", "kafka"
 CLIENTS, VOTERS = "clients", "voters"
 GROUPS_TOPIC, TRANSACTIONS_TOPIC = "__consumer_offsets", "__transaction_state"
+
+# How far the clock of a broker is ahead of those of the voters and the clients, by broker id.
+CLOCK_SHIFTS_S = {2: 20 * 60, 3: -20 * 60}
 
 # Timeouts are short and segments are small, so that failures are detected in seconds and segments roll.
 SETTINGS = {
@@ -133,6 +140,7 @@ class Cluster(ABC):
             number: Broker(number, directory / f"broker-{number}", disks) for number in range(1, len(kinds) + 1)
         }
         self.network = Network(self._pids)
+        self.monitor = Monitor(lambda: [broker.clients_port for broker in self.brokers.values()])
         self.end_requests: list[EndRequest] = []
         self.voter_doors: dict[int, list[int]] = {}
         for broker, kind in zip(self.brokers.values(), kinds, strict=True):
@@ -175,7 +183,7 @@ class Cluster(ABC):
 
     def new_server(self, broker: Broker, kind: str) -> Server:
         """Creates a server of this kind for the broker, without starting it."""
-        environment = environment_of(broker.disks) if self.failing_disks else None
+        environment = environment_of(broker.disks) if self.failing_disks else {}
         for disk in broker.disks:
             disk.directory.mkdir(parents=True, exist_ok=True)
         if kind == KSTORE:
@@ -183,7 +191,7 @@ class Cluster(ABC):
                 broker.disks[0].directory,
                 port=broker.clients_port,
                 overrides=self.settings(broker),
-                environment=environment,
+                environment=with_shifted_clock(environment, CLOCK_SHIFTS_S.get(broker.id, 0)),
                 options=self.kstore_options,
             )
         return self.new_kafka(
@@ -201,9 +209,11 @@ class Cluster(ABC):
         with ThreadPoolExecutor(len(self.brokers)) as pool:
             list(pool.map(lambda broker: broker.server.start(), self.brokers.values()))
         eventually(self.registered, wanted=lambda found: found == set(self.brokers), what="all are registered")
+        self.monitor.start()
 
     def close(self) -> None:
         """Kills all processes that still run."""
+        self.monitor.stop()
         for broker in self.brokers.values():
             broker.server.kill()
         for voter in self.voters:

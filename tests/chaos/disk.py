@@ -15,9 +15,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.judge.home import cache_directory
+from tests.chaos.preload import library
 
-SOURCE = Path(__file__).with_name("failing_disk.c")
 ALL_HANG, SYNCS_HANG = -1, -2
 
 
@@ -44,19 +43,8 @@ def why_disks_cannot_fail() -> str | None:
 
 def environment_of(disks: Iterable[Disk]) -> dict[str, str]:
     """The environment variables that let these disks fail in a process."""
-    return {"LD_PRELOAD": str(library()), "FAILING_DISKS": ":".join(str(disk.directory) for disk in disks)}
-
-
-def library() -> Path:
-    """The path of the compiled failing_disk.c. It is compiled again only when the source is newer."""
-    compiled = cache_directory() / "failing_disk.so"
-    if compiled.exists() and compiled.stat().st_mtime > SOURCE.stat().st_mtime:
-        return compiled
-    compiled.parent.mkdir(parents=True, exist_ok=True)
-    staging = compiled.with_name(f"failing_disk.{os.getpid()}.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", str(staging), str(SOURCE), "-ldl"], check=True, timeout=60)
-    staging.rename(compiled)
-    return compiled
+    directories = ":".join(str(disk.directory) for disk in disks)
+    return {"LD_PRELOAD": str(library("failing_disk")), "FAILING_DISKS": directories}
 
 
 def why_no_small_disk() -> str | None:

@@ -306,6 +306,17 @@ class VotersAway:
             server.wait_until_ready()
 
 
+class VoterFallsSilent(OnBroker):
+    """The voter that a broker is connected to is switched off, so its connections neither respond nor close."""
+
+    def begin(self, cluster: Cluster) -> str:
+        cluster.network.strand(str(self.choose(cluster)), VOTERS)
+        return f"the voter of broker {self.struck} falls silent"
+
+    def end(self, cluster: Cluster) -> None:
+        """Does nothing, because the broker has to notice it and connect again by itself."""
+
+
 class ActiveControllerAway(VotersAway):
     """Stops, kills or pauses the leader of the KRaft controllers."""
 

@@ -5,6 +5,7 @@
         network.cut("1", "2")                     # nothing passes between them, either way; nothing is refused
         network.cut_one_way("1", "2")             # bytes from 1 do not reach 2
         network.reset("1", "2")                   # connections are reset, and new ones refused
+        network.strand("1", "2")                  # the open connections fall silent for ever; new ones work
         network.slow("1", "2", 0.1)               # a delay of 0.1 s in each direction
         network.heal()
 
@@ -58,6 +59,7 @@ class Carried(NamedTuple):
     source: str
     target: str
     writers: tuple[asyncio.StreamWriter, ...]
+    pumps: "asyncio.Future[object]"
 
 
 class Network:
@@ -66,6 +68,7 @@ class Network:
         self._pids = pids
         self._ways: dict[tuple[str, str], Way] = {}
         self._carried: list[Carried] = []
+        self._stranded: list[tuple[asyncio.StreamWriter, ...]] = []
         self._servers: list[asyncio.Server] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._loop = uvloop.new_event_loop()
@@ -115,6 +118,17 @@ class Network:
 
         self._do(tear)
 
+    def strand(self, source: str, target: str) -> None:
+        """The peer of the open connections is switched off, and another machine takes the new ones."""
+
+        def fall_silent() -> None:
+            for carried in self._carried:
+                if (carried.source, carried.target) == (source, target):
+                    self._stranded.append(carried.writers)
+                    carried.pumps.cancel()
+
+        self._do(fall_silent)
+
     def slow(self, one: str, other: str, delay_s: float) -> None:
         def change() -> None:
             self._way(one, other).delay_s = self._way(other, one).delay_s = delay_s
@@ -145,8 +159,8 @@ class Network:
         async def end() -> None:
             for server in self._servers:
                 server.close()
-            for carried in self._carried:
-                abort(carried.writers)
+            for writers in [*(carried.writers for carried in self._carried), *self._stranded]:
+                abort(writers)
             for task in list(self._tasks):
                 task.cancel()
             await asyncio.gather(*self._tasks, return_exceptions=True)
@@ -205,16 +219,21 @@ class Network:
         except asyncio.CancelledError:
             abort([writer])
             raise
-        carried = Carried(source, target, (writer, far_writer))
+        watcher = watch()
+        pumps = asyncio.gather(
+            pump(reader, far_writer, there, watcher.on_request),
+            pump_back(far_reader, far_writer, writer, back, watcher),
+        )
+        carried = Carried(source, target, (writer, far_writer), pumps)
         self._carried.append(carried)
         try:
-            watcher = watch()
-            await asyncio.gather(
-                pump(reader, far_writer, there, watcher.on_request),
-                pump_back(far_reader, far_writer, writer, back, watcher),
-            )
+            await pumps
+        except asyncio.CancelledError:
+            if carried.writers not in self._stranded:
+                raise
         finally:
-            abort(carried.writers)
+            if carried.writers not in self._stranded:
+                abort(carried.writers)
             self._carried.remove(carried)
 
 

@@ -27,6 +27,7 @@ from tests.chaos.faults import (
     Stop,
     Target,
     Together,
+    VoterFallsSilent,
     VotersAway,
     any_broker,
     controller,
@@ -67,6 +68,7 @@ def choices(*, disks_fail: bool, kraft: bool = False) -> dict[str, Choice]:
         "cut from clients": Choice(1, lambda rng, target: Cut(target, CLIENTS, rng.choice(hows))),
         "isolate": Choice(3, lambda rng, target: Isolate(target, rng.choice(hows))),
         "slow": Choice(1, lambda rng, target: Slow(rng.choice((0.02, 0.1, 0.4)))),
+        "silent voter": Choice(2, lambda rng, target: VoterFallsSilent(target)),
         "voters away": Choice(1, lambda rng, target: VotersAway(rng.choice(("killed", "paused")))),
     }
     if kraft:

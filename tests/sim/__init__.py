@@ -5,7 +5,7 @@
     python -m tests.sim --log 20017         the same, with what the brokers log
 
 In dependency order: loop (virtual time, processes), network, zookeeper, kazoo_client, disk, listeners (the simulated
-system); invariants, ledger, transactions (the checks); broker, clients, transactional_producer, admin; plan, faults
-(what goes wrong); surroundings, world, shrink. kstore has no code for the simulator: brokers are built by
+system); invariants, ledger, transactions (the checks); broker, clients, transactional_producer, admin, monitor; plan,
+faults (what goes wrong); surroundings, world, shrink. kstore has no code for the simulator: brokers are built by
 `kstore.server.app`.
 """

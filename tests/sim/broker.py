@@ -94,6 +94,7 @@ class SimBroker:
         self.lives += 1
         world = self.world
         process = self.process = Process(self.name)
+        process.clock_offset_ms = world.plan.clock_offset_ms(self.name)
         process.threads = Process(self.name)
         world.processes += [process, process.threads]
         world.network.started(self.name)

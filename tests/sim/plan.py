@@ -50,6 +50,12 @@ class Plan(NamedTuple):
     closing: str = ""
     transactional_ids: int = 0
     has_slow_producers: bool = False
+    # A monitor keeps asking the brokers and changes a setting, and the clocks of the brokers differ.
+    is_monitored: bool = False
+
+    def clock_offset_ms(self, broker: str) -> int:
+        minutes = random.Random(f"clock {self.seed} {broker}").choice((0, 0, 20, -20))
+        return minutes * 60_000 if self.is_monitored else 0
 
 
 KINDS = (
@@ -167,4 +173,5 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         # These values have their own random generators, so that they do not change the rest of the plan.
         transactional_ids=random.Random(f"transactions {seed}").choice((0, 0, 1, 2)),
         has_slow_producers=random.Random(f"slow producers {seed}").random() < 0.5,
+        is_monitored=random.Random(f"monitor {seed}").random() < 0.5,
     )

@@ -21,6 +21,7 @@ from tests.sim.invariants import Judge, Violation, batches
 from tests.sim.kazoo_client import Wiring
 from tests.sim.ledger import Ledger, values
 from tests.sim.loop import NOBODY, Process, SimLoop
+from tests.sim.monitor import Monitor, stale_setting
 from tests.sim.network import Network
 from tests.sim.plan import PATIENCE_S, Event, Plan
 from tests.sim.slow_producers import LEAD_S, SlowProducer, SlowTransactionalProducer
@@ -241,6 +242,8 @@ class World:
             self.later(2.0, consumer.start)
         if plan.transactional_ids:
             self._start_transactions()
+        if plan.is_monitored:
+            self.later(2.0, Monitor(self, TOPIC).start)
         for number, event in enumerate(plan.events):
             self.later(event.at_s, self.faults.apply, event)
             if plan.has_slow_producers:
@@ -373,6 +376,8 @@ class World:
                 return f"{producer.name} waits for its last answer"
         if (lacking := self._out_of_sync()) is not None:
             return lacking
+        if self.plan.is_monitored and (stale := stale_setting(self, TOPIC)) is not None:
+            return stale
         for key in self.safe_keys:
             ends = set()
             for number in self.judge.assignments[key]:
