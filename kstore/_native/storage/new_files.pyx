@@ -4,6 +4,7 @@ The model is the `.lock` of the log directory. Without one it is a segment, or e
 
 Always true:
 - Rights are set only through the descriptor of a file that the same call has created.
+- A file or log directory that is meant for other users has its permissions before it has its name.
 - Root writes through no symbolic link that another user can have placed.
 """
 
@@ -13,6 +14,21 @@ import re
 import stat
 from collections import namedtuple
 from contextlib import suppress
+
+from kstore._native.system import calls
+
+cdef extern from * nogil:
+    """
+    #include <fcntl.h>
+    #include <sys/syscall.h>
+    #include <unistd.h>
+    #ifdef SYS_renameat2
+    #define rename_no_replace(old, new) syscall(SYS_renameat2, AT_FDCWD, old, AT_FDCWD, new, 1)
+    #else
+    #define rename_no_replace(old, new) (-1)
+    #endif
+    """
+    long rename_no_replace(const char *old, const char *new)
 
 LOCK_FILE = ".lock"
 PARTITION = re.compile(r".+-\d+(\.\w+-\w+)?")
@@ -25,6 +41,8 @@ Rights = namedtuple("Rights", ["uid", "gid", "mode", "is_exact"])
 
 # Their names may look like a partition's, and a link to one is the operator's.
 cdef set log_directories = set()
+# The permissions that the umask removes from new files, as far as they are known. -1 before the first file.
+cdef int masked_mode = -1
 
 
 def note_log_directory(str path not None):
@@ -67,36 +85,75 @@ cdef int open_existing(path, int flags) except -1:
 cdef int create(path, int flags, like) except -1:
     directory, name = os.path.split(path)
     rights = rights_in(directory, name == LOCK_FILE) if like is None else rights_of(like)
-    cdef int descriptor, mode = rights.mode if rights.is_exact else 0o644
     flags |= os.O_CREAT | os.O_EXCL
-    if os.geteuid() == 0 and is_partition(directory) and is_exposed(directory, rights):
-        descriptor = create_in_partition(directory, name, flags, mode)
-    else:
-        descriptor = os.open(path, flags, mode)
+    if not (os.geteuid() == 0 and is_partition(directory) and is_exposed(directory, rights)):
+        return create_with_rights(path, None, flags, rights)
+    parent = open_partition(directory)
+    try:
+        return create_with_rights(name, parent, flags, rights)
+    except OSError as error:
+        error.filename = path
+        raise
+    finally:
+        os.close(parent)
+
+
+cdef int create_with_rights(path, parent, int flags, rights) except -1:
+    """`path` is relative to the descriptor `parent`, unless that is None."""
+    cdef int mode = rights.mode if rights.is_exact else 0o644
+    if not path.endswith(".tmp") and would_shut_out(rights) and link_new_file(path, parent, mode, rights):
+        return os.open(path, flags & ~(os.O_CREAT | os.O_EXCL | os.O_TRUNC) | os.O_NOFOLLOW, dir_fd=parent)
+    cdef int descriptor = os.open(path, flags, mode, dir_fd=parent)
     set_rights(descriptor, rights)
     return descriptor
+
+
+cdef bint would_shut_out(rights) except -1:
+    """True if a user of the log may be unable to open a new file until `set_rights` has run."""
+    global masked_mode
+    if masked_mode < 0:
+        masked_mode = calls.umask()
+    if rights.uid not in (-1, os.geteuid()) or rights.gid not in (-1, os.getegid()):
+        return True
+    return rights.mode & masked_mode != 0
+
+
+cdef bint link_new_file(path, parent, int mode, rights) except -1:
+    """Creates an empty file under a temporary name first. False if the file system cannot link it."""
+    temporary = temporary_name(path)
+    try:
+        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode, dir_fd=parent)
+    except OSError:
+        return False  # The caller's own attempt reports the error with the right name.
+    try:
+        set_rights(descriptor, rights)
+        os.link(temporary, path, src_dir_fd=parent, dst_dir_fd=parent, follow_symlinks=False)
+    except OSError:
+        return False
+    finally:
+        os.close(descriptor)
+        with suppress(OSError):
+            os.unlink(temporary, dir_fd=parent)
+    return True
+
+
+cdef object temporary_name(path):
+    return os.path.join(os.path.dirname(path), f".kstore_new.{os.urandom(8).hex()}.tmp")
 
 
 cdef bint is_exposed(directory, rights) except -1:
     return rights.uid or rights.mode & 0o022 or os.path.islink(directory)
 
 
-cdef int create_in_partition(directory, name, int flags, int mode) except -1:
+cdef int open_partition(directory) except -1:
     """Another user may replace the directory by a link at any moment."""
     try:
-        parent = os.open(directory, DIRECTORY_FLAGS)
+        return os.open(directory, DIRECTORY_FLAGS)
     except NotADirectoryError:
         check_link(directory)
         if os.stat(os.path.dirname(directory)).st_uid:
             raise
-        parent = os.open(directory, DIRECTORY_FLAGS & ~os.O_NOFOLLOW)
-    try:
-        return os.open(name, flags, mode, dir_fd=parent)
-    except OSError as error:
-        error.filename = os.path.join(directory, name)
-        raise
-    finally:
-        os.close(parent)
+        return os.open(directory, DIRECTORY_FLAGS & ~os.O_NOFOLLOW)
 
 
 def make_directory(path):
@@ -111,15 +168,34 @@ def make_log_directory(path):
     parent = os.path.dirname(os.path.abspath(path))
     if not os.path.exists(parent):
         make_log_directory(parent)
+    rights = rights_of_directory(parent)
     try:
-        os.mkdir(path)
-    except FileExistsError:
+        if (rights.uid > 0 or rights.mode) and not os.path.lexists(path):
+            make_adopted_directory(os.path.abspath(path), for_directory(rights))
+        else:
+            os.mkdir(path)
+    except OSError as error:
         if not os.path.isdir(path):
+            error.filename = path
             raise
-    else:
-        rights = rights_of_directory(parent)
-        if rights.uid > 0 or rights.mode:
-            adopt_directory(path, for_directory(rights))
+
+
+cdef int make_adopted_directory(path, rights) except -1:
+    """Another process may create files as soon as the directory has its name, and they get its rights."""
+    os.mkdir(temporary := temporary_name(path))
+    try:
+        adopt_directory(temporary, rights)
+        # A plain rename would replace the empty directory that another process has just created.
+        old, new = os.fsencode(temporary), os.fsencode(path)
+        if rename_no_replace(old, new) < 0:
+            if os.path.lexists(path):
+                raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
+            os.rename(temporary, path)
+    except BaseException:
+        with suppress(OSError):
+            os.rmdir(temporary)
+        raise
+    return 0
 
 
 cdef int adopt_directory(path, rights) except -1:
@@ -148,6 +224,7 @@ def rights_of(status):
 
 def set_rights(int descriptor, rights):
     """Sets each as far as the user, its namespace and the file system allow it."""
+    global masked_mode
     try:
         status = os.fstat(descriptor)
     except OSError:
@@ -162,6 +239,8 @@ def set_rights(int descriptor, rights):
         with suppress(OSError):
             os.fchown(descriptor, -1, rights.gid)
     if mode != old_mode:
+        if masked_mode >= 0:  # The program may have changed its umask.
+            masked_mode |= mode & ~old_mode
         with suppress(OSError):
             os.fchmod(descriptor, mode)
     if rights.uid not in (-1, status.st_uid):

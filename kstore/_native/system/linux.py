@@ -76,6 +76,13 @@ def exchange(one: str, other: str) -> bool:
     return False
 
 
+def umask() -> int:
+    """The umask, or the usual one if it is unknown. `os.umask` would change it for all threads."""
+    with suppress(OSError, IndexError, ValueError), open("/proc/self/status", "rb", buffering=0) as status:
+        return int(status.read(256).partition(b"Umask:")[2].split()[0], 8)
+    return 0o022
+
+
 def file_system_of(path: str) -> bytes:
     """The type of the file system, or nothing if it is unknown."""
     device = os.stat(path).st_dev

@@ -47,6 +47,10 @@ def exchange(one: str, other: str) -> bool:
     return False
 
 
+def umask() -> int:
+    return 0o022
+
+
 def file_system_of(path: str) -> bytes:
     return b""
 

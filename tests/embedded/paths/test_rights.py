@@ -146,3 +146,26 @@ def test_root_writes_through_no_link(home, tmp_path, shared):  # noqa: F811
         except (OSError, kstore.KstoreError) as error:
             print(name, error, file=sys.stderr)
         assert state() == before, name
+
+
+# Before each change of an owner or a mode, it prints the files that the service can see and cannot use.
+WATCH = """
+import os, sys, kstore
+from pathlib import Path
+def look(event, arguments):
+    if event in ("os.chown", "os.chmod"):
+        found = (path for path in Path(sys.argv[1]).rglob("*") if ".tmp" not in str(path) and path.name != "log-0")
+        sys.stdout.writelines(f"{path}\\n" for path in found if path.stat().st_uid == 0)
+sys.addaudithook(look)
+os.umask(0o077)
+with kstore.Log.open(f"{sys.argv[1]}/var/jobs", shared=True, segment_bytes=100, background=False) as log:
+    for _ in range(3):
+        log.append("job")
+    log.queue("jobs").close()
+"""
+
+
+def test_files_and_log_directories_of_root_have_their_owner_before_their_name(home):  # noqa: F811
+    done = run_program(WATCH, home)
+    assert (done.returncode, done.stdout, list(home.rglob("*.tmp"))) == (0, "", [])
+    assert {user for user, _, _ in rights_in(home)} == {SERVICE}
