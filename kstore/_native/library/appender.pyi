@@ -41,6 +41,10 @@ class AppenderCore(Monitor):
         """Makes the records below `end_offset` durable."""
 
     @abstractmethod
+    def _check_keys(self, batch: RecordBatch) -> None:
+        """Raises InvalidRecordError for a record without a key if another member compacts the log."""
+
+    @abstractmethod
     def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | None) -> None:
         """Stamps and appends a checked batch, after a repair or a roll if one is needed."""
 

@@ -12,7 +12,15 @@ from libc.stdint cimport INT64_MAX, int32_t, int64_t
 from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.builder cimport BatchBuilder
 from kstore._native.library.built_check cimport check_built
-from kstore._native.library.shared_page cimport CHANGING, FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, End, SharedPage
+from kstore._native.library.shared_page cimport (
+    CHANGING,
+    FLUSHED_OFFSET,
+    HAS_FAILED,
+    HAS_SEVERAL_OPTIONS,
+    LEADER_EPOCH,
+    End,
+    SharedPage,
+)
 from kstore._native.libkstore cimport (
     KS_BATCH_BASE_OFFSET,
     KS_BATCH_LAST_OFFSET_DELTA,
@@ -97,6 +105,8 @@ cdef class AppenderCore(Monitor):
         if not wait:
             data = data[:]  # A stamped batch would not pass the check again.
         cdef RecordBatch batch = check_built(self._rules, data, builder, now_ms)
+        if self._page.fields.marks[<int>HAS_SEVERAL_OPTIONS] and (builder is None or builder._has_null_key):
+            self._check_keys(batch)
         cdef int64_t flushed_offset = self._page.fields.marks[<int>FLUSHED_OFFSET]
         self._rules.stamp(batch, 0, 0, now_ms)
         if not self.append_usually(batch, now_ms, expected_offset, wait):

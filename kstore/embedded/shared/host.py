@@ -10,6 +10,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from time import sleep
 
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.library.shared_page import (
     FLUSHED_OFFSET,
     HAS_FAILED,
@@ -37,7 +38,13 @@ from kstore.embedded.shared.membership import KEEPER, MEMBER, TURN, Membership
 from kstore.embedded.shared.terms import Subject, Terms
 from kstore.embedded.single import check_is_single, lead_single
 from kstore.embedded.tending import MaintenanceThread
-from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetOutOfRangeError, UnsupportedForMessageFormatError
+from kstore.errors import (
+    CorruptRecordError,
+    InvalidRecordError,
+    KafkaStorageError,
+    OffsetOutOfRangeError,
+    UnsupportedForMessageFormatError,
+)
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.model import LONG_MAX, TopicPartition
@@ -179,11 +186,24 @@ class SharedHost(Appender):
 
     def may_delete_finished(self) -> bool:
         self.join()
+        return self._ask(self.may_do, Subject.DELETE_FINISHED)
+
+    def _ask(self, question: Callable[[Subject], bool], subject: Subject) -> bool:
         try:
-            return self.may_do(Subject.DELETE_FINISHED)
+            return question(subject)
         except (OSError, ValueError):  # for a descriptor that a `close` has just ended
             self.check()
             raise
+
+    def _check_keys(self, batch: RecordBatch) -> None:
+        """A member that compacts has already refused such a record, so any member that differs from this one does."""
+        if self._ask(self._membership.all_agree_on, Subject.COMPACTION):
+            return
+        if any(record.key is None for record in batch.records()):
+            raise InvalidRecordError(
+                f'another process has opened {self.root} with cleanup_policy="compact", so each record needs a key.'
+                " Compaction would remove this one"
+            )
 
     def hide_finished(self, offset: int) -> bool:
         """Raises the start offset, unless a process with other options has joined since `may_delete_finished`."""

@@ -358,6 +358,9 @@ class LogCleaner:
             return
         self.stats = stats
         warn_of_small_segments(log)
+        if stats.records_without_key:
+            line = "%s: compaction has removed %d records without a key, which were written under another policy"
+            logger.warning(line, log.topic_partition, stats.records_without_key)
         logger.info(
             "%s: cleaned offsets %d to %d: kept %d of %d records, %d of %d bytes, map %d%% full, %d ms,"
             " copied_bytes=%d scratch_bytes=%d%s",

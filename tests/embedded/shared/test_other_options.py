@@ -9,6 +9,7 @@ import kstore
 from kstore._native.library.shared_page import PAGE_BYTES
 from kstore._native.system.byte_locks import SHARED, try_lock
 from kstore.embedded.process import locks
+from kstore.errors import InvalidRecordError
 from kstore.log.storage.directory import DiskDirectory
 from tests.embedded.logs import fill, offsets, open_log
 from tests.embedded.queues.jobs import drain
@@ -95,3 +96,25 @@ def test_member_that_joins_during_delete_finished_keeps_its_records(tmp_path, mo
         monkeypatch.setattr(DiskDirectory, "sync_file", lambda *_: others.enter_context(open_shared(tmp_path)))
         assert log.delete_finished() == 0
         monkeypatch.undo()
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_record_without_a_key_is_refused_while_another_member_compacts(tmp_path, is_first):
+    step = 1 if is_first else -1
+    script, service = [open_shared(tmp_path, **each) for each in ({}, {"cleanup_policy": "compact"})[::step]][::step]
+    with script:
+        with service:
+            for call in (lambda: script.append("job"), lambda: script.extend([kstore.Message("job", "key"), "job"])):
+                with pytest.raises(InvalidRecordError, match="each record needs a key"):
+                    call()
+            assert script.append("job", key="key") == 0
+        with open_shared(tmp_path, flush_messages=1):
+            assert script.append("job") == 1
+
+
+def test_compaction_warns_of_records_without_a_key(tmp_path, caplog):
+    with open_shared(tmp_path) as script:
+        script.append("job")
+    with open_shared(tmp_path, cleanup_policy="compact") as service:
+        service.compact()
+    assert "removed 1 records without a key" in caplog.text
