@@ -441,6 +441,10 @@ class LocalHost(HostCore, Tending):
             raise
         except (KstoreError, OSError) as error:
             failure = error
+        for log in logs:
+            if log.recovery_point < log.log_end_offset and log.log_dir.space.is_short:
+                with suppress(KafkaStorageError):  # A full disk has refused an index, which recovery rebuilds.
+                    sync_segments(log)
         self.close_handles()
         lost = [log for log in logs if log.recovery_point < log.log_end_offset]
         if lost:
