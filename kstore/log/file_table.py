@@ -40,6 +40,13 @@ TRUNCATION_MARK = ".kstore_truncated"
 REINDEX_FILE = ".kstore_reindex"
 RECOVERIES_FILE = ".kstore_recoveries"
 
+# File managers leave these in the folders that they show. macOS also stores the attributes of NAME in `._NAME`.
+DESKTOP_FILES = (".DS_Store", ".directory", "Thumbs.db", "desktop.ini")
+
+
+def is_desktop_file(name: str) -> bool:
+    return name in DESKTOP_FILES or name.startswith("._")
+
 
 class Location(Enum):
     LOG_DIR = auto()
@@ -165,7 +172,7 @@ FILES = {
         KnownFile(
             RECOVERIES_FILE,
             "in a log of the library, the end of its last flush, and its end after each crash and truncation",
-            "a [queue](queues.md#a-log-that-loses-records) may need a reset after a power cut",
+            "a [queue](queues.md#a-log-that-loses-records) or cursor may need a reset after a power cut",
         ),
         KnownFile(".kstore_settled", "empty; release 0.3.0 wrote it for compacted replicas", "no effect"),
     ),

@@ -24,6 +24,7 @@ from kstore.log.file_table import (
     PARTITION_METADATA,
     QUORUM_STATE,
     RECOVERY_POINT_CHECKPOINT,
+    is_desktop_file,
 )
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
@@ -110,7 +111,8 @@ def describe_file(path: str, label: str, partition: TopicPartition | None = None
 
 def file_names(directory: str) -> list[str]:
     with os.scandir(directory) as entries:
-        return sorted(entry.name for entry in entries if not entry.is_dir(follow_symlinks=False))
+        names = [entry.name for entry in entries if not entry.is_dir(follow_symlinks=False)]
+    return sorted(name for name in names if not is_desktop_file(name))
 
 
 def directory_names(directory: str) -> list[str]:

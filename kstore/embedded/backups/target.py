@@ -19,7 +19,7 @@ from kstore.embedded.process.locks import try_flock
 from kstore.embedded.readonly.log import partitions_in
 from kstore.errors import BackupError
 from kstore.log.dirs.dir_lock import is_locked
-from kstore.log.file_table import BACKUP_FILE, LOCK_FILE
+from kstore.log.file_table import BACKUP_FILE, LOCK_FILE, is_desktop_file
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
 
 
@@ -78,7 +78,7 @@ class Target:
 
     def previous(self) -> Manifest | None:
         """None for a missing or empty directory. It raises if a new backup would destroy anything else."""
-        if not os.path.exists(self.path) or not os.listdir(self.path):
+        if not os.path.exists(self.path) or all(map(is_desktop_file, os.listdir(self.path))):
             return None
         try:
             manifest = Manifest(**json.loads(Path(self.path, BACKUP_FILE).read_bytes()))
@@ -99,6 +99,9 @@ class Target:
         manifest = Manifest(self._source, segments, _list_files(self.new))
         replace_file(f"{self.new}/{BACKUP_FILE}", json.dumps(manifest._asdict()).encode())
         if self.previous() is None:
+            for path in Path(self.path).glob("*"):
+                if is_desktop_file(path.name):
+                    path.unlink()
             os.rename(self.new, self.path)
         elif not calls.exchange(self.new, self.path):
             os.rename(self.path, self._old)
@@ -109,7 +112,8 @@ class Target:
 def _list_files(directory: str) -> dict[str, str]:
     found = {}
     for path in Path(directory).rglob("*"):
-        if (name := str(path.relative_to(directory))) not in (BACKUP_FILE, LOCK_FILE):
+        name = str(path.relative_to(directory))
+        if name not in (BACKUP_FILE, LOCK_FILE) and not is_desktop_file(path.name):
             status = path.lstat()
             found[name] = "" if path.is_dir() else f"{status.st_size} {status.st_mtime_ns}"
     return found

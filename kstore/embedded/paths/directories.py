@@ -5,7 +5,7 @@ import re
 
 from kstore._native.storage.new_files import check_link
 from kstore.errors import ConfigError
-from kstore.log.file_table import META_PROPERTIES
+from kstore.log.file_table import META_PROPERTIES, is_desktop_file
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of, parse_partition_dir_name
 
 # The beginnings of the names that only the files of a partition have, and the name of a cursor or queue.
@@ -57,7 +57,7 @@ def refuse_foreign_folders(directory: str) -> None:
 
 def _is_foreign(path: str, *, may_be_empty: bool) -> bool:
     try:
-        names = os.listdir(path)
+        names = [name for name in os.listdir(path) if not is_desktop_file(name)]
     except OSError:
         return False  # Loading reports the error.
     return not any(map(OWN_FILE.match, names)) if names else not may_be_empty

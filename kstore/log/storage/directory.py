@@ -27,6 +27,7 @@ from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore._native.storage.new_files import check_link, make_directory, open_file
 from kstore._native.system import calls
 from kstore.late_imports import load
+from kstore.log.file_table import is_desktop_file
 from kstore.log.storage.checkpoint_file import TXN_INDEX_SUFFIX as TXN_INDEX_SUFFIX
 from kstore.log.storage.checkpoint_file import (
     fsync_directory,
@@ -59,7 +60,15 @@ DIR_SUFFIXES = (DELETE_DIR_SUFFIX, FUTURE_DIR_SUFFIX, STRAY_DIR_SUFFIX)
 READER_SUFFIXES = (".cursor", ".queue")
 # The second file of a cursor. All releases accept this ending in a partition, and no name of a cursor has a plus.
 KNOWN_SUFFIX = "+known.cursor"
+# The same for a queue (`embedded/queues/error_file.py`).
+ERRORS_SUFFIX = "+errors.queue"
 MAX_NAME = 255
+
+
+def is_reader_file(name: str) -> bool:
+    """True for the file of a cursor or a queue, and not for the second file that each may have."""
+    is_second = name.endswith((KNOWN_SUFFIX, ERRORS_SUFFIX))
+    return name.endswith(READER_SUFFIXES) and not is_second and not is_desktop_file(name)
 
 
 def file_name(offset: int, suffix: str) -> str:
@@ -88,10 +97,10 @@ class DiskDirectory:
         return os.path.dirname(self.path)
 
     def names(self) -> list[str]:
-        """The names of all regular files, sorted."""
+        """The names of all regular files, sorted. A `._NAME.log` of macOS would look like a damaged segment."""
         check_link(self.path)
         with os.scandir(self.path) as entries:
-            return sorted([entry.name for entry in entries if entry.is_file()])
+            return sorted([entry.name for entry in entries if entry.is_file() and not is_desktop_file(entry.name)])
 
     def size_of(self, name: str) -> int:
         return os.stat(f"{self.path}/{name}").st_size
