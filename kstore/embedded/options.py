@@ -5,6 +5,7 @@
 `kstore.log.topic_keys` has the meaning and the valid values of each key.
 """
 
+import logging
 import os
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
@@ -19,6 +20,8 @@ from kstore.times import MILLISECOND
 
 # Default retention.ms of a log without a broker: records are never deleted. Kafka's default is seven days.
 KEEP = "-1"
+# A retention limit gets a warning if a segment may be more than so many times as large, or as old.
+SEGMENT_FACTOR = 8
 
 OptionValue = str | int | float | bool | timedelta | Sequence[str]
 # The name of a queue or cursor, or its file: a path object, or a str with a slash.
@@ -83,6 +86,18 @@ def _text_of(name: str, value: OptionValue) -> str:
 
 def log_config(configs: Mapping[str, str]) -> LogConfig:
     return LogConfig.from_values({key: TOPIC_KEYS[key].parse(text) for key, text in configs.items()})
+
+
+def warn_of_large_segments(name: str, config: LogConfig) -> None:
+    """Smaller segments are not chosen by default, because they would refuse large records and delete backlogs."""
+    limits = {"bytes": (config.retention_bytes, config.segment_bytes), "ms": (config.retention_ms, config.segment_ms)}
+    for unit, (limit, segment) in limits.items():
+        if config.delete and 0 <= SEGMENT_FACTOR * limit < segment:
+            logging.getLogger(__name__).warning(
+                "%s: retention_%s=%d is far below segment_%s=%d. Retention deletes only whole segments, so the log can"
+                " exceed the limit by a segment. Set segment_%s to a fraction of the limit",
+                *(name, unit, limit, unit, segment, unit),
+            )
 
 
 def codec(name: str) -> int:

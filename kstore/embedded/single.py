@@ -15,7 +15,7 @@ from contextlib import ExitStack
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
 from kstore.embedded.host import LocalHost
-from kstore.embedded.options import OptionValue, log_config, topic_configs
+from kstore.embedded.options import OptionValue, log_config, topic_configs, warn_of_large_segments
 from kstore.embedded.paths.directories import refuse_foreign_folders
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import take
@@ -72,6 +72,7 @@ def open_single(
         host.add_cleaner()
     host.run_due_work()  # starts the intervals of the background work
     host.watch_time_limits()
+    warn_of_large_segments(root, config)
     if path is None:
         host.on_closed = remove_with(host, directory)
     return host, partition

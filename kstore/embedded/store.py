@@ -6,7 +6,7 @@ one at a time.
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
@@ -18,7 +18,7 @@ from kstore.cluster.topic_changes import TopicSize, config_records, delete_topic
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
-from kstore.embedded.options import OptionValue, codec, topic_configs
+from kstore.embedded.options import OptionValue, codec, topic_configs, warn_of_large_segments
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
@@ -257,6 +257,7 @@ class LogStore(Closable):
             return creation.records
 
         self._host.change(decide)
+        self._check_retention(topic, options)
 
     def configure(self, topic: str, **options: "Unpack[LogOptions]") -> None:
         """Changes options of a topic; the others stay. Raises UnknownTopicOrPartitionError, InvalidConfigError."""
@@ -267,6 +268,12 @@ class LogStore(Closable):
             return config_records(TOPIC_RESOURCE, topic, configs)
 
         self._host.change(decide)
+        self._check_retention(topic, options)
+
+    def _check_retention(self, topic: str, options: "LogOptions") -> None:
+        if any(name.startswith("retention") for name in options):
+            with suppress(KstoreError):  # The change has been made, even if the partition is offline.
+                warn_of_large_segments(f"topic {topic}", self.log(topic)._config)
 
     def grow(self, topic: str, partitions: int) -> None:
         """Gives a topic more partitions. Raises UnknownTopicOrPartitionError, InvalidPartitionsError."""

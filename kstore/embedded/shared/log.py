@@ -13,7 +13,7 @@ from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, LEADE
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
-from kstore.embedded.options import OptionValue, log_config, topic_configs
+from kstore.embedded.options import OptionValue, log_config, topic_configs, warn_of_large_segments
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
@@ -197,4 +197,5 @@ def open_shared(
     host = SharedHost(root, topic_partition, config, terms, clock or SystemClock(), background=background)
     undo.callback(host.close)
     host.join()
+    warn_of_large_segments(root, config)
     return host
