@@ -44,6 +44,7 @@ from kstore.late_imports import load
 from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import LogStartsWork
+from kstore.log.dirs.dir_lock import is_replaced_directory
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.recoveries import note_truncation
 from kstore.log.storage.disk_space import NO_SPACE
@@ -259,6 +260,10 @@ class Log(WritableLog):
     def _is_intact(self) -> bool:
         self._host.check()
         return self._partition.leader is not None and self._partition.log.log_dir.failure is None
+
+    def _check_in_place(self) -> None:
+        if is_replaced_directory(root := self._partition.log.log_dir.path):
+            raise KafkaStorageError(f"{root} was deleted or replaced while the log was open: open the log again")
 
     def _clock(self) -> Clock:
         return self._host.clock

@@ -1,20 +1,21 @@
-"""The offsets at which a log has ended after crashes and truncations, for the queues of the library.
+"""The offsets at which a log has ended after crashes and truncations, for the queues and cursors of the library.
 
-A queue's file may reach the disk before the records that it has read. After a power cut new records get their offsets.
-The queue stores the id of the last line, so the later lines tell it exactly from which offset on its state is void.
+A reader's file may reach the disk before the records that it has read. After a power cut new records get their offsets.
+The reader stores the id of the last line, so the later lines tell it exactly from which offset on its state is void.
 
     00000000000000000980                 the end of the last fsync. It is never synced, so it is a lower bound
     8305620417735108 begin 0 0;          id, kind, end offset, and a leader epoch that no later batch exceeds
     1190377524401962 crash 1042 1;
 
 A line is durable before the next record is appended. Only the library begins the file, and a backup leaves it out. So a
-restored or replaced log knows none of a queue's ids.
+restored or replaced log knows none of a reader's ids.
 """
 
 import logging
 import os
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -23,6 +24,7 @@ from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
 from kstore.log.file_table import RECOVERIES_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file, replace_file
+from kstore.log.storage.directory import DiskDirectory, is_reader_file
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 
@@ -33,6 +35,9 @@ LINE = re.compile(rb"^(\d{1,18}) (begin|crash|loss) (\d+) (\d+);$", re.MULTILINE
 MAX_LINES = 1000
 NO_RECOVERY = 0
 FLUSHED, FLUSHED_BYTES = b"%020d", 20
+
+# The files that this process has named with `path=`, by the directory of their partition.
+_other_readers: dict[str, set[str]] = {}
 
 
 class Kind(StrEnum):
@@ -65,13 +70,35 @@ def lost_offset(recoveries: Sequence[Recovery], known_id: int, end_offset: int) 
 
     None if they have removed none, or if anything else may have.
     """
+    losses = losses_since(recoveries, known_id, end_offset)
+    return min(each.end_offset for each in losses) if {each.kind for each in losses} == {Kind.CRASH} else None
+
+
+def losses_since(recoveries: Sequence[Recovery], known_id: int, end_offset: int) -> list[Recovery]:
+    """The lines after the one with `known_id` that have removed records below `end_offset`. Empty for an unknown id."""
     for number, known in reversed(list(enumerate(recoveries))):
         if known.id == known_id:
-            below = [
-                each for each in recoveries[number + 1 :] if each.kind != Kind.BEGIN and each.end_offset < end_offset
-            ]
-            return min(each.end_offset for each in below) if {each.kind for each in below} == {Kind.CRASH} else None
-    return None
+            later = recoveries[number + 1 :]
+            return [each for each in later if each.kind != Kind.BEGIN and each.end_offset < end_offset]
+    return []
+
+
+def note_reader(directory: str, path: str) -> None:
+    """Remembers a file that `sync_readers` might not find by its name."""
+    _other_readers.setdefault(directory, set()).add(path)
+
+
+def sync_readers(directory: str) -> None:
+    """Makes the queues and cursors of a partition durable before records are deleted. Raises OSError.
+
+    Otherwise a power cut could set a reader back to records that it had finished, and that no longer exist.
+    """
+    others = _other_readers.get(directory, set())
+    others -= {path for path in others.copy() if not os.path.exists(path)}
+    for path in {f"{directory}/{name}" for name in os.listdir(directory) if is_reader_file(name)} | others:
+        place, name = os.path.split(path)
+        with suppress(PermissionError):
+            DiskDirectory(place).sync_file(name)
 
 
 def begin_recoveries(directory: str, leader_epoch: int) -> None:
@@ -140,6 +167,7 @@ def _add(directory: str, known: list[Recovery], kind: Kind, end_offset: int, lea
             raise
         # A file that lacks a line could make a queue skip jobs.
         if known:
-            logger.warning("%s: removed, because the disk is full. A queue may need a reset after this recovery", path)
+            line_text = "%s: removed, because the disk is full. A queue or cursor may need a reset after this recovery"
+            logger.warning(line_text, path)
             os.unlink(path)
             fsync_directory(directory)

@@ -3,7 +3,7 @@
 The file is open only during the call, and is closed however the call ends.
 """
 
-from libc.stdint cimport int64_t, uint32_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from kstore._native.batches.record cimport Record
 from kstore._native.storage.file cimport FileHandle, open_handle, read_bytes
@@ -12,6 +12,10 @@ import os
 
 from kstore._native.system import calls
 from zlib import crc32
+
+cdef enum:
+    MARK_DIGITS = 60
+    CRC_DIGITS = 32
 
 cdef int FLAGS = os.O_RDWR | os.O_CLOEXEC
 
@@ -24,10 +28,20 @@ def checksum_of(Record record not None):
     return crc32(b"|".join([b"-" if part is None else part for part in parts]))
 
 
-def cursor_line(str name not None, int64_t offset, int64_t record_offset, uint32_t record_checksum):
+def cursor_lines(str name not None, int64_t offset, int64_t record_offset, uint32_t record_checksum, int64_t mark):
     cdef bytes text = f"kstore-cursor 1 {name} {offset:020d} {record_offset:020d} {record_checksum:08x}".encode()
     cdef uint32_t checksum = crc32(text)
-    return text + f" {checksum:08x}\n".encode()
+    cdef char blanks[MARK_DIGITS + CRC_DIGITS + 1]
+    write_blanks(blanks, mark, MARK_DIGITS)
+    write_blanks(blanks + <int>MARK_DIGITS, checksum, CRC_DIGITS)
+    blanks[MARK_DIGITS + CRC_DIGITS] = b"\n"
+    return b"".join((text, f" {checksum:08x}\n".encode(), blanks[: sizeof(blanks)]))
+
+
+cdef void write_blanks(char *target, uint64_t number, int digits) noexcept:
+    cdef int i
+    for i in range(digits):
+        target[i] = b"\t" if number >> (digits - 1 - i) & 1 else b" "
 
 
 def overwrite(str path not None, bytes expected, bytes content not None, bint flush, bint wait):

@@ -21,7 +21,7 @@ from kstore.embedded.backups.pins import ChangedError, Pin, Pins, list_segments
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.finished import first_words, readers_in
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
-from kstore.embedded.reading.cursor_file import parse_place
+from kstore.embedded.reading.cursor_file import parse_commit
 from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
 from kstore.errors import BackupError, CursorError, QueueError
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
@@ -222,5 +222,5 @@ def _read_reader(path: str) -> bytes:
     if words[0] == MAGIC:
         return read_queue(path, ReadonlyLog(os.path.dirname(path), name)).content
     if content := Path(path).read_bytes():
-        parse_place(content, path, str(name))
+        parse_commit(content, path, str(name))
     return content

@@ -1,2 +1,2 @@
-"""Queues over a log. In dependency order: settings, commands, stored_queue, error_file, queue_file, job_reader,
+"""Queues over a log. In dependency order: settings, stored_queue, error_file, queue_file, job_reader,
 counting, poison_jobs, dispenser, queue, queue_source, finished."""

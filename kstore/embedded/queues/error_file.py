@@ -22,8 +22,8 @@ from zlib import crc32
 from kstore._native.queues.workers import Worker, open_for_lock
 from kstore._native.storage.file import FileHandle
 from kstore.embedded.process.locks import becomes_true, try_flock
-from kstore.embedded.reading.readable import ERRORS_SUFFIX
 from kstore.errors import QueueError
+from kstore.log.storage.directory import ERRORS_SUFFIX
 
 MAX_TEXT_BYTES = 300
 # Lines of jobs that have left the list are removed when the file has grown by so much, and has doubled.

@@ -10,15 +10,15 @@ from typing import NamedTuple
 from kstore._native.system import calls
 from kstore.embedded.options import Reader
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.queues.commands import command_for
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
+from kstore.embedded.reading.cursor import current_place
 from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
-from kstore.embedded.reading.places import check_place
-from kstore.embedded.reading.readable import READER_NAME, is_reader_file
+from kstore.embedded.reading.places import check_place, command_for
+from kstore.embedded.reading.readable import READER_NAME
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KafkaError, OffsetOutOfRangeError, QueueError
 from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, LOCK_FILE, PARTITION_METADATA, RECOVERIES_FILE
-from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, offset_of
+from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, is_reader_file, offset_of
 from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -138,9 +138,9 @@ def _need_of(log: Source, path: str) -> Need:
         queue = read_queue(path, log).without_lost_records()
         queue.check_log()
         return Need(path, queue.deliveries.start_offset, sorted(queue.failed))
-    if (place := CursorFile(path, log._topic_partition).read()) is None:
+    if (commit := CursorFile(path, log._topic_partition).read()) is None:
         return Need(path, 0)
-    check_place(log, place)
+    check_place(log, place := current_place(log, commit))
     return Need(path, place.offset)
 
 

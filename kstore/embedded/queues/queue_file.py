@@ -24,20 +24,17 @@ from kstore._native.queues.journal import ENTRY_SIZE, last_record
 from kstore._native.queues.workers import Worker
 from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
-from kstore.embedded.paths.cached_file import CachedFile
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.long_wait import LongWait
-from kstore.embedded.queues.commands import SUFFIX
 from kstore.embedded.queues.error_file import ErrorFile
-from kstore.embedded.queues.stored_queue import MAX_HEADER_BYTES, DamagedHeaderError, Snapshot, StoredQueue
-from kstore.embedded.reading.cursor_file import Place, place_after
-from kstore.embedded.reading.places import stored_at
-from kstore.embedded.reading.readable import is_reader_file
+from kstore.embedded.queues.stored_queue import MAX_HEADER_BYTES, SUFFIX, DamagedHeaderError, Snapshot, StoredQueue
+from kstore.embedded.reading.cursor_file import Place
+from kstore.embedded.reading.places import awaits_recovery, last_recovery_id, place_at, warn_of_power_cut
 from kstore.embedded.reading.source import Source
-from kstore.errors import KstoreError, QueueError
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERIES_FILE
-from kstore.log.recoveries import NO_RECOVERY, Recovery, begin_recoveries, read_recoveries
+from kstore.errors import ClosedError, KstoreError, QueueError
+from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.checkpoint_file import fsync_directory, install_temporary, open_temporary, write_and_close
+from kstore.log.storage.directory import is_reader_file
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
 
@@ -63,29 +60,18 @@ class QueueFile(Guard, StoredQueue):
         self.known_recovery_id = NO_RECOVERY
         # A load replaces a file with a damaged header by an empty queue at this place. With None it raises an error.
         self.place_if_damaged: Place | None = None
-        self._last_recovery: CachedFile[list[Recovery]] = CachedFile(
-            f"{log.path}/{RECOVERIES_FILE}", lambda: read_recoveries(log.path)[-1:], if_missing=[]
-        )
 
     def _on_long_wait(self) -> None:
         self._long_wait.on_refused(lambda: calls.flock_holder(self.path), self.position)
 
-    def _last_recovery_id(self) -> int:
-        return next((each.id for each in self._last_recovery.get()), NO_RECOVERY)
-
     def check_recovery(self) -> None:
         """Raises RecoveryPendingError if the log has been recovered since the file was loaded."""
-        if self._last_recovery_id() != self.known_recovery_id:
+        if last_recovery_id(self._log) != self.known_recovery_id:
             raise RecoveryPendingError(f"{self.name}: the log has just been recovered, so repeat the call")
 
     @property
     def awaits_recovery(self) -> bool:
-        """True if the log may still be as a power cut has left it. Only a read-only worker can see it so."""
-        is_recovered = self.recovery_id != self._last_recovery_id()
-        if not self._log._may_be_kafkas or self.recovery_id == NO_RECOVERY or is_recovered:
-            return False
-        is_closed = os.path.exists(os.path.join(os.path.dirname(self._log.path), CLEAN_SHUTDOWN_FILE))
-        return not is_closed and self._log._bounds()[1] < self.deliveries.end_offset
+        return awaits_recovery(self._log, self.recovery_id, self.deliveries.end_offset)
 
     def apply(self, changes: list[Change]) -> None:
         for change in changes:
@@ -102,11 +88,12 @@ class QueueFile(Guard, StoredQueue):
     def load(self, status: os.stat_result) -> None:
         if not stat.S_ISREG(status.st_mode):
             raise QueueError(f"{self.path} is not a regular file: see `ls -l {quote(self.path)}`")
+        with suppress(ClosedError):  # A job may end after its log is closed.
+            self._log._check_in_place()
         self.errors.close()
         self.worker.appear()
         self._loads += 1
-        self._begin_recoveries()
-        self.known_recovery_id = self._last_recovery_id()
+        self.known_recovery_id = last_recovery_id(self._log, may_begin=True)
         # A full disk or a kill in `_overwrite` may leave a new file with a few zeros.
         if status.st_size < MAX_HEADER_BYTES and not any(self.read(status.st_size)):
             self._log._check_intact()
@@ -131,19 +118,10 @@ class QueueFile(Guard, StoredQueue):
             with suppress(KstoreError):  # A job may end after its log is closed. A read of the log reports the error.
                 self._forget_lost_records()
 
-    def _begin_recoveries(self) -> None:
-        with suppress(KstoreError, OSError):
-            if self._last_recovery_id() == NO_RECOVERY and (epoch := self._log._leader_epoch()) is not None:
-                begin_recoveries(self._log.path, epoch)
-
     def _forget_lost_records(self) -> None:
-        if (offset := self.lost_offset()) is None:
-            return
-        line = (
-            "%s: a power cut has removed unflushed records that the queue had read, so it goes on at offset %d, not %d"
-        )
-        logger.warning(line, self.path, offset, self.deliveries.end_offset)
-        self.rewrite(self.changes_below(offset), place_after(stored_at(self._log, offset - 1), offset), is_reset=True)
+        if (offset := self.lost_offset()) is not None:
+            warn_of_power_cut(logger, "queue", self.path, offset, self.deliveries.end_offset)
+            self.rewrite(self.changes_below(offset), place_at(self._log, offset), is_reset=True)
 
     def _warn_of_similar_name(self) -> None:
         directory, name = os.path.split(self.path)
@@ -168,7 +146,7 @@ class QueueFile(Guard, StoredQueue):
 
     def rewrite(self, changes: list[Change], place: Place, *, is_reset: bool = False) -> None:
         """Replaces the file durably. All other jobs below the place are finished. The call of `run` has to end then."""
-        snapshot = self._snapshot(changes, place, self._last_recovery_id() if is_reset else None)
+        snapshot = self._snapshot(changes, place, last_recovery_id(self._log) if is_reset else None)
         try:
             self._replace(snapshot.padded)
         except OSError as error:

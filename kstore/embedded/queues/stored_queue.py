@@ -9,13 +9,13 @@ from zlib import crc32
 
 from kstore._native.queues.deliveries import ACKNOWLEDGED, Change, Deliveries, merged
 from kstore._native.queues.journal import ENTRY_SIZE, JournalCore, encode_entries, last_record
-from kstore.embedded.queues.commands import command_for
-from kstore.embedded.reading.cursor_file import Place, place_after
-from kstore.embedded.reading.places import check_place, is_replaced, stored_at
+from kstore.embedded.reading.cursor_file import Place
+from kstore.embedded.reading.places import check_place, command_for, is_replaced, lost_offset_of, place_at, readable_at
 from kstore.embedded.reading.source import Source
 from kstore.errors import QueueError
-from kstore.log.recoveries import NO_RECOVERY, lost_offset, read_recoveries
+from kstore.log.recoveries import NO_RECOVERY
 
+SUFFIX = ".queue"
 MAGIC = b"kstore-queue"
 HEADER = re.compile(rb"(%s 1 (\S+) (\d+) (\d+)\n)(.{4})" % MAGIC, re.DOTALL)
 # A read without the lock may meet a write, which looks like damage.
@@ -81,15 +81,14 @@ class StoredQueue(JournalCore):
         """Raises OffsetOutOfRangeError if the log does not go on at `place`."""
         place, start_offset = self.place, self._log._bounds()[0]
         # If compaction has removed the last record, an earlier one may still show a truncation.
-        if place.record_offset >= start_offset and stored_at(self._log, place.record_offset) is None:
-            known = (each for each in reversed(self.earlier_places()) if stored_at(self._log, each.record_offset))
+        if place.record_offset >= start_offset and readable_at(self._log, place.record_offset) is None:
+            known = (each for each in reversed(self.earlier_places()) if readable_at(self._log, each.record_offset))
             place = next(known, place)._replace(offset=place.offset)
         check_place(self._log, place)
 
     def lost_offset(self) -> int | None:
         """The offset from which a power cut has removed records that this queue has read. Raises as a read does."""
-        self._log._bounds()  # first, because the first use of a shared log in a forked child may recover it
-        offset = lost_offset(read_recoveries(self._log.path), self.recovery_id, self.deliveries.end_offset)
+        offset = lost_offset_of(self._log, self.recovery_id, self.deliveries.end_offset)
         if offset is None:
             return None
         kept = [each for each in self.earlier_places() if each.offset <= offset]
@@ -146,9 +145,12 @@ class QueueCopy(StoredQueue):
     def without_lost_records(self) -> Self:
         """The state that the next worker will have after a power cut."""
         if (offset := self.lost_offset()) is not None:
-            place = place_after(stored_at(self._log, offset - 1), offset)
-            self.take_in(self._snapshot(self.changes_below(offset), place, NO_RECOVERY).padded)
+            self.cut_at(offset)
         return self
+
+    def cut_at(self, offset: int) -> None:
+        """Forgets the jobs from `offset` on."""
+        self.take_in(self._snapshot(self.changes_below(offset), place_at(self._log, offset), NO_RECOVERY).padded)
 
 
 def read_queue(path: str, log: Source, *, may_be_cut: bool = False) -> QueueCopy:

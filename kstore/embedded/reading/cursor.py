@@ -1,18 +1,44 @@
 """Readers that remember their place in a file, so that each record is delivered at least once."""
 
+import logging
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from weakref import ref
 
 from kstore._native.batches.record import Record
 from kstore.embedded.reading.arguments import limit_of
-from kstore.embedded.reading.cursor_file import CursorFile, Place, place_after
+from kstore.embedded.reading.cursor_file import Commit, CursorFile, Place, place_after
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
 from kstore.embedded.reading.missed_tombstones import MissedTombstones
-from kstore.embedded.reading.places import is_replaced, marker_at, progress_from, stored_at
+from kstore.embedded.reading.places import (
+    awaits_recovery,
+    check_place,
+    command_for,
+    is_replaced,
+    last_recovery_id,
+    lost_offset_of,
+    marker_at,
+    place_at,
+    progress_from,
+    recoveries_of,
+    stored_at,
+    warn_of_power_cut,
+)
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
-from kstore.errors import CursorError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
+from kstore.errors import CursorError, KstoreError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
+from kstore.log.recoveries import losses_since
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, seconds_of
+
+logger = logging.getLogger(__name__)
+_rarely = RateLimitedLogger(logger, seconds=60)
+
+
+def current_place(log: Source, commit: Commit) -> Place:
+    """The place at which a cursor continues. After a power cut it may lie before the committed one."""
+    offset = lost_offset_of(log, commit.recovery_id, commit.place.offset)
+    return commit.place if offset is None else place_at(log, offset)
 
 
 class Cursor:
@@ -34,6 +60,22 @@ class Cursor:
         self._started_at = Place(0)
         # The way of the last iterator. It is weak, so that an abandoned iterator frees its buffer.
         self._progress: Callable[[], Progress | None] = lambda: None
+        # The last recovery of the log that the next commit is known to follow. None before the first read or commit.
+        self._recovery_id: int | None = None
+        # True if a read-only log has been read since then. Its writer may have crashed and recovered it meanwhile.
+        self._may_be_recovered = False
+        # True while a read-only log is as a power cut has left it, and ends before the committed place.
+        self._is_ahead = False
+
+    def _open(self) -> "Cursor":
+        with suppress(KstoreError):  # A read reports the error.
+            self._file.reserve(self._start_of_intact_log)
+        return self
+
+    def _start_of_intact_log(self) -> int:
+        self._log._check_intact()
+        self._log._check_in_place()
+        return self._log._bounds()[0]
 
     def __repr__(self) -> str:
         return f"<Cursor of {self._log._topic_partition} in {self.path!r}>"
@@ -41,7 +83,7 @@ class Cursor:
     @property
     def offset(self) -> int:
         """The offset at which the next `read` or `follow` begins: that of the last commit, or the start of the log."""
-        return self._committed().offset
+        return current_place(self._log, self._committed()).offset
 
     def read(self, *, limit: int | None = None, isolation: Isolation = READ_UNCOMMITTED) -> Iterator[Record]:
         """The records from the last commit to the current end of the log, at most `limit`.
@@ -76,22 +118,42 @@ class Cursor:
         """Makes the next read begin at `offset`, or at the start of the log, durably. Raises OffsetOutOfRangeError."""
         offset, _ = self._log._range(offset, None)
         self._missed.on_start(is_new=True)
-        self._store(place_after(stored_at(self._log, offset - 1), offset), flush=True)
+        self._recovery_id = None
+        self._store(place_at(self._log, offset), flush=True)
         self._record = self._next_offset = None
 
     # --- the file ---
 
-    def _committed(self) -> Place:
+    def _committed(self) -> Commit:
         start_offset, _ = self._log._bounds()
-        return self._file.read() or Place(start_offset)
+        return self._file.read() or Commit(Place(start_offset))
 
     def _store(self, place: Place, *, flush: bool, wait: bool = True) -> None:
         """Without `wait` it raises NotCachedError and stores nothing if it would wait for the disk."""
         progress = self._progress()
         if progress is None or not progress.has_record_at(place.offset) or not self._log._is_intact():
             place = self._pass_markers(place, wait)
-        self._file.write(place, flush, wait)
+            self._may_be_recovered = self._log._may_be_kafkas
+        if (recovery_id := self._recovery_id) is None or self._may_be_recovered:
+            recovery_id = self._recovery_id_for(place, wait)
+        self._file.write(place, recovery_id, flush, wait, self._log._check_in_place)
         self._missed.on_commit(place.offset, wait)
+
+    def _recovery_id_for(self, place: Place, wait: bool) -> int:
+        """An outdated id would make the cursor repeat the records since that recovery. A new one must not hide that the
+        recovery has removed the place."""
+        if not wait:
+            raise NotCachedError("the recoveries of the log may have to be read from the disk")
+        self._may_be_recovered = False
+        last_id = last_recovery_id(self._log, may_begin=True)
+        if self._recovery_id not in (None, last_id):
+            try:
+                check_place(self._log, place)
+            except OffsetOutOfRangeError:
+                self._may_be_recovered = True
+                return self._recovery_id
+        self._recovery_id = last_id
+        return last_id
 
     def _pass_markers(self, place: Place, wait: bool) -> Place:
         """Passes the transaction markers that follow, so that their deletion does not count as a loss of records."""
@@ -105,14 +167,40 @@ class Cursor:
 
     def _locate(self, isolation: Isolation, *, follows: bool) -> tuple[Place, Progress]:
         """Raises CursorError if the log does not go on at the committed place."""
-        place = self._committed()
+        place = self._resume()
         try:
             progress = progress_from(self._log, place, isolation, follows=follows)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
         self._missed.on_start(is_new=place.record_offset < 0 and place.offset == self._log._bounds()[0])
-        progress.on_read = self._missed.check
+        progress.on_read = self._on_read
         return place, progress
+
+    def _resume(self) -> Place:
+        """The committed place, or the end of the log that a power cut has left."""
+        log, commit = self._log, self._committed()
+        last_id = last_recovery_id(log, may_begin=True)
+        place = commit.place if commit.recovery_id == last_id else current_place(log, commit)
+        self._recovery_id, self._is_ahead = last_id, False
+        if place != commit.place:
+            warn_of_power_cut(logger, "cursor", self.path, place.offset, commit.place.offset)
+            with suppress(OSError):  # Without this write the next read finds the same place again.
+                self._file.write(place, last_id, False, True, log._check_in_place)
+        elif log._may_be_kafkas and place.offset > (end_offset := log._bounds()[1]):
+            if awaits_recovery(log, commit.recovery_id, place.offset):
+                line = "%s is ahead of %s, as after a power cut. It goes on when a writer has opened the log"
+                _rarely.log(self.path, logging.WARNING, line, self.path, log._topic_partition)
+                self._is_ahead = True
+                return Place(end_offset)
+            if last_recovery_id(log) != last_id:
+                return self._resume()
+        return place
+
+    def _on_read(self, offset: int, wait: bool) -> None:
+        if self._is_ahead and (self._resume().offset != offset or self._is_ahead):
+            raise OffsetOutOfRangeError(f"the log was recovered, but not at offset {offset}, where this read had begun")
+        self._may_be_recovered = self._log._may_be_kafkas
+        self._missed.check(offset, wait)
 
     def _is_cached_marker(self, offset: int) -> bool:
         try:
@@ -121,10 +209,16 @@ class Cursor:
             return False
 
     def _lost_place(self, error: OffsetOutOfRangeError) -> CursorError:
-        offset = error.offset if isinstance(error, LogTruncatedError) else "offset"
+        log, offset = self._log, self._log._bounds()[0]
+        if isinstance(error, LogTruncatedError):
+            offset = error.offset
+        elif (commit := self._file.read()) is not None:
+            losses = losses_since(recoveries_of(log), commit.recovery_id, commit.place.offset)
+            offset = max(offset, min((each.end_offset for each in losses), default=0))
         return CursorError(
-            f"the cursor {self.path} has lost its place in {self._log._topic_partition}: {error}. Call cursor.reset()"
-            f" to go on at the start of the log, or cursor.reset({offset})"
+            f"the cursor {self.path} has lost its place in {log._topic_partition}: {error}. Call cursor.reset() to go"
+            f" on at the start of the log. cursor.reset({offset}) skips no record that still exists, and neither does"
+            f" {command_for(log, self.path, 'seek', f'--to {offset}')}"
         )
 
     # --- delivered records ---

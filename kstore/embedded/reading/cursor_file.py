@@ -1,24 +1,42 @@
-"""The file of a cursor. It is one line, whose length depends only on the partition:
+"""The file of a cursor. It is two lines, whose length depends only on the partition:
 
     kstore-cursor 1 orders-0 00000000000000000043 00000000000000000042 5d1c0a7e 9f00b3c1
     format          log      next offset          last record: offset, checksum  CRC-32 of the line
+    [ mark: 60 bits | the same CRC-32: 32 bits ]
 
-The line is shorter than a sector and is overwritten in place, so a crash leaves the old or the new one.
+The mark is the id of the log's last recovery (`log/recoveries.py`), or UNCOMMITTED. Releases up to 0.4.0 accept only
+white space after the first line, so the second one has a space for each 0 and a tab for each 1. Their commits
+overwrite only the first line. The second CRC then shows that the mark no longer applies.
+
+The file is shorter than a sector and is overwritten in place, so a crash leaves the old or the new content. If the file
+was growing, a crash may also leave zeros at its end.
 """
 
 import os
 import re
+from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple
 from zlib import crc32
 
 from kstore._native.batches.record import Record
-from kstore._native.library.cursor_commit import checksum_of, cursor_line, overwrite
+from kstore._native.library.cursor_commit import checksum_of, cursor_lines, overwrite
+from kstore._native.storage.new_files import open_file
 from kstore.errors import CursorError, NotCachedError
-from kstore.log.storage.checkpoint_file import replace_file
+from kstore.log.recoveries import NO_RECOVERY
+from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import TopicPartition
 
-LINE = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})\s*"
+LINES = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})(?:\n([ \t]{92}))?[\s\0]*"
+BITS = bytes.maketrans(b" \t", b"01")
 MAX_BYTES = 512
+# The cursor has only been opened. Its file holds the block that the first commit needs on a full disk.
+UNCOMMITTED = 2**60 - 1
+
+
+class DamagedCursorError(CursorError):
+    """Nothing of the file can be used."""
 
 
 class Place(NamedTuple):
@@ -34,14 +52,24 @@ def place_after(record: Record | None, offset: int) -> Place:
     return Place(offset) if record is None else Place(offset, record.offset, checksum_of(record))
 
 
-def parse_place(content: bytes, path: str, name: str) -> Place:
-    """Raises CursorError unless the content is that of a cursor of the log with this name."""
-    line = re.fullmatch(LINE, content)
+class Commit(NamedTuple):
+    place: Place
+    recovery_id: int = NO_RECOVERY
+
+
+def parse_commit(content: bytes, path: str, name: str) -> Commit | None:
+    """None before the first commit. Raises CursorError unless this is a cursor of the log with this name."""
+    if not any(content):
+        return None
+    line = re.fullmatch(LINES, content)
     if line is None or crc32(line[1]) != int(line[6], 16):
-        raise CursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
+        raise DamagedCursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
     if line[2] != name.encode():
         raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {name}: choose another file")
-    return Place(int(line[3]), int(line[4]), int(line[5], 16))
+    mark, crc = divmod(int((line[7] or b" ").translate(BITS), 2), 2**32)
+    if crc != int(line[6], 16):
+        mark = NO_RECOVERY
+    return None if mark == UNCOMMITTED else Commit(Place(int(line[3]), int(line[4]), int(line[5], 16)), mark)
 
 
 class CursorFile:
@@ -50,28 +78,56 @@ class CursorFile:
     def __init__(self, path: str, topic_partition: TopicPartition) -> None:
         self._path = path
         self._name = str(topic_partition)
-        # The last valid content that was seen. A file that still has it needs no other check.
+        # The last commit that was seen. A file that still has it needs no other check.
         self._known: bytes | None = None
 
-    def read(self) -> Place | None:
-        """None if the file is missing or empty. Raises CursorError, OSError."""
-        path = self._path
+    def read(self) -> Commit | None:
+        """None if the file is missing or has no commit. Raises CursorError, OSError."""
         try:
-            with open(path, "rb", buffering=0) as file:
+            with open(self._path, "rb", buffering=0) as file:
                 content = file.read(MAX_BYTES)
         except FileNotFoundError:
             return None
-        if not content:
-            return None
-        place, self._known = parse_place(content, path, self._name), content
-        return place
+        if content and not any(content) and os.path.getsize(self._path) >= MAX_BYTES:
+            content = b"?"  # No cursor is that long.
+        if (commit := parse_commit(content, self._path, self._name)) is not None:
+            self._known = content
+        return commit
 
-    def write(self, place: Place, flush: bool, wait: bool) -> None:
-        """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""
-        line = cursor_line(self._name, *place)
-        if self._known is None or not overwrite(self._path, self._known, line, flush, wait):
+    def reserve(self, find_start: Callable[[], int]) -> None:
+        """Fills a missing or empty file. The first commit reports any error."""
+        with suppress(OSError):
+            if not os.path.exists(self._path) or not os.path.getsize(self._path):
+                content = cursor_lines(self._name, *Place(find_start()), UNCOMMITTED)
+                os.close(open_file(self._path, os.O_WRONLY | os.O_CREAT | os.O_NONBLOCK))
+                if not os.path.getsize(self._path):
+                    overwrite(self._path, None, content, False, True)
+
+    def write(self, place: Place, recovery_id: int, flush: bool, wait: bool, check_log: Callable[[], object]) -> None:
+        """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError.
+
+        `check_log` is called before a file with unexpected content is changed.
+        """
+        content = cursor_lines(self._name, *place, recovery_id)
+        if self._known is None or not overwrite(self._path, self._known, content, flush, wait):
             if not wait:
                 raise NotCachedError(f"{self._path} has to be checked or created")
-            if self.read() is None or not overwrite(self._path, None, line, flush, wait):
-                replace_file(os.path.abspath(self._path), line)
-        self._known = line
+            check_log()
+            if self.read() is None or not overwrite(self._path, None, content, flush, wait):
+                self._write_first(content)
+        self._known = content
+
+    def _write_first(self, content: bytes) -> None:
+        path = os.path.abspath(self._path)
+        try:
+            if overwrite(path, None, content, True, True):
+                fsync_directory(os.path.dirname(path))
+            else:
+                replace_file(path, content)
+        except OSError as error:
+            if error.errno in NO_SPACE:
+                error.add_note(
+                    f"The disk was already full when the cursor {path} was first opened. Free some space, for example"
+                    " with log.delete_before(record.offset + 1)"
+                )
+            raise

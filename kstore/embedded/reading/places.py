@@ -1,13 +1,26 @@
-"""Checks that a log still goes on at the place that a cursor or a queue has stored."""
+"""Checks that a log still continues at the place that a cursor or a queue has stored.
+
+Both follow one rule after a power cut. A reader stores the id of the log's last recovery with its place. If later
+recoveries have removed only unflushed records that it had read, it continues where the first new record is
+(`lost_offset_of`). Any other loss is an error.
+"""
+
+import logging
+import os
+import re
+from collections.abc import Sequence
+from contextlib import suppress
 
 from kstore._native.batches.record import Record
 from kstore._native.library.cursor_commit import checksum_of
-from kstore.embedded.reading.cursor_file import Place
+from kstore.embedded.reading.cursor_file import Place, place_after
 from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
-from kstore.errors import OffsetOutOfRangeError
+from kstore.errors import CorruptRecordError, KstoreError, OffsetOutOfRangeError
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERIES_FILE
+from kstore.log.recoveries import NO_RECOVERY, Recovery, begin_recoveries, lost_offset, read_recoveries
 
 
 def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: bool) -> Progress:
@@ -40,8 +53,8 @@ def check_place(log: Source, place: Place) -> int:
 
 
 def is_replaced(log: Source, place: Place) -> bool:
-    """A record that is missing was deleted or compacted away, not replaced."""
-    record = stored_at(log, place.record_offset)
+    """A record that is missing was deleted or compacted away, not replaced. A damaged one shows nothing."""
+    record = readable_at(log, place.record_offset)
     return record is not None and checksum_of(record) != place.record_checksum
 
 
@@ -53,9 +66,81 @@ def stored_at(log: Source, offset: int) -> Record | None:
         return None
 
 
+def readable_at(log: Source, offset: int) -> Record | None:
+    """As `stored_at`, but None for a damaged record."""
+    try:
+        return stored_at(log, offset)
+    except CorruptRecordError:
+        return None
+
+
+def place_at(log: Source, offset: int) -> Place:
+    return place_after(readable_at(log, offset - 1), offset)
+
+
 def marker_at(log: Source, offset: int) -> Record | None:
     try:
         batch = batch_from(log._fetch, offset) if log._is_marker(offset) else None
     except OffsetOutOfRangeError:
         return None
     return next(batch.records(), None) if batch is not None and batch.is_crc_valid() else None
+
+
+# --- power cuts ---
+
+
+def recoveries_of(log: Source) -> Sequence[Recovery]:
+    """Raises OSError. Each new line changes the size of the file, while its time changes with each flush."""
+    try:
+        status = os.stat(f"{log.path}/{RECOVERIES_FILE}")
+    except FileNotFoundError:
+        return ()
+    version, known = (status.st_ino, status.st_size), log._recoveries
+    if known[0] != version:
+        known = log._recoveries = version, read_recoveries(log.path)
+    return known[1]
+
+
+def last_recovery_id(log: Source, *, may_begin: bool = False) -> int:
+    """With `may_begin`, a writable log that has no list of recoveries gets one."""
+    if not (recoveries := recoveries_of(log)) and may_begin:
+        with suppress(KstoreError, OSError):
+            if (epoch := log._leader_epoch()) is not None:
+                begin_recoveries(log.path, epoch)
+                recoveries = recoveries_of(log)
+    return recoveries[-1].id if recoveries else NO_RECOVERY
+
+
+def lost_offset_of(log: Source, recovery_id: int, end_offset: int) -> int | None:
+    """The offset from which power cuts have removed records that a reader has read. Raises as a read does."""
+    log._bounds()  # first, because the first use of a shared log in a forked child may recover it
+    return lost_offset(recoveries_of(log), recovery_id, end_offset)
+
+
+def awaits_recovery(log: Source, recovery_id: int, end_offset: int) -> bool:
+    """True if the log may still be as a power cut has left it. Only a read-only reader can see it in that state."""
+    if not log._may_be_kafkas or recovery_id == NO_RECOVERY or recovery_id != last_recovery_id(log):
+        return False
+    is_closed = os.path.exists(os.path.join(os.path.dirname(log.path), CLEAN_SHUTDOWN_FILE))
+    return not is_closed and log._bounds()[1] < end_offset
+
+
+def warn_of_power_cut(logger: logging.Logger, kind: str, path: str, offset: int, old_offset: int) -> None:
+    line = "%s: a power cut has removed unflushed records that the %s had read, so it goes on at offset %d, not %d"
+    logger.warning(line, path, kind, offset, old_offset)
+
+
+# --- messages ---
+
+
+def command_for(log: Source, path: str, verb: str, options: str) -> str:
+    """The command that a message names. `path` is the file of a queue, or for the verb "seek" that of a cursor."""
+    (directory, name), suffix = os.path.split(path), ".cursor" if verb == "seek" else ".queue"
+    is_named = os.path.realpath(directory) == os.path.realpath(log.path) and name.endswith(suffix)
+    reader = name.removesuffix(suffix) if is_named and not name.startswith("-") else path
+    return f"`kstore log {verb} {_quote(log.path)} {_quote(reader)} {options} --execute`"
+
+
+def _quote(text: str) -> str:
+    """As `shlex.quote`, which a cursor must not import."""
+    return text if re.fullmatch(r"[\w@%+=:,./-]+", text, re.ASCII) else "'" + text.replace("'", "'\\''") + "'"

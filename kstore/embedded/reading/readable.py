@@ -19,7 +19,7 @@ from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.table import Table
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
 from kstore.late_imports import load
-from kstore.log.storage.directory import KNOWN_SUFFIX, READER_SUFFIXES
+from kstore.log.recoveries import note_reader
 from kstore.model import LONG_MAX
 from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
 
@@ -29,13 +29,6 @@ if TYPE_CHECKING:
     from kstore.embedded.reading.views.scan import Scan
 
 READER_NAME = r"[A-Za-z0-9._-]{1,200}"
-# See `queues/error_file.py`. All releases accept this ending in a partition.
-ERRORS_SUFFIX = "+errors.queue"
-
-
-def is_reader_file(name: str) -> bool:
-    """True for the file of a cursor or a queue, and not for the second file that each may have."""
-    return name.endswith(READER_SUFFIXES) and not name.endswith((KNOWN_SUFFIX, ERRORS_SUFFIX))
 
 
 class ReadableLog(Source):
@@ -79,7 +72,11 @@ class ReadableLog(Source):
 
     def _get(self, wanted: int) -> Record:
         if isinstance(wanted, slice):
-            raise TypeError(f"a log takes no slice: use log.read({wanted.start!r}, {wanted.stop!r})")
+            ends = (wanted.start, wanted.stop)
+            start, stop = (f"log.end_offset - {-at}" if isinstance(at, int) and at < 0 else repr(at) for at in ends)
+            if start.startswith("log."):
+                start = f"max(log.start_offset, {start})"
+            raise TypeError(f"a log takes no slice: use log.read({start}, {stop})")
         offset = offset_of("the offset in log[offset]", wanted)
         start_offset, end_offset = self._bounds()
         if offset < 0:
@@ -155,7 +152,7 @@ class ReadableLog(Source):
 
         Its file has this `name` in the directory of the log, or is `path`. A read-only log needs `path`.
         """
-        return Cursor(self, self._reader_file("cursor", name, path))
+        return Cursor(self, self._reader_file("cursor", name, path))._open()
 
     def _reader_file(self, kind: str, name: str | None, path: str | os.PathLike[str] | None) -> str:
         """The absolute path of a cursor's or a queue's file. `kind` is one of these two words."""
@@ -164,6 +161,7 @@ class ReadableLog(Source):
             file = os.path.abspath(expand_home(path, os.path.isfile))
             if os.path.realpath(os.path.dirname(file)) in (self.path, os.path.dirname(self.path)):
                 check_link(file)
+            note_reader(self.path, file)
             return file
         if name is None:
             raise TypeError(

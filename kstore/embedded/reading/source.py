@@ -2,6 +2,7 @@
 
 import os
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from math import ceil
 from weakref import ref
 
@@ -14,6 +15,7 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
+from kstore.log.recoveries import Recovery
 from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.log.storage.files import CONTROL
 from kstore.model import LONG_MAX, TopicPartition
@@ -39,6 +41,8 @@ class Source(ABC):
     _survives_forks = False
     # True if another program may write and compact the log.
     _may_be_kafkas = False
+    # The inode and size of the list of recoveries, and its lines (`places.recoveries_of`).
+    _recoveries: tuple[tuple[int, int], Sequence[Recovery]] = (0, 0), ()
 
     def __init__(self, topic_partition: TopicPartition) -> None:
         self._topic_partition = topic_partition
@@ -62,6 +66,9 @@ class Source(ABC):
         """Raises the error of a read if the log is closed, or is known to be deleted or offline."""
         if not self._is_intact():
             self._fetch(self._bounds()[1], 0)
+
+    def _check_in_place(self) -> None:  # noqa: B027  A read-only log follows its path.
+        """Raises KafkaStorageError if the path of a writable log now leads to the files of another log."""
 
     @abstractmethod
     def _bounds(self) -> tuple[int, int]:

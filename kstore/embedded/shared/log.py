@@ -59,6 +59,10 @@ class SharedLog(WritableLog, LogInFiles):
     def _leader_epoch(self) -> int:
         return self._host.join()[LEADER_EPOCH]
 
+    def _check_in_place(self) -> None:
+        self._host.join()
+        self._host._check_in_place()
+
     def __copy__(self) -> Self:
         other = type(self).__new__(type(self))
         other.__dict__.update(self.__dict__)

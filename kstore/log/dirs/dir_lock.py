@@ -103,6 +103,14 @@ def is_locked_by_kafka(directory: str) -> bool:
         return locked_range(file.fileno(), 0, 1) == (0, 0)
 
 
+def is_replaced_directory(directory: str) -> bool:
+    """True if this process has locked a directory at this path, and the path now leads to another log directory."""
+    if (lock := _held.get(os.path.join(os.path.realpath(directory), LOCK_FILE))) is not None:
+        with suppress(OSError):
+            return not os.path.samestat(os.fstat(lock._descriptor), os.stat(lock.path))
+    return False
+
+
 def locks_of_this_thread() -> "set[DirLock]":
     return {lock for lock in _registry.run_locked(lambda: list(_held.values())) if lock.thread == threading.get_ident()}
 

@@ -34,3 +34,19 @@ def test_backlog_is_worked_off_after_a_restart(tmp_path, monkeypatch, caplog, re
             log._clock().advance(hours=1)
             log.tend()
             assert log.append(bytes(500_000)) == last + 1
+
+
+@pytest.mark.parametrize("options", [{}, {"shared": True}, {"delete_finished": "uplink"}], ids=str)
+def test_first_commit_of_a_cursor_frees_a_full_disk(tmp_path, caplog, options):
+    caplog.set_level("CRITICAL", "kstore")
+    with small_disk(tmp_path / "disk", 1) as disk:
+        with open_log(disk / "readings", **options) as log:  # Its `close` must not raise either.
+            log.cursor("uplink")
+            with suppress(kstore.KafkaStorageError):
+                while True:
+                    last = log.append(bytes(2000))
+        with open_log(disk / "readings", **options) as log:
+            cursor = log.cursor("uplink")
+            assert len(list(cursor)) == last + 1
+            cursor.commit()
+            assert log.delete_finished("uplink") == last + 1

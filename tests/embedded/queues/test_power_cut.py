@@ -1,11 +1,7 @@
 """A queue whose file has reached the disk before its records goes on by itself (guarantee 9.5)."""
 
 import errno
-import os
 import random
-import shutil
-from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
@@ -13,44 +9,13 @@ import kstore
 from kstore.embedded.queues import stored_queue
 from kstore.embedded.queues.stored_queue import read_queue
 from kstore.log import recoveries
-from tests.embedded.logs import fill, first_segment, open_log
+from tests.embedded.logs import fill
+from tests.embedded.power_cuts import KINDS, OTHER_LOSSES, Machine
 from tests.embedded.queues.jobs import drain
 from tests.marks import amount
 
 
-class Machine(ExitStack):
-    """A crash copies the directory with its open log. A new record is the same as the lost one at its offset."""
-
-    def __init__(self, top, kind):
-        super().__init__()
-        self.top, self.kind, self.lives = top, kind, 0
-        self.start()
-
-    def start(self):
-        path = self.top / str(self.lives)
-        if self.kind == "store":
-            store = self.enter_context(kstore.LogStore.open(path, background=False, clock=kstore.ManualClock()))
-            store.create("log", exist_ok=True)
-            self.log = store.log("log")
-        else:
-            self.log = self.enter_context(open_log(path, shared=self.kind == "shared"))
-
-    def queue(self):
-        log = kstore.Log.open(self.log.path, readonly=True) if self.kind == "readonly" else self.log
-        return self.enter_context(log.queue(path=Path(self.log.path, "jobs.queue")))
-
-    def crash(self, end_offset, *, starts=True):
-        first = self.log._fetch(end_offset, 1)
-        size = first_segment(self.log).stat().st_size if isinstance(first, bytes) else first.position + 9
-        self.lives += 1
-        path = shutil.copytree(Path(self.log.path).parent, self.top / str(self.lives))
-        os.truncate(path / "log-0" / first_segment(self.log).name, size)
-        if starts:
-            self.start()
-        return path
-
-
-@pytest.fixture(params=["owned", "shared", "readonly", "store"])
+@pytest.fixture(params=KINDS)
 def machine(tmp_path, request, monkeypatch):
     monkeypatch.setattr(stored_queue, "SMALLEST_BYTES", 2000)  # The file is rewritten often, and keeps few checksums.
     with Machine(tmp_path, request.param) as machine:
@@ -134,35 +99,7 @@ def test_recovery_on_a_full_disk_leaves_no_list_that_lacks_it(tmp_path, monkeypa
         assert recoveries.read_recoveries(machine.log.path) == []
 
 
-def lose_flushed_records(machine):
-    machine.close()
-    os.truncate(first_segment(machine.log), 300)
-    machine.start()
-
-
-def truncate_and_crash(machine):
-    machine.crash(machine.log.truncate_to(4))
-
-
-def restore_backup(machine):
-    queue = Path(machine.log.path, "jobs.queue").read_bytes()
-    path = machine.crash(4, starts=False)
-    (path / "log-0/.kstore_recoveries").unlink()
-    machine.start()
-    Path(machine.log.path, "jobs.queue").write_bytes(queue)
-
-
-def recover_with_an_earlier_release(machine):
-    lines = Path(machine.log.path, ".kstore_recoveries").read_bytes()
-    machine.crash(4)
-    fill(machine.log, 2)
-    Path(machine.log.path, ".kstore_recoveries").write_bytes(lines)
-    machine.crash(6)
-
-
-@pytest.mark.parametrize(
-    "loss", [lose_flushed_records, truncate_and_crash, restore_backup, recover_with_an_earlier_release]
-)
+@pytest.mark.parametrize("loss", OTHER_LOSSES)
 def test_other_losses_keep_their_error(tmp_path, loss):
     with Machine(tmp_path, "owned") as machine:
         fill(machine.log, 10)
@@ -170,15 +107,6 @@ def test_other_losses_keep_their_error(tmp_path, loss):
         loss(machine)
         with pytest.raises(kstore.QueueError, match=r"`kstore log reset \S+/log-0 jobs --to \d --execute`"):
             machine.queue().take(timeout_s=0)
-
-
-def test_cursor_keeps_its_error(tmp_path):
-    with Machine(tmp_path, "shared") as machine:
-        fill(machine.log, 10)
-        machine.log.cursor("reader").reset(10)
-        machine.crash(4)
-        with pytest.raises(kstore.CursorError):
-            machine.log.cursor("reader").read()
 
 
 def test_list_of_recoveries_stays_short(tmp_path, monkeypatch):

@@ -1,0 +1,137 @@
+"""A cursor follows the queue's rule after a power cut, and its file stays readable for earlier releases."""
+
+import asyncio
+import random
+import re
+from pathlib import Path
+
+import pytest
+
+import kstore
+from tests.embedded.logs import fill, offsets, open_log
+from tests.embedded.power_cuts import KINDS, OTHER_LOSSES, Machine
+from tests.marks import amount
+
+# The content that releases up to 0.4.0 accept.
+EARLIER_FORMAT = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})\s*"
+
+
+@pytest.fixture(params=KINDS)
+def machine(tmp_path, request):
+    with Machine(tmp_path, request.param) as machine:
+        yield machine
+
+
+def forward(cursor):
+    return [(record.offset, cursor.commit())[0] for record in cursor]
+
+
+@pytest.mark.parametrize("new", [0, 20])
+def test_cursor_continues_at_the_end_that_the_recovery_has_found(machine, caplog, new):
+    fill(machine.log, 10)
+    forward(machine.cursor())
+    machine.crash(4)
+    fill(machine.log, new)
+    assert (machine.cursor().offset, machine.log.delete_finished("reader")) == (4, 4)
+    assert forward(machine.cursor()) + forward(machine.cursor()) == list(range(4, 4 + new))
+    assert caplog.text.count("the cursor had read, so it goes on at offset 4, not 10") == 1
+
+
+@pytest.mark.parametrize("seed", range(amount(1, long=50)))
+def test_each_record_is_read_once_through_kills_and_power_cuts(machine, seed):
+    chance, done = random.Random(seed), 0
+    for _ in range(8):
+        fill(machine.log, chance.randrange(20))
+        if chance.random() < 0.6:
+            assert forward(machine.cursor()) == list(range(done, machine.log.end_offset))
+            done = machine.log.end_offset
+        end_offset = chance.randint(machine.log.flushed_offset, machine.log.end_offset)
+        machine.crash(end_offset)
+        done = min(done, end_offset)
+
+
+@pytest.mark.parametrize("how", ["reset", "commit", "asyncio"])
+def test_each_kind_of_commit_knows_the_recovery(tmp_path, how):
+    with Machine(tmp_path, "owned") as machine:
+        fill(machine.log, 10)
+        if how == "asyncio":
+            asyncio.run(kstore.AsyncLog(machine.log).cursor("reader").commit(machine.log[9]))
+        else:
+            machine.cursor().reset(10) if how == "reset" else machine.cursor().commit(machine.log[9])
+        machine.crash(4)
+        assert machine.cursor().offset == 4
+
+
+def test_readonly_cursor_waits_for_the_writer(tmp_path, caplog):
+    with Machine(tmp_path, "readonly") as machine:
+        fill(machine.log, 10)
+        forward(machine.cursor())
+        path = machine.crash(4, starts=False)
+        cursor = kstore.Log.open(path, readonly=True).cursor(path=path / "log-0/reader.cursor")
+        assert (forward(cursor), cursor.offset, "It goes on when a writer" in caplog.text) == ([], 10, True)
+        following = cursor.follow(timeout_s=0)
+        machine.start()
+        fill(machine.log, 8)
+        assert offsets(following) == list(range(4, 12))
+        cursor.commit()
+        assert forward(cursor) == []
+
+
+def test_readonly_follower_repeats_nothing_after_a_kill_of_the_writer(tmp_path):
+    fill(writer := open_log(tmp_path), 2)
+    cursor = kstore.Log.open(tmp_path, readonly=True).cursor(path=tmp_path / "reader.cursor")
+    following = cursor.follow()
+    next(following)
+    cursor.commit()
+    writer._host.abandon()
+    with open_log(tmp_path) as writer:
+        fill(writer, 5)
+        assert offsets(next(following) for _ in range(3)) == [1, 2, 3]
+        cursor.commit()
+        assert offsets(cursor) == [4, 5, 6]
+
+
+@pytest.mark.parametrize("loss", OTHER_LOSSES)
+def test_other_losses_keep_their_error(tmp_path, loss):
+    with Machine(tmp_path, "owned") as machine:
+        fill(machine.log, 10)
+        forward(machine.cursor())
+        loss(machine)
+        with pytest.raises(kstore.CursorError, match=r"`kstore log seek \S+/log-0 reader --to [0-4] --execute`"):
+            machine.cursor().read()
+
+
+def test_commit_of_an_earlier_release_is_not_taken_for_one_before_a_recovery(tmp_path):
+    with Machine(tmp_path, "owned") as machine:
+        fill(machine.log, 10)
+        forward(machine.cursor())
+        machine.crash(4)
+        fill(machine.log, 10)
+        (other := machine.log.cursor("other")).reset(12)
+        with open(machine.cursor().path, "r+b") as file:
+            file.write(Path(other.path).read_bytes().splitlines(keepends=True)[0])
+        assert forward(machine.cursor()) == [12, 13]
+
+
+def test_earlier_releases_accept_the_file(writer):
+    fill(writer, 2)
+    cursor = writer.cursor("reader")
+    assert int(re.fullmatch(EARLIER_FORMAT, Path(cursor.path).read_bytes())[3]) == 0
+    forward(cursor)
+    assert int(re.fullmatch(EARLIER_FORMAT, Path(cursor.path).read_bytes())[3]) == 2
+
+
+@pytest.mark.parametrize("lines", [0, 1])
+def test_zeros_at_the_end_of_a_file_that_was_growing_are_no_damage(writer, lines):
+    fill(writer, 2)
+    forward(cursor := writer.cursor("reader"))
+    content = Path(cursor.path).read_bytes()
+    Path(cursor.path).write_bytes(b"".join(content.splitlines(keepends=True)[:lines]).ljust(len(content), b"\0"))
+    assert forward(cursor) == ([] if lines else [0, 1])
+
+
+def test_cursor_without_a_commit_begins_at_the_current_start(writer):
+    fill(writer, 3)
+    cursor = writer.cursor("reader")
+    writer.delete_before(2)
+    assert forward(cursor) == [2]
