@@ -347,13 +347,8 @@ class Log(WritableLog):
 
     # --- deleting records ---
 
-    def delete_before(self, offset: int) -> int:
-        """Deletes the records before `offset`, and returns the new start offset. `tend` deletes their files.
-
-        The new start is durable, unless the disk is too full for it. Raises OffsetOutOfRangeError for an offset after
-        the end, KafkaStorageError.
-        """
-        offset, host = offset_of("offset", offset), self._host
+    def _delete_before(self, offset: int) -> int:
+        host = self._host
         now_ms = host.clock.now_ms()
 
         def delete() -> tuple[int, LogStartsWork | None]:
@@ -426,7 +421,7 @@ class Log(WritableLog):
         return LONG_MAX if second is None else second.base_offset
 
     def _delete_in_background(self, offset: int) -> None:
-        self.delete_before(offset)
+        self._delete_before(offset)
         cast("LocalHost", self._host).retain_soon()
 
     # --- the end ---

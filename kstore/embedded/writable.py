@@ -26,7 +26,8 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
 from kstore.late_imports import load
 from kstore.log.config import LogConfig
-from kstore.log.storage.disk_space import FileSystemSize
+from kstore.log.recoveries import sync_readers
+from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, milliseconds_of
@@ -81,7 +82,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _tend(self) -> None: ...
 
     @abstractmethod
-    def delete_before(self, offset: int) -> int: ...
+    def _delete_before(self, offset: int) -> int: ...
 
     @abstractmethod
     def _delete_in_background(self, offset: int) -> None:
@@ -165,7 +166,26 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _add_batch(self, batch: Batch) -> None:
         self._batches.add(batch)
 
-    # --- finished records ---
+    # --- deleting records ---
+
+    def delete_before(self, offset: int) -> int:
+        """Deletes the records before `offset`, and returns the new start offset. `tend` deletes their files; a shared
+        log does that at once, together with retention.
+
+        The queues and cursors of the log are flushed first. The new start is durable, unless the disk is too full for
+        it. Raises OffsetOutOfRangeError for an offset after the end, KafkaStorageError.
+        """
+        offset = offset_of("offset", offset)
+        self._check_intact()
+        try:
+            if offset > self.start_offset:
+                sync_readers(self.path)
+        except OSError as error:
+            if error.errno is None:
+                raise  # It comes from a signal handler, like TimeoutError.
+            if error.errno not in NO_SPACE:
+                raise KafkaStorageError(f"flushing the readers of {self._topic_partition}: {error}") from error
+        return self._delete_before(offset)
 
     def delete_finished(self, *readers: Reader) -> int:
         """Deletes the records that all queues and cursors have finished, and returns the new start offset.
@@ -180,7 +200,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
 
             named = NamedReaders([*readers, *(named or ())])
         offset = self._finished_offset(named, self.start_offset + 1)
-        return self.start_offset if offset is None else self.delete_before(offset)
+        return self.start_offset if offset is None else self._delete_before(offset)
 
     def _finished_offset(self, readers: "NamedReaders", least: int) -> int | None:
         if not self._may_delete_finished():

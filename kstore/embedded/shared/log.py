@@ -17,7 +17,6 @@ from kstore.embedded.options import OptionValue, log_config, topic_configs, warn
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
-from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in
 from kstore.embedded.shared.host import SharedHost
@@ -133,10 +132,9 @@ class SharedLog(WritableLog, LogInFiles):
 
     # --- deleting records ---
 
-    def delete_before(self, offset: int) -> int:
-        """Deletes the records before `offset` like `Log.delete_before`, and does retention."""
+    def _delete_before(self, offset: int) -> int:
         self._replace_lookup(None)  # Its open files would keep their space.
-        self._host.delete_before(offset_of("offset", offset))
+        self._host.delete_before(offset)
         return self.start_offset
 
     def _delete_in_background(self, offset: int) -> None:

@@ -34,6 +34,7 @@ from kstore.log.partition.loading import load
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
+from kstore.log.recoveries import sync_readers
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.log.segment.swaps import withdraw_swaps
@@ -356,6 +357,9 @@ class PartitionLog(LogState):
             verdict.by_size,
             verdict.by_time,
         )
+        if self.log_dir.is_of_library and verdict.segments > verdict.by_log_start:
+            with suppress(OSError):  # Retention has to free the space in any case.
+                sync_readers(self.directory.path)
         sealed = min(verdict.segments, len(segments) - 1)
         if sealed:
             self.maybe_increment_log_start_offset(ends[sealed - 1])
