@@ -1,4 +1,4 @@
 """Backups of directories in use.
 
-In dependency order: pins, broker_offsets, source, losses, segment_copy, target, building, backup.
+In dependency order: pins, broker_offsets, source, losses, segment_copy, target, building, readers, backup.
 """

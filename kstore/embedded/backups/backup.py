@@ -10,6 +10,7 @@ from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.backups.building import Building, OnProgress
 from kstore.embedded.backups.losses import check_continued, check_segments
 from kstore.embedded.backups.pins import PATIENCE_S, PAUSE_S, ChangedError, Pins
+from kstore.embedded.backups.readers import forget_lost_records
 from kstore.embedded.backups.source import Content, Source
 from kstore.embedded.backups.target import Manifest, Target
 from kstore.embedded.paths.home import expand_home
@@ -84,6 +85,7 @@ def _attempt(source: Source, target: Target, previous: Manifest | None, on_progr
             if log.name == METADATA_PARTITION:
                 _check_complete(source, content, f"{target.new}/{log.name}")
     building.finish()
+    forget_lost_records(content, target.new)
     target.install(building.segments)
     count = sum(log.name != METADATA_PARTITION for log in content.logs)
     return BackupResult(count, building.copied_bytes, building.linked_bytes)
