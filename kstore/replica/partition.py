@@ -128,7 +128,6 @@ class Partition(PartitionCore):
         """Follows `leader_id` from `epoch` on, or waits for a leader if `leader_id` is NO_LEADER. The log is not
         truncated here, only when a response of the leader says so (rule truncate-on-fetch)."""
         ended = self._end_role()
-        self.leader = None
         if (leader_id, epoch) != (self.leader_id, self.leader_epoch + 1):
             self.leader_since_epoch = epoch
         self.leader_id, self.leader_epoch = leader_id, epoch
@@ -143,12 +142,12 @@ class Partition(PartitionCore):
     def resign(self) -> tuple[Effect, ...]:
         """Stops leading or following, because the replica is stopped, deleted or offline."""
         ended = self._end_role()
-        self.leader = None
         self.leader_id = NO_LEADER
         return ended
 
     def _end_role(self) -> tuple[Effect, ...]:
         if self.leader is not None:
+            self.end_term()
             return (LeadershipEnded(self.topic_partition),)
         return (FollowingEnded(self.topic_partition),) if self.leader_id >= 0 else NO_EFFECTS
 

@@ -54,7 +54,6 @@ cdef class LeaderCore:
     cdef tuple follower_states
     cdef object state
     cdef Py_ssize_t isr_size
-    cdef Py_ssize_t maximal_isr_size
     # The effects of an append that commits nothing. None before the first one.
     cdef tuple appended
 
@@ -75,7 +74,6 @@ cdef class LeaderCore:
     cdef bint is_about_to_join(self, ReplicaState state) except -1
     cpdef Py_ssize_t min_isr(self) except -1
     cpdef bint has_min_isr(self) except -1
-    cdef bint has_min_maximal_isr(self) except -1
     cpdef ReplicaState check_replica(self, int32_t replica_id, int64_t broker_epoch=*, int32_t current_leader_epoch=*)
     cpdef tuple on_follower_fetch(
         self, int32_t replica_id, int64_t offset, int64_t log_start_offset, int64_t leader_end, int64_t broker_epoch,

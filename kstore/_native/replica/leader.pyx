@@ -137,7 +137,6 @@ cdef class LeaderCore:
     @isr_state.setter
     def isr_state(self, state):
         self.isr_size = len(state.isr)
-        self.maximal_isr_size = len(state.maximal)
         self.state = state
         self.mark_isr_members()
 
@@ -236,10 +235,6 @@ cdef class LeaderCore:
     cpdef bint has_min_isr(self) except -1:
         """True if an append with acks=all may be accepted (rule acks-all)."""
         return self.isr_size >= LeaderCore.min_isr(self)
-
-    cdef bint has_min_maximal_isr(self) except -1:
-        """True if an append with acks=all may be acknowledged (rule acks-all)."""
-        return self.maximal_isr_size >= LeaderCore.min_isr(self)
 
     # --- followers ---
 

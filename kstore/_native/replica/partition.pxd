@@ -11,6 +11,8 @@ cdef class PartitionCore:
     cdef public int32_t leader_id
     cdef public int32_t leader_epoch
     cdef public bint awaits_epoch
+    # The `since_epoch` of this broker's last terms as the leader -> the high watermark at their end. None at first.
+    cdef dict ended_terms
     # The requests that wait for its records, and for its high watermark. `requests/effects.pyx` sets and reads them.
     cdef object readers
     cdef object writers
@@ -25,6 +27,7 @@ cdef class PartitionCore:
         int64_t log_start_offset, int64_t now_ms,
     ) except -1
     cdef bint take_offsets(self, int64_t high_watermark, int64_t log_start_offset) except -1
+    cpdef bint has_committed(self, int32_t since_epoch, int64_t end_offset) except -1
     cpdef int check_epoch(self, int32_t current_leader_epoch) except -1
     cpdef LeaderCore require_leader(self, int32_t current_leader_epoch)
     cpdef int check_can_read(self, int32_t current_leader_epoch, bint leader_only) except -1

@@ -23,6 +23,10 @@ from kstore.errors import (
 
 cdef int READ_COMMITTED = model.READ_COMMITTED
 
+cdef enum:
+    # A request that waits through more changes of the leader gets an error, and is sent again.
+    MAX_ENDED_TERMS = 8
+
 
 cdef class PartitionCore:
     cpdef tuple append_as_leader(
@@ -75,6 +79,23 @@ cdef class PartitionCore:
     def on_flush(self):
         """Advances the high watermark after a flush, because it may have waited for the flush. Returns the effects."""
         return () if self.leader is None else self.leader.advance_high_watermark()
+
+    def end_term(self):
+        """Ends the leadership, and remembers what it has committed."""
+        if self.leader is None:
+            return
+        self.ended_terms = self.ended_terms or {}
+        self.ended_terms[self.leader.since_epoch] = self.log.high_watermark
+        if len(self.ended_terms) > MAX_ENDED_TERMS:
+            del self.ended_terms[min(self.ended_terms)]
+        self.leader = None
+
+    cpdef bint has_committed(self, int32_t since_epoch, int64_t end_offset) except -1:
+        """True if the term that began with `since_epoch` has committed the records below `end_offset`. Later changes of
+        the leader or the ISR do not undo that (rule acks-all)."""
+        if self.leader is not None and self.leader.since_epoch == since_epoch:
+            return self.log.high_watermark >= end_offset
+        return self.ended_terms is not None and self.ended_terms.get(since_epoch, -1) >= end_offset
 
     cpdef int check_epoch(self, int32_t current_leader_epoch) except -1:
         """Refuses a request with another leader epoch than ours; -1 is no epoch (rule epoch-fencing)."""

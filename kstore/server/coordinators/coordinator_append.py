@@ -111,7 +111,7 @@ class CoordinatorAppend:
         elif self._is_committed(partition):
             self.is_done = True
         else:
-            self._watch(key)
+            self._watch(partition)
 
     def _append(self, partition: Partition, batch: bytearray | None) -> tuple[Effect, ...]:
         if batch is None:
@@ -150,37 +150,42 @@ class CoordinatorAppend:
             self._context.loop.call_soon(self._finish)
 
     def _is_committed(self, partition: Partition) -> bool:
+        """Only while the leader of the write leads."""
         return self._acks != ALL_REPLICAS or partition.log.high_watermark >= self._end_offset
 
     def _on_flush(self, partition: Partition, errors: dict[Partition, KafkaError]) -> None:
         """Goes on when the records are on disk, as `flush.messages` requires."""
         self.error = errors.get(partition)
-        key = partition.topic_partition
-        if self.error is None and not self._has_same_leader(key):
-            self.error = NotLeaderOrFollowerError(f"{key} has had another leader since the write")
-        if self.error is None and not self._is_committed(partition):
-            self._watch(key)
+        if self.error is None and self._has_same_leader(partition) and not self._is_committed(partition):
+            self._watch(partition)
         else:
+            self.error = self.error or self._commit_error(partition)
             self._finish()
 
-    def _watch(self, key: TopicPartition) -> None:
+    def _watch(self, partition: Partition) -> None:
         """Waits until the records are below the high watermark, or another broker leads."""
 
-        def on_event(timed_out: bool) -> None:
-            if timed_out:
-                self.error = RequestTimedOutError(f"{key}: a write was not committed in time")
-            elif not self._has_same_leader(key):
-                self.error = NotLeaderOrFollowerError(f"{key} has had another leader since the write")
+        def on_event(_timed_out: bool) -> None:
+            self.error = self._commit_error(partition)
             # Finish in the next turn, because other requests are being completed now and `on_done` may append records.
             self._context.loop.call_soon(self._finish)
 
-        waiting = DelayedRequest({key: self._end_offset}, on_event)
+        waiting = DelayedRequest({partition.topic_partition: self._end_offset}, on_event)
         self._context.effects.produces.watch(waiting, timeout_ms=self._timeout_ms)
 
-    def _has_same_leader(self, key: TopicPartition) -> bool:
-        partition = self._context.replicas.partitions.get(key)
-        leader = None if partition is None else partition.leader
-        return leader is not None and leader.since_epoch == self._since_epoch
+    def _commit_error(self, partition: Partition) -> KafkaError | None:
+        """The outcome at the end of the wait."""
+        key = partition.topic_partition
+        if partition.has_committed(self._since_epoch, self._end_offset):
+            return None
+        if not self._has_same_leader(partition):
+            return NotLeaderOrFollowerError(f"{key} has had another leader since the write")
+        if not self._is_committed(partition):
+            return RequestTimedOutError(f"{key}: a write was not committed in time")
+        return None
+
+    def _has_same_leader(self, partition: Partition) -> bool:
+        return partition.leader is not None and partition.leader.since_epoch == self._since_epoch
 
     def _finish(self) -> None:
         self.is_done = True

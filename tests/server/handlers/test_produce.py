@@ -26,7 +26,6 @@ from tests.fix_broker import batch, fetch_request, frame, produce_request, recor
 
 NONE, CORRUPT, UNKNOWN_TOPIC, TIMED_OUT, TOO_LARGE, TOO_LONG = 0, 2, 3, 7, 10, 18
 NOT_ENOUGH_REPLICAS, INVALID_ACKS, INVALID_TIMESTAMP, NOT_LEADER, INVALID_TOPIC = 19, 21, 32, 6, 17
-NOT_ENOUGH_REPLICAS_AFTER_APPEND = 20
 OUT_OF_ORDER, INVALID_EPOCH, NO_TRANSACTION, INVALID_RECORD = 45, 47, 53, 87
 VERSIONS = range(3, 13)
 CODECS = {"none": 0, "gzip": 1, "snappy": 2, "lz4": 3, "zstd": 4}
@@ -437,6 +436,35 @@ def test_leader_change_fails_only_its_partition_of_a_waiting_request(broker, cli
     assert codes == [NOT_LEADER if partition == lost else NONE for partition in range(3)]
 
 
+def follow(app, partition):
+    return partition.become_follower(leader_id=2, epoch=1)
+
+
+def follow_twice(app, partition):
+    effects = follow(app, partition) + partition.become_leader(broker_id=1, epoch=2, replicas=(1,), isr=frozenset({1}))
+    return effects + partition.become_follower(leader_id=2, epoch=3)
+
+
+def lead_after_a_missed_epoch(app, partition):
+    return partition.become_leader(broker_id=1, epoch=5, replicas=(1, 2), isr=frozenset({1, 2}))
+
+
+def stop_replica(app, partition):
+    return app.context.replicas.stop(partition.topic_partition)
+
+
+@pytest.mark.parametrize("moved", [0, 2])
+@pytest.mark.parametrize("change", [follow, follow_twice, lead_after_a_missed_epoch, stop_replica])
+def test_committed_batch_is_acknowledged_although_its_leader_changes_before_the_response(broker, client, change, moved):
+    topic, end_offset = f"{change.__name__}.{moved}", RecordBatch(GOOD, 0, len(GOOD)).last_offset + 1
+    send_to_three_partitions(broker, client, topic)
+    follower_fetches(broker, topic, end_offset, moved)
+    broker.call(lambda app: app.context.effects.deliver(change(app, app.context.replicas.get(topic, moved))))
+    for partition in {0, 1, 2} - {moved}:
+        follower_fetches(broker, topic, end_offset, partition)
+    assert [each.error_code for each in client.receive().responses[0].partition_responses] == [NONE] * 3
+
+
 def test_a_follower_returns_not_leader_with_the_current_leader(broker, client):
     client.create_topic("led.elsewhere")
 
@@ -462,8 +490,7 @@ def test_acks_all_fails_before_append_if_the_isr_is_below_the_minimum(broker, cl
     assert client.produce("too.few", GOOD, acks=1).base_offset == 0
 
 
-def test_acks_all_fails_after_append_if_the_isr_shrinks_below_the_minimum(broker, client):
-    """The record is not acknowledged, so it may be read or be lost."""
+def test_committed_batch_is_acknowledged_although_the_isr_shrinks_below_the_minimum(broker, client):
     client.create_topic("too.few.by.now", min_insync_replicas="2")
     with_follower(broker, "too.few.by.now")
     client.send(produce_request({("too.few.by.now", 0): GOOD}, acks=-1, timeout_ms=20_000), 9)
@@ -478,7 +505,7 @@ def test_acks_all_fails_after_append_if_the_isr_shrinks_below_the_minimum(broker
         app.context.effects.end_turn()
 
     broker.call(shrink_as_it_is_committed)
-    assert client.receive().responses[0].partition_responses[0].error_code == NOT_ENOUGH_REPLICAS_AFTER_APPEND
+    assert client.receive().responses[0].partition_responses[0].error_code == NONE
     assert len(client.values("too.few.by.now")) > 0
 
 
