@@ -77,18 +77,29 @@ async def store(context: Context, logs: list[PartitionLog], on_done: Callable[[]
 def wait_for_followers(
     context: Context, request: Request, deletions: dict[TopicPartition, Deletion], timeout_ms: int, body: bytes | None
 ) -> object:
+    """Each partition waits on its own and keeps its result, so a change of one leader does not affect the others."""
+
+    def on_end(key: TopicPartition, _timed_out: bool) -> None:
+        states[key] = state_of(context, key, deletions[key])
+        del waits[key]
+        if not waits:
+            complete_request(request, partial(answer, request, states), body)
+
+    def on_gone() -> None:
+        for waiting in waits.values():
+            context.effects.deletes.forget(waiting)
+
+    states = {key: state_of(context, key, each) for key, each in deletions.items()}
     waits = {
-        key: each.offset
-        for key, each in deletions.items()
-        if isinstance(state_of(context, key, each), RequestTimedOutError)
+        key: DelayedRequest({key: deletions[key].offset}, partial(on_end, key))
+        for key, state in states.items()
+        if isinstance(state, RequestTimedOutError)
     }
     if not waits or timeout_ms <= 0 or request.connection.closed:
-        return answer(context, request, deletions)
-    assert context.effects.deletes is not None
-    response = partial(answer, context, request, deletions)
-    waiting = DelayedRequest(waits, lambda _timed_out: complete_request(request, response, body))
-    context.effects.deletes.watch(waiting, timeout_ms=timeout_ms)
-    request.on_gone = lambda: context.effects.deletes.forget(waiting)
+        return answer(request, states)
+    for waiting in waits.values():
+        context.effects.deletes.watch(waiting, timeout_ms=timeout_ms)
+    request.on_gone = on_gone
     return PENDING
 
 
@@ -124,11 +135,10 @@ def state_of(context: Context, key: TopicPartition, deletion: Deletion) -> int |
     return RequestTimedOutError(f"a replica of {key} still begins at {low_watermark}, before {deletion.offset}")
 
 
-def answer(context: Context, request: Request, deletions: dict[TopicPartition, Deletion]) -> bytes:
+def answer(request: Request, states: dict[TopicPartition, int | KafkaError]) -> bytes:
     topics: dict[str, list[DeleteRecordsResponse.DeleteRecordsPartitionResult]] = {}
-    for key, deletion in deletions.items():
+    for key, state in states.items():
         result = DeleteRecordsResponse.DeleteRecordsPartitionResult(partition_index=key.partition)
-        state = state_of(context, key, deletion)
         if isinstance(state, KafkaError):
             result.low_watermark, result.error_code = INVALID_LOW_WATERMARK, state.code
         else:

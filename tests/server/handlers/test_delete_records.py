@@ -227,3 +227,24 @@ def test_waiting_delete_records_fails_after_a_leader_change(broker, client):
 def test_records_of_a_topic_without_a_cleanup_policy_are_deleted(client):
     filled(client, "kept", cleanup_policy="")
     assert delete(client, "kept", 3) == (NONE, 3)
+
+
+@pytest.mark.parametrize(("follower_start", "expected"), [(3, (NONE, 3)), (0, (NOT_LEADER, -1))])
+def test_leader_change_affects_only_a_partition_that_still_waits(broker, client, follower_start, expected):
+    moved, slow = names = f"moved.{follower_start}", f"slow.{follower_start}"
+    wanted = [DeleteRecordsRequest.DeleteRecordsPartition(partition_index=0, offset=3)]
+    for name in names:
+        filled(client, name)
+        with_follower(broker, name)
+    topics = [DeleteRecordsRequest.DeleteRecordsTopic(name=name, partitions=wanted) for name in names]
+    client.send(DeleteRecordsRequest(topics=topics, timeout_ms=60_000), 2)
+    broker.wait_for(lambda app: len(app.context.effects.deletes) > 0)
+
+    def move_one_and_finish_the_other(app):
+        follower_begins_at(app, moved, follower_start)
+        app.context.effects.deliver(app.context.replicas.get(moved, 0).become_follower(leader_id=2, epoch=2))
+        follower_begins_at(app, slow, 3)
+
+    broker.call(move_one_and_finish_the_other)
+    results = [topic.partitions[0] for topic in client.receive().topics]
+    assert [(each.error_code, each.low_watermark) for each in results] == [expected, (NONE, 3)]
