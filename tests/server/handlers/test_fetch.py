@@ -156,6 +156,20 @@ def test_a_reader_of_an_old_segment_does_not_wait(client):
     assert time.monotonic() - began < 10
 
 
+@pytest.mark.parametrize("limit", ["max_bytes", "partition_max_bytes"])
+@pytest.mark.parametrize("is_follower", [False, True])
+def test_fetch_does_not_wait_if_a_backlog_has_no_room_in_it(start_broker, monkeypatch, limit, is_follower):
+    small, large = names = "small", "large"
+    client = (broker := start_broker()).connect()
+    filled(client, small, b"a")
+    filled(client, large, bytes(20_000))
+    for name in names if is_follower else ():
+        with_follower(broker, monkeypatch, name)
+    fields = {limit: 15_000, "replica_id": 2 if is_follower else -1}
+    parts = ask(client, {(small, 0): 0, (large, 0): 0}, max_wait_ms=2**31 - 1, min_bytes=10_000, **fields)
+    assert [(part.error_code, values_in(part)) for part in parts.values()] == [(NONE, [b"a"]), (NONE, [])]
+
+
 def test_min_bytes_are_gathered_over_all_partitions(broker, client):
     client.create_topic("gathered", 2)
     size = len(batch(b"x" * 100))
