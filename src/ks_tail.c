@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "ks_system.h"
@@ -31,14 +32,26 @@ static int64_t add_zeros(int fd, int64_t end, int64_t wanted_end) {
     return end;
 }
 
-/* Removes the zeros after `failure`, or with KS_OK. The batches may fit where the zeros did not. Zeros that
- * cannot be removed fail the directory. */
+static bool is_shortage(int64_t status) {
+    return status == -ENOSPC || status == -EDQUOT || status == -EFBIG || status == -ENOMEM;
+}
+
+/* The size of the file, or -errno. */
+static int64_t size_of(int fd) {
+    struct stat status;
+    return ks_file_status(fd, &status) == 0 ? status.st_size : -errno;
+}
+
+/* Removes the zeros after `failure`, or with KS_OK. The batches may fit where the zeros did not.
+ *
+ * A truncation needs space if the last block is shared with a copy, as after `cp` on XFS. The zeros then stay
+ * for a later attempt. If they cannot be removed for another reason, the directory fails. */
 static int64_t append_without_zeros(int fd, int64_t failure, const uint8_t *data, size_t size,
                                     int64_t position) {
-    if (ks_file_truncate(fd, position) != KS_OK)
-        return -EIO;
-    bool is_shortage = failure == -ENOSPC || failure == -EDQUOT || failure == -EFBIG || failure == -ENOMEM;
-    return failure == KS_OK || is_shortage ? ks_file_append(fd, data, size, position) : failure;
+    int64_t status = ks_file_truncate(fd, position);
+    if (status != KS_OK)
+        return is_shortage(status) ? status : -EIO;
+    return failure == KS_OK || is_shortage(failure) ? ks_file_append(fd, data, size, position) : failure;
 }
 
 /* --- with pwrite --- */
@@ -64,6 +77,16 @@ bool ks_tail_needs_zeros(int64_t zeros_end, size_t size, int64_t position) {
     return wanted_end_of(size, position) > zeros_end;
 }
 
+/* As `append_without_zeros`. A failed write may have left a part of its batches behind `position`. So if the
+ * file is still longer, only its first zero counts, and the next append writes the others again. */
+static int64_t give_up_zeros(int fd, int64_t *zeros_end, int64_t failure, const uint8_t *data, size_t size,
+                             int64_t position) {
+    int64_t status = append_without_zeros(fd, failure, data, size, position);
+    if (is_shortage(status) && size_of(fd) != position)
+        *zeros_end = position + 1;
+    return status;
+}
+
 int64_t ks_tail_write(int fd, int64_t *zeros_end, bool may_grow, const uint8_t *data, size_t size,
                       int64_t position) {
     int64_t end = *zeros_end, wanted_end = wanted_end_of(size, position);
@@ -73,13 +96,13 @@ int64_t ks_tail_write(int fd, int64_t *zeros_end, bool may_grow, const uint8_t *
     if (wanted_end > end) {
         /* Kafka refuses a segment of 2 GiB. */
         if (!may_grow || wanted_end > INT32_MAX - KS_TAIL_PIECE)
-            return end ? append_without_zeros(fd, KS_OK, data, size, position)
+            return end ? give_up_zeros(fd, zeros_end, KS_OK, data, size, position)
                        : ks_file_append(fd, data, size, position);
         end = add_zeros(fd, end ? end : position, wanted_end);
     }
     int64_t status = end < 0 ? end : overwrite_zeros(fd, data, size, position);
     if (status < 0)
-        return append_without_zeros(fd, status, data, size, position);
+        return give_up_zeros(fd, zeros_end, status, data, size, position);
     *zeros_end = end;
     return status;
 }
@@ -162,7 +185,13 @@ int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, 
     if (size < KS_BATCH_HEADER_SIZE || position < tail->start)
         return -EINVAL;
     int64_t status = end > tail->end ? move_window(tail, fd, position, end) : KS_OK;
-    if (KS_LIKELY(status == KS_OK))
-        return copy_guarded(tail->window + (position - tail->start), data, size);
-    return append_without_zeros(fd, status, data, size, position);
+    if (status != KS_OK)
+        return append_without_zeros(fd, status, data, size, position);
+    status = copy_guarded(tail->window + (position - tail->start), data, size);
+    if (KS_LIKELY(status >= 0))
+        return status;
+    /* A fault does not tell a full disk from a broken one, but pwrite does. It must not extend a file that
+     * another program has cut, because that would hide the loss. */
+    ks_tail_unmap(tail);
+    return size_of(fd) < position ? -EIO : append_without_zeros(fd, KS_OK, data, size, position);
 }

@@ -36,7 +36,7 @@ typedef struct {
 /* Prepares the process and the descriptor for `ks_tail_append`. Not for several threads at once. */
 int64_t ks_tail_prepare(int fd);
 
-/* As ks_file_append, for whole batches. A fault in the mapping gives -EIO. */
+/* As ks_file_append, for whole batches. After a fault in the mapping it tries pwrite. */
 int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position);
 
 /* Leaves the file as it is. */

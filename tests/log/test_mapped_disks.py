@@ -45,6 +45,14 @@ def shut_down(volume):
     os.close(descriptor)
 
 
+def fill_disk(volume):
+    with (volume.path / "filler").open("wb") as filler:
+        for size in (1 << 26, 1 << 20, 1 << 16, 1 << 12):
+            with suppress(OSError):
+                while True:
+                    os.posix_fallocate(filler.fileno(), os.fstat(filler.fileno()).st_size, size)
+
+
 def test_flushed_records_survive_a_power_cut_and_the_others_leave_no_gap(volume, managers):
     root, end_offset = volume.path / "data", 0
     for number in range(1, 6):
@@ -73,11 +81,7 @@ def test_full_disk_refuses_an_append_and_stays_online(volume, managers):
     root = volume.path / "data"
     log = mapped(create(managers(root)))
     fill(log, 1)
-    with (volume.path / "filler").open("wb") as filler:
-        for size in (1 << 26, 1 << 20, 1 << 16):
-            with suppress(OSError):
-                while True:
-                    os.posix_fallocate(filler.fileno(), os.fstat(filler.fileno()).st_size, size)
+    fill_disk(volume)
     with pytest.raises(KafkaStorageError, match="No space"):
         fill(log, 1_000_000, value=VALUE)
     assert (log.log_dir.failure, (root / FIRST).stat().st_size) == (None, log.segments.active.size)
@@ -85,6 +89,33 @@ def test_full_disk_refuses_an_append_and_stays_online(volume, managers):
     run("sync", "-f", volume.path)
     fill(log, 200, value=VALUE)
     assert len(batches_of(log)) == log.log_end_offset
+
+
+@pytest.mark.parametrize("volume", ["xfs"], indirect=True)
+@pytest.mark.parametrize("zeros", ["mapped", "flushed often"])
+@pytest.mark.parametrize("then", ["space returns", "stop", "kill"])
+def test_full_disk_stays_online_if_a_copy_shares_the_zeros_of_a_segment(volume, managers, zeros, then):
+    root = volume.path / "data"
+    log = create(manager := managers(root), preallocate=zeros != "mapped", segment_bytes=1 << 20)
+    for _ in range(20):
+        fill(mapped(log) if zeros == "mapped" else log, 1, value=VALUE)
+        log.flush(now_ms=NOW)
+    assert (root / FIRST).stat().st_size == PIECE_BYTES
+    run("cp", "--reflink=always", root / FIRST, volume.path / "copy")
+    fill_disk(volume)
+    for _ in range(2):
+        with pytest.raises(KafkaStorageError, match="No space"):
+            fill(log, 1_000_000, value=VALUE)
+    end_offset = log.log_end_offset
+    if then != "space returns":
+        kill(manager) if then == "kill" else manager.close(now_ms=NOW)
+        log = managers(root).get(TP)
+    assert (log.log_dir.failure, len(batches_of(log))) == (None, end_offset)
+    (volume.path / "filler").unlink()
+    run("sync", "-f", volume.path)
+    fill(log, 3, value=b"short")
+    log.roll(now_ms=NOW)
+    assert (len(batches_of(log)), (root / FIRST).stat().st_size) == (end_offset + 3, log.segments.first.size)
 
 
 def test_failed_file_system_fails_the_directory(volume, managers):
