@@ -62,20 +62,27 @@ class Mark(NamedTuple):
 class MappedAppends:
     def __init__(self) -> None:
         self._marks: dict[FileRecords, Mark] = {}
+        # The number of appends of each mapped file when its time was last set.
+        self._touched: dict[FileRecords, int] = {}
         self._mapped = 0
         self._due_ms = 0
 
     def tend(self, logs: Iterable[PartitionLog], monotonic_ms: int) -> None:
-        """Begins and ends mappings, once in a round."""
+        """Begins and ends mappings, and sets the time of their files, once in a round."""
         if monotonic_ms < self._due_ms:
             return
         self._due_ms = monotonic_ms + ROUND_MS
         marks, self._marks = self._marks, {}
+        touched, self._touched = self._touched, {}
         self._mapped, ends = sum(records.is_mapped for records in marks), 0
         for log in logs:
             records = log.segments.active.records_if_open
             if not isinstance(records, FileRecords) or log.log_dir.failure is not None:
                 continue
+            if records.is_mapped:
+                self._touched[records] = records.appends
+                if touched.get(records) != records.appends:
+                    touch(records)
             now = Mark(monotonic_ms, records.size_in_bytes, records.appends)
             mark = self._marks[records] = marks.get(records, now)
             is_wanted = judge(mark, now) if may_map(log) else False
@@ -110,6 +117,14 @@ def judge(mark: Mark, now: Mark) -> bool | None:
     if grown >= PIECE_BYTES:
         return grown <= MAX_MEAN_APPEND_BYTES * (now.appends - mark.appends)
     return None if now.monotonic_ms - mark.monotonic_ms < BUSY_MS else False
+
+
+def touch(records: FileRecords) -> None:
+    """A copy into a dirty page changes neither size nor time of the file, so `rsync` would skip it."""
+    try:
+        os.utime(records.fileno())
+    except OSError as error:  # The next append or checkpoint finds a failure of the disk.
+        rarely.log("time", logging.WARNING, "the time of %s is not set: %s", records.path, error)
 
 
 def end_mapping(log: PartitionLog, records: FileRecords) -> None:

@@ -269,6 +269,15 @@ class Rounds:
         return sum(map(is_mapped, self.logs))
 
 
+def test_time_of_a_mapped_file_shows_appends_after_one_round(tmp_path, managers):
+    rounds = Rounds(create(managers(tmp_path)))
+    assert [rounds.run(appends=200), rounds.run(appends=1)] == [1, 1]
+    for appends in (1, 0, 1):
+        os.utime(tmp_path / FIRST, (0, 0))
+        rounds.run(appends=appends, size=1)
+        assert ((tmp_path / FIRST).stat().st_mtime > 0) == bool(appends)
+
+
 def test_log_is_mapped_while_it_has_many_small_appends(tmp_path, managers):
     rounds = Rounds(log := create(managers(tmp_path)))
     assert rounds.run(BUSY_MS, appends=100) == 0
