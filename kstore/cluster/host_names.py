@@ -1,7 +1,9 @@
 """The addresses of host names, for all connections to brokers, controllers and ZooKeeper (rule each-address).
 
 Each look-up has a thread, so it waits neither for a disk nor for another name. It goes on when its caller gives up,
-and the next caller gets its answer. The last answer stands in while the name server is slow or down.
+and the next caller gets its answer. The last answer stands in while the name server is slow, and after any error.
+No error proves that a name is gone: with `hosts: files dns myhostname`, a dead name server gives "unknown name". An
+outdated address does no harm, because each connection checks its peer.
 """
 
 import logging
@@ -54,7 +56,6 @@ def _answer(host: str, answer: Future[list[str]]) -> None:
     try:
         addresses = _last_answers[host] = _ask_resolver(host)
     except (OSError, ValueError) as error:
-        _last_answers.pop(host, None)
         del _running[host]
         answer.set_exception(OSError(f"the name {host} has no address: {error}"))
     else:
@@ -66,10 +67,10 @@ def _ask_resolver(host: str) -> list[str]:
     began_s = time.monotonic()
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except socket.gaierror as error:
-        if error.errno != socket.EAI_AGAIN or not last_addresses(host):
+    except OSError as error:
+        if not last_addresses(host):
             raise
-        rarely.log(host, logging.WARNING, "no name server responds, so the last addresses are used, host=%s", host)
+        rarely.log(host, logging.WARNING, "a look-up failed, so the last addresses are used, host=%s: %s", host, error)
         return last_addresses(host)
     if (took_s := time.monotonic() - began_s) > SLOW_S:
         rarely.log(None, logging.WARNING, "the name server is slow, host=%s look_up_ms=%d", host, 1000 * took_s)

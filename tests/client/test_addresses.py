@@ -12,6 +12,7 @@ from kstore.client import addresses
 from kstore.client.addresses import open_any
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster import host_names
+from kstore.server.network.connection_limits import limits_of_hosts
 
 
 @pytest.fixture
@@ -87,14 +88,15 @@ def test_late_answer_overtakes_a_stale_address(name):
     assert asyncio.run(asyncio.wait_for(story(), 30)) == "good"
 
 
-def test_last_answer_stands_in_for_a_dead_name_server_but_not_for_a_removed_name(name):
+@pytest.mark.parametrize("code", [socket.EAI_AGAIN, socket.EAI_NONAME, socket.EAI_FAIL, socket.EAI_SYSTEM])
+def test_last_answer_stands_in_after_any_error_of_the_resolver(name, code):
+    name.answer = code
+    assert "has no address" in str(host_names.look_up(name.host).exception(30))
     name.answer = ["good"]
     host_names.look_up(name.host).result(30)
-    name.answer = socket.EAI_AGAIN
-    assert host_names.look_up(name.host).result(30) == ["good"]
-    name.answer = socket.EAI_NONAME
-    assert "has no address" in str(host_names.look_up(name.host).exception(30))
-    assert host_names.last_addresses(name.host) == []
+    name.answer = code
+    assert [connect(name), connect(name), *host_names.look_up(name.host).result(30)] == ["good"] * 3
+    assert limits_of_hosts({name.host: 7}) == {"good": 7}
 
 
 def test_idle_connection_is_kept_alive():

@@ -5,10 +5,10 @@ ConnectionQuotas in SocketServer.scala). Only accepted connections that are stil
 """
 
 import logging
-import socket
 from collections import Counter
 from collections.abc import Mapping
 
+from kstore.cluster.host_names import look_up
 from kstore.server.config.endpoints import canonical_address
 from kstore.server.config.server_config import ServerConfig
 
@@ -70,9 +70,9 @@ def limits_of_hosts(names: Mapping[str, int]) -> dict[str, int]:
     limits: dict[str, int] = {}
     for name, count in names.items():
         try:
-            found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError) as error:
+            found = look_up(name).result()
+        except OSError as error:
             log.warning("max.connections.per.ip.overrides: %s has no effect: %s", name, error)
             continue
-        limits |= {plain(str(address[0])): count for *_, address in found}
+        limits |= {plain(address): count for address in found}
     return limits
