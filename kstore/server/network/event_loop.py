@@ -6,6 +6,7 @@ descriptor that is due. So Produce and Fetch need one `epoll_wait` for a wake-up
 
 import asyncio
 import selectors
+import signal
 import socket
 from collections.abc import Callable
 from contextvars import Context
@@ -37,11 +38,14 @@ class BrokerLoop(asyncio.SelectorEventLoop):
     """Each method that gives the loop work tells the poller, because a request may have called it."""
 
     time = staticmethod(monotonic_s)
+    # asyncio's socket, through which other threads wake the loop.
+    _csock: socket.socket
 
     def __init__(self) -> None:
         self._waits = PollerSelector()
         # A slow name server and a hung disk must not take each other's threads.
         self._name_threads = LazyThreads("host-name", NAME_THREADS)
+        self._handlers: dict[int, object] = {}
         super().__init__(self._waits)
 
     def sleep_in(self, poller: Poller | None) -> None:
@@ -73,9 +77,29 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             self._waits.poller.has_woken_loop = True
         super().stop()
 
+    def add_signal_handler(self, sig: int, callback: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
+        """asyncio learns of a signal only from a byte in its socket, and so loses it while the wake-ups of other
+        threads fill that socket. Here the byte only ends the sleep, and a handler in Python queues the callback."""
+        handler = self._handlers[sig] = lambda _number, _frame: self.call_soon_threadsafe(callback, *arguments)
+        signal.set_wakeup_fd(self._csock.fileno(), warn_on_full_buffer=False)
+        signal.signal(sig, handler)
+        signal.siginterrupt(sig, False)
+
+    def remove_signal_handler(self, sig: int) -> bool:
+        """Leaves a handler alone that has replaced ours."""
+        if sig not in self._handlers:
+            return False
+        if signal.getsignal(sig) is self._handlers.pop(sig):
+            signal.signal(sig, signal.default_int_handler if sig == signal.SIGINT else signal.SIG_DFL)
+        if not self._handlers:
+            signal.set_wakeup_fd(-1)
+        return True
+
     async def getaddrinfo(self, host: bytes | str | None, port: bytes | str | int | None, **options: int) -> Any:
         return await self.run_in_executor(self._name_threads, partial(socket.getaddrinfo, host, port, **options))
 
     def close(self) -> None:
+        for number in list(self._handlers):
+            self.remove_signal_handler(number)
         super().close()
         self._name_threads.close()

@@ -2,6 +2,8 @@
 
 import asyncio
 import socket
+import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -88,3 +90,28 @@ def test_periodic_tasks_share_their_wake_ups(now_ms, interval_ms):
     pause = pause_ms(now_ms, interval_ms)
     assert (now_ms + pause) % BEAT_MS == pytest.approx(0)
     assert abs(pause - interval_ms) <= BEAT_MS / 2
+
+
+SIGNALS_BEHIND_WAKE_UPS = """
+import signal
+from kstore.server.network.event_loop import BrokerLoop
+
+loop, numbers = BrokerLoop(), (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1)
+for _ in range(10_000):
+    loop.call_soon_threadsafe(int)
+for number in numbers:
+    loop.add_signal_handler(number, print, number.name)
+    signal.raise_signal(number)
+loop.call_later(0.001, loop.stop)
+loop.run_forever()
+signal.signal(signal.SIGHUP, signal.SIG_IGN)
+loop.close()
+print(signal.getsignal(signal.SIGTERM).name, signal.getsignal(signal.SIGHUP).name, signal.set_wakeup_fd(-1))
+"""
+
+
+def test_no_signal_is_lost_while_wake_ups_fill_the_socket_of_the_loop():
+    """A process of its own has a main thread for the signals."""
+    ended = subprocess.run([sys.executable, "-c", SIGNALS_BEHIND_WAKE_UPS], capture_output=True, text=True, timeout=60)
+    assert ended.stdout.split() == ["SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIG_DFL", "SIG_IGN", "-1"]
+    assert ended.stderr == ""
