@@ -7,7 +7,7 @@ import pytest
 
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
-from tests.zk.admin_requests import elect, elected, json_at, set_configs, write, znodes
+from tests.zk.admin_requests import elect, elected, json_at, reassign, reassigned, set_configs, write, znodes
 from tests.zk.zk_brokers import (
     STILL,
     Ledger,
@@ -84,6 +84,21 @@ def leave_only_broker_2_in_sync(one: KstoreServer, two: KstoreServer, records: i
     two.kill()
     one.start()
     return ledger
+
+
+@pytest.mark.parametrize("by", ["administrator", pytest.param("configuration", marks=pytest.mark.slow)])
+def test_unclean_election_ends_the_move_from_a_lost_broker(pair: tuple[KstoreServer, KstoreServer], by: str) -> None:
+    one, two = pair
+    create_topic(pair, "orders", [[2]])
+    wait_for_leader(pair, "orders", 2)
+    two.stop()
+    wait_for_leader([one], "orders", -1)
+    assert reassigned(reassign(one.port, "orders", {0: [1]})) == {0: 0}
+    if by == "administrator":
+        assert elected(elect(one.port, UNCLEAN, "orders", 0)) == {("orders", 0): 0}
+    else:
+        assert set_configs(one.port, "orders", unclean_leader_election_enable="true") == 0
+    eventually(lambda: partition_of([one], "orders"), wanted=lambda found: (found.leader, found.replicas) == (1, [1]))
 
 
 def test_unclean_election_needs_the_topic_config(

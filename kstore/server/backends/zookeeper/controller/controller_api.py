@@ -11,7 +11,7 @@ from kstore.cluster.controller.alter_partition import IsrProposal
 from kstore.cluster.controller.controller_decisions import UNCLEAN, ControllerDecisions, Refusals
 from kstore.cluster.controller.plan import Plan
 from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, PartitionImage, TopicImage
-from kstore.cluster.reassignment import is_reassigning
+from kstore.cluster.reassignment import is_reassigning, target_replicas
 from kstore.cluster.zk.pipeline import chunks_of, pipelined
 from kstore.cluster.zk.znodes import TopicAssignment
 from kstore.errors import (
@@ -276,7 +276,11 @@ def results_of(decisions: ControllerDecisions, plan: Plan, refusals: Refusals) -
     results: Results = dict(refusals)
     for key, planned in plan.writes.items():
         state = decisions.state(key)
-        is_done = state is not None and (state.leader, state.replicas) == (planned.leader, planned.replicas)
+        is_done = state is not None and (
+            (state.leader, state.replicas) == (planned.leader, planned.replicas)
+            # The plan has let a reassignment end.
+            or (is_reassigning(planned) and not is_reassigning(state) and state.replicas == target_replicas(planned))
+        )
         results[key] = None if is_done else conflict(key)
     return results
 

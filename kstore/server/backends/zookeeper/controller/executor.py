@@ -60,7 +60,11 @@ class PlanExecutor:
     # --- plans ---
 
     async def execute(self, plan: Plan) -> Responses:
-        """Writes a plan to ZooKeeper and sends its requests. Raises NotControllerError, SessionLostError."""
+        """Writes a plan to ZooKeeper and sends its requests. Then it ends the reassignments that the new states allow
+        to end, unless a leader has proposed them (`ControllerApi.alter_partitions`).
+
+        Raises NotControllerError, SessionLostError.
+        """
         decisions, controller_epoch = self._term.decisions(), self._term.controller_epoch
         await self._write_assignments(plan, plan.starting)
         versions = await self._broker.store.write_states(plan.writes, controller_epoch) if plan.writes else {}
@@ -78,6 +82,8 @@ class PlanExecutor:
         if plan.reassigned:
             self.start_log_comparison()  # restart the comparison, which may have to wait for other replicas now
             await self._broker.admin_znodes.remove_reassignment(plan.ending, controller_epoch)
+        if plan.sends_leader_and_isr and (completion := decisions.complete_reassignments(plan.writes)).writes:
+            responses += await self.execute(completion)
         return responses
 
     async def execute_and_follow_up(self, plan: Plan) -> Responses:
