@@ -571,6 +571,15 @@ def test_missing_partition_is_damage(kstore: Kstore, tmp_path: Path) -> None:
     assert "plain-0, which has no directory here" in ran.out
 
 
+def test_checkpoint_entries_of_a_partition_that_has_just_moved_away_are_no_damage(
+    kstore: Kstore, tmp_path: Path
+) -> None:
+    directory = tmp_path / "data"
+    shutil.copytree(GOLDEN / "kafka-3.9.1", directory)
+    (directory / "plain-0").rename(directory / f"plain-0.{32 * '0'}-delete")
+    assert codes(verify(kstore, directory)) == []
+
+
 def test_inconsistent_metadata_record_is_damage(kstore: Kstore, tmp_path: Path) -> None:
     directory = tmp_path / "data"
     shutil.copytree(GOLDEN / "kafka-3.9.1", directory)

@@ -13,7 +13,6 @@ import os
 from typing import Protocol
 
 from kstore.errors import InvalidTopicError, KafkaError, KafkaStorageError, LogDirNotFoundError
-from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import (
@@ -23,7 +22,7 @@ from kstore.log.storage.directory import (
     delete_dir_name,
     partition_dir_name,
 )
-from kstore.log.storage.log_dir import TRANSIENT_ERRNOS, LogDir
+from kstore.log.storage.log_dir import CHECKPOINTS, TRANSIENT_ERRNOS, LogDir
 from kstore.model import TopicPartition
 
 logger = logging.getLogger(__name__)
@@ -178,7 +177,7 @@ class LogMoves:
             moved.copy_state_from(source)
             moved.update_high_watermark(source.high_watermark)
             table.replace(moved)
-            for name in (RECOVERY_POINT_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT):
+            for name in CHECKPOINTS:
                 table.write_checkpoint(log_dir, name)
             # Check that the directory is still online, because some I/O errors are not raised, such as a snapshot's.
             log_dir.check()
@@ -239,4 +238,9 @@ class LogMoves:
             source.directory.sync_parent()
         except OSError as error:
             source.log_dir.sync_error(f"syncing the old directory of {source.topic_partition}", error)
+        try:
+            if source.log_dir.failure is None:
+                self._table.remove_checkpoint_entries(source.log_dir, source.topic_partition)
+        except OSError as error:  # The next checkpoints remove them.
+            source.log_dir.io_error(f"removing the checkpoint entries of {source.topic_partition}", error)
         self._table.delete_later(source, now_ms)

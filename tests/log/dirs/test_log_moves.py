@@ -15,7 +15,7 @@ from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHEC
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers import producer_state
 from kstore.log.storage import offset_checkpoint
-from kstore.log.storage.checkpoint_file import write_offsets
+from kstore.log.storage.checkpoint_file import read_offsets, write_offsets
 from kstore.log.storage.directory import DiskDirectory
 from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.model import TopicPartition
@@ -601,3 +601,11 @@ def test_high_watermark_of_a_copy_advances_while_it_is_copied(manager: LogManage
         watermarks.append(copy.high_watermark == min(9, copy.log_end_offset))
     assert all(watermarks)
     assert list(copy.producer_state.unreplicated) == list(source.producer_state.unreplicated) == [9]
+
+
+def test_only_the_directory_of_a_moved_replica_has_its_checkpoint_entries(manager: LogManager, tmp_path: Path) -> None:
+    manager.logs[TP].first_dirty_offset = 2
+    for target, source in ("ba", "ab"):
+        move(manager, tmp_path / target)
+        assert read_offsets(str(tmp_path / target / CLEANER_OFFSET_CHECKPOINT)) == {TP: 2}
+        assert [read_offsets(str(tmp_path / source / name)) for name in CHECKPOINTS] == [{}] * len(CHECKPOINTS)

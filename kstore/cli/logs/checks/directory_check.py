@@ -72,12 +72,15 @@ class DirectoriesCheck:
         starts = self.read_offsets(path, LOG_START_OFFSET_CHECKPOINT)
         flushed = _recovery_points(path, self._progress)
         checks: dict[TopicPartition, PartitionCheck] = {}
+        deleted: set[TopicPartition] = set()
         for name in directory_names(path):
             partition = parse_partition_dir_name(name)
             assert partition is not None
             label = os.path.join(path, name)
             side = next((suffix for suffix in SIDE_DIRS if name.endswith(suffix)), None)
             if side is not None:
+                if side == DELETE_DIR_SUFFIX:
+                    deleted.add(partition)
                 if not (side == DELETE_DIR_SUFFIX and (is_live or is_clean)):  # That takes file.delete.delay.ms.
                     self._findings.note(label, "side-directory", SIDE_DIRS[side])
                 continue
@@ -92,7 +95,7 @@ class DirectoriesCheck:
             checks[partition] = check
             self._check_place(partition, label)
             self._check_topic(partition, check)
-        self._check_checkpoints(path, checks, is_live=is_live, is_clean=is_clean)
+        self._check_checkpoints(path, checks, deleted, is_live=is_live, is_clean=is_clean)
         self._check_root_files(path)
 
     def is_compacted(self, path: str, partition: TopicPartition) -> bool | None:
@@ -174,14 +177,22 @@ class DirectoriesCheck:
             return {}
 
     def _check_checkpoints(
-        self, path: str, checks: dict[TopicPartition, PartitionCheck], *, is_live: bool, is_clean: bool
+        self,
+        path: str,
+        checks: dict[TopicPartition, PartitionCheck],
+        deleted: set[TopicPartition],
+        *,
+        is_live: bool,
+        is_clean: bool,
     ) -> None:
+        """A kill may have left entries of the partitions that are `deleted` here, for example after their move."""
         for name in (RECOVERY_POINT_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT):
             label = os.path.join(path, name)
             for partition, offset in self.read_offsets(path, name).items():
                 check = checks.get(partition)
                 if check is None:
-                    self._missing_partition(label, partition, offset, is_live=is_live)
+                    if partition not in deleted:
+                        self._missing_partition(label, partition, offset, is_live=is_live)
                 elif offset > check.log.end_offset >= 0 and not is_live:
                     # Report damage after a clean shutdown, because only this file shows that records are missing.
                     # Otherwise report a note.
