@@ -263,6 +263,7 @@ def test_election_is_repeated_after_a_lost_response(empty_zookeeper: ZooKeeper, 
             hung_disks=SimpleNamespace(is_leaving=False),
         )
         member = SimpleNamespace(
+            session=store.session,
             store=store,
             admin_znodes=AdminZnodes(store.session),
             configs=ConfigStore(store.session),

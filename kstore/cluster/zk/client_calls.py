@@ -6,6 +6,7 @@ times out takes its calls with it, and only a few at a time reach kazoo.
 """
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
@@ -52,22 +53,42 @@ def is_for_client() -> bool:
 
 
 class ClientCalls:
-    """The calls of clients in one session. The session sets `may_send` while it is connected."""
+    """The calls of clients in one session."""
 
     def __init__(self) -> None:
-        self.may_send = asyncio.Event()
+        self._connected = asyncio.Event()
+        # The time of the loop at which the connection was lost.
+        self._lost_s = -math.inf
         self._running = asyncio.Semaphore(MAX_RUNNING_CALLS)
         self._count = 0
 
+    def on_connected(self) -> None:
+        self._connected.set()
+
+    def on_disconnected(self, now_s: float) -> None:
+        if self._connected.is_set():
+            self._connected.clear()
+            self._lost_s = now_s
+
+    async def wait_for_connection(self) -> None:
+        """Waits through a short outage, such as ZooKeeper's own election. Raises SessionLostError in a longer one,
+        at once, because a waiting request holds up the later requests of its client, including Produce."""
+        if not self._connected.is_set():
+            try:
+                async with asyncio.timeout_at(self._lost_s + TIMEOUT_S):
+                    await self._connected.wait()
+            except TimeoutError:
+                raise SessionLostError(f"this broker has had no connection for more than {TIMEOUT_S} s") from None
+
     @asynccontextmanager
     async def turn(self) -> AsyncIterator[None]:
-        """Waits until the call may be sent. Raises SessionLostError if too many calls are waiting."""
+        """Waits until the call may be sent. Raises SessionLostError if it cannot wait."""
         if self._count >= MAX_CALLS:
             raise SessionLostError(f"{MAX_CALLS} calls of other requests are already waiting")
         self._count += 1
         try:
             async with self._running:
-                await self.may_send.wait()
+                await self.wait_for_connection()
                 yield
         finally:
             self._count -= 1

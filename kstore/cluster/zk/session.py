@@ -169,7 +169,7 @@ class Session:
         self.state = LOST
         self.connects = self.disconnects = self.expirations = 0
         self._pending: set[asyncio.Future[Result]] = set()
-        self._client_calls = ClientCalls()
+        self.client_calls = ClientCalls()
         self._cluster_id: str | None = None
         self._numbers = SessionNumbers()
         self._checking: asyncio.Task[None] | None = None
@@ -238,7 +238,7 @@ class Session:
     async def close(self) -> None:
         """Ends the session. ZooKeeper deletes its ephemeral znodes at once."""
         self._closing = True
-        self._client_calls.may_send.set()  # so that they fail at once
+        self.client_calls.on_connected()  # The waiting calls then find the session closed.
         if self._checking is not None:
             self._checking.cancel()
         await self._loop.run_in_executor(None, self._end_in_time)
@@ -292,9 +292,9 @@ class Session:
     def _report(self, state: str) -> None:
         self.state = state
         if state == CONNECTED:
-            self._client_calls.may_send.set()
+            self.client_calls.on_connected()
         else:
-            self._client_calls.may_send.clear()
+            self.client_calls.on_disconnected(self._loop.time())
         self.connects += state == CONNECTED
         self.disconnects += state == SUSPENDED
         self.expirations += state == LOST
@@ -375,7 +375,7 @@ class Session:
         CONNECTION_ERRORS."""
         if not is_for_client():
             return await self._checked_result(begin, *arguments)
-        async with self._client_calls.turn():
+        async with self.client_calls.turn():
             return await self._checked_result(begin, *arguments)
 
     async def _checked_result(self, begin: Callable[..., IAsyncResult], *arguments: object) -> Result:

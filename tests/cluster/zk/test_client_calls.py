@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from kstore.cluster.zk.client_calls import MAX_CALLS, MAX_RUNNING_CALLS, is_for_client, zookeeper_call
+from kstore.cluster.zk.client_calls import MAX_CALLS, MAX_RUNNING_CALLS, TIMEOUT_S, is_for_client, zookeeper_call
 from kstore.cluster.zk.session import CONNECTED, SUSPENDED, Session
 from kstore.errors import RequestTimedOutError
 from kstore.testing.znodes.kazoo_calls import Result
@@ -57,6 +57,18 @@ def test_call_waits_for_the_connection_and_leaves_with_its_request() -> None:
         session._on_state_change(CONNECTED)
         await asyncio.wait([impatient])
         assert (sent, patient.done()) == (["/"], False)
+
+    asyncio.run(run())
+
+
+def test_calls_fail_without_waiting_once_the_outage_is_long() -> None:
+    async def run() -> None:
+        session = memory_session()
+        session.client_calls.on_disconnected(asyncio.get_running_loop().time() - TIMEOUT_S)
+        with pytest.raises(RequestTimedOutError, match="no connection for more than 10 s"):
+            await ask(session)
+        session._on_state_change(CONNECTED)
+        assert await ask(session)
 
     asyncio.run(run())
 

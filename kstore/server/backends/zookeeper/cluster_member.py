@@ -13,6 +13,7 @@ from kstore._native.system import calls
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.configs import ConfigStore
 from kstore.cluster.zk.session import CONNECTED, LOST, NO_CLUSTER, SUSPENDED, Session
 from kstore.cluster.zk.store import ClusterStore
@@ -20,7 +21,6 @@ from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, log_dir_event_json
 from kstore.errors import (
     BrokerUnreachableError,
     ConfigError,
-    CoordinatorNotAvailableError,
     CorruptMetadataError,
     SessionLostError,
 )
@@ -343,10 +343,8 @@ class ClusterMember:
 
     async def claim_producer_ids(self) -> int:
         """The first id of a new block, directly from ZooKeeper, as the controller would do it. Raises KafkaError."""
-        try:
+        async with zookeeper_call():
             return await self.store.claim_producer_ids(self._context.node_id, now_ms=self._context.clock.now_ms())
-        except (SessionLostError, CorruptMetadataError) as error:
-            raise CoordinatorNotAvailableError(str(error)) from None
 
     async def deleted_partitions(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
         """The partitions that do not exist, according to ZooKeeper, because this broker may not know a new topic yet.

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 
 from kstore.cluster.controller.controller_decisions import ControllerDecisions
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.fencing import ControllerMovedError
 from kstore.cluster.zk.znodes import ControllerEpoch
 from kstore.errors import KafkaError, KstoreError, NotControllerError, SessionLostError
@@ -79,7 +80,18 @@ class ControllerTerm:
         self._on_ended()
 
     @asynccontextmanager
-    async def event(self, *, refusals: type[KafkaError] = KafkaError) -> AsyncIterator[ControllerDecisions]:
+    async def event(self) -> AsyncIterator[ControllerDecisions]:
+        """The event of a request. Raises RequestTimedOutError without ZooKeeper, and otherwise as `_event`.
+
+        Without the refusal, requests would pile up during an outage, and be executed long after their clients gave up.
+        """
+        async with zookeeper_call():
+            await self._broker.session.client_calls.wait_for_connection()
+        async with self._event(refusals=KafkaError) as decisions:
+            yield decisions
+
+    @asynccontextmanager
+    async def _event(self, *, refusals: type[KafkaError]) -> AsyncIterator[ControllerDecisions]:
         """Waits for earlier events, then gives access to the decisions.
 
         Raises NotControllerError if there is no term, or if the event ended it. Errors of the class `refusals` pass
@@ -125,6 +137,6 @@ class ControllerTerm:
     ) -> None:
         """Runs an event that nothing waits for. With `only_for`, it is dropped if their term has ended."""
         with suppress(NotControllerError):
-            async with self.event(refusals=NotControllerError) as decisions:
+            async with self._event(refusals=NotControllerError) as decisions:
                 if only_for is None or only_for is decisions:
                     await event(decisions)

@@ -7,6 +7,7 @@ Kafka: KafkaController.allocateProducerIds, AllocateProducerIdsRequest.json
 
 from kstore._native.network.connection import Request
 from kstore.cluster.producer_id_blocks import BLOCK_SIZE
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.errors import KafkaError
 from kstore.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest, AllocateProducerIdsResponse
 from kstore.server.backends.zookeeper.backend import member_of
@@ -22,7 +23,8 @@ def handle(context: Context, request: Request) -> object:
 async def answer(context: Context, asked: AllocateProducerIdsRequest) -> AllocateProducerIdsResponse:
     now_ms = context.clock.now_ms()
     try:
-        start = await member_of(context).controller.api.claim_producer_ids(asked.broker_id, now_ms=now_ms)
+        async with zookeeper_call():
+            start = await member_of(context).controller.api.claim_producer_ids(asked.broker_id, now_ms=now_ms)
     except KafkaError as error:
         return AllocateProducerIdsResponse(error_code=error.code)
     return AllocateProducerIdsResponse(producer_id_start=start, producer_id_len=BLOCK_SIZE)

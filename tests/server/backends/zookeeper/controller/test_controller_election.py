@@ -33,6 +33,7 @@ from kstore.server.backends.zookeeper.controller.controller_api import DECISIONS
 from kstore.server.backends.zookeeper.controller.controller_election import ControllerElection
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
+from tests.cluster.zk.memory_session import memory_session
 from tests.executed_lines import executed_lines
 
 ID = bytes(15) + b"\x07"
@@ -153,6 +154,7 @@ class Scene:
             hung_disks=SimpleNamespace(is_leaving=False),
         )
         member = SimpleNamespace(
+            session=memory_session(),
             store=self.store,
             admin_znodes=FakeAdminZnodes(),
             configs=self.configs,
