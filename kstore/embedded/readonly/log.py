@@ -128,11 +128,14 @@ class LogInFiles(QueueSource, Closable):
         A file that is renamed while the directory is listed may be missing from the list. The renames of a compaction
         can hide a segment from two lists, but not from three.
         """
-        for _ in range(LOOKS - 1):
+        looks = 0
+        while (looks := looks + 1) < LOOKS:
             names = self._names()
             try:
                 found = function(names)
             except FileNotFoundError:
+                # A compaction of many segments may win this race any number of times, and that is not an error.
+                looks -= self._names().files != names.files
                 continue
             except KstoreError:
                 if self._is_current(names, used):

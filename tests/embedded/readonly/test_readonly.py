@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 import kstore
+from kstore.embedded.readonly import log as readonly_log
 from kstore.embedded.readonly.segment import OpenSegment
 from tests.fix_broker import Client, StartBroker, batch
 from tests.fix_kafka import StartKafka
@@ -416,3 +417,19 @@ def test_closing_a_readonly_log_ends_its_followers(segments: tuple[kstore.Log, k
     threading.Timer(0.01, reader.close).start()
     with pytest.raises(kstore.ClosedError):
         next(reader.follow())
+
+
+def test_read_outlasts_a_compaction_that_keeps_replacing_its_segment(tmp_path, monkeypatch):
+    def open_after_a_compaction(*arguments, **options):
+        if writer.end_offset < 3 * readonly_log.LOOKS:
+            writer.append(str(writer.end_offset), key="key")
+            writer.compact()
+            raise FileNotFoundError
+        return open_segment(*arguments, **options)
+
+    with kstore.Log.open(tmp_path, cleanup_policy="compact") as writer:
+        writer.append("first", key="other")
+        with kstore.Log.open(tmp_path, readonly=True) as reader:
+            open_segment = readonly_log.OpenSegment
+            monkeypatch.setattr(readonly_log, "OpenSegment", open_after_a_compaction)
+            assert reader[0].value == b"first"
