@@ -43,7 +43,11 @@ class ReentrantCallError(KstoreError):
 
 
 class OffsetConflictError(KstoreError):
-    """An append expected another offset, because another writer was first."""
+    """Another writer was first, so nothing was appended.
+
+    After an append, `expected` and `actual` are end offsets of the log. After `Table.put` they are offsets of the key's
+    latest record, or -1 for an absent key.
+    """
 
     def __init__(self, message: str, *, expected: int, actual: int) -> None:
         super().__init__(message)

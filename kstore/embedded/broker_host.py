@@ -221,10 +221,16 @@ class BrokerHost(Guard):
         expected_offset: int | None,
         builder: BatchBuilder | None = None,
     ) -> LogAppendInfo:
+        def check() -> None:
+            check_next_offset(partition.log.topic_partition, partition.log.log_end_offset, expected_offset)
+
+        return self.append_if(partition, data, now_ms, check)
+
+    def append_if(self, partition: Partition, data: bytearray, now_ms: int, check: Callable[[], None]) -> LogAppendInfo:
         def do() -> tuple[LogAppendInfo, bool]:
             if partition.leader is None:
                 raise _gone(partition)
-            check_next_offset(partition.log.topic_partition, partition.log.log_end_offset, expected_offset)
+            check()
             info, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
             self.app.context.effects.deliver(effects)
             self.app.context.effects.end_turn()

@@ -68,6 +68,9 @@ class Host(Protocol):
     ) -> LogAppendInfo:
         """Appends one batch. The `builder` that has built it may save the check of its records."""
 
+    def append_if(self, partition: Partition, data: bytearray, now_ms: int, check: Callable[[], None]) -> LogAppendInfo:
+        """As `append`, unless `check` raises. It may read the partition, which does not change until the append."""
+
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
         """Reads from a partition. Without `wait`, raises NotCachedError if the records are not in the page cache."""
 
@@ -185,12 +188,27 @@ class LocalHost(HostCore, Tending):
         if partition.leader is None:
             raise UnknownTopicOrPartitionError(f"{partition.topic_partition} was deleted")
 
+    def append_if(self, partition: Partition, data: bytearray, now_ms: int, check: Callable[[], None]) -> LogAppendInfo:
+        info = self._append_rarely(partition, data, None, now_ms, None, check)
+        if partition.log.must_flush:
+            self.flush(partition, info.last_offset + 1)
+        return info
+
     def _append_rarely(
-        self, partition: Partition, data: bytearray, checked: object, now_ms: int, expected_offset: int | None
+        self,
+        partition: Partition,
+        data: bytearray,
+        checked: object,
+        now_ms: int,
+        expected_offset: int | None,
+        check: Callable[[], None] | None = None,
     ) -> LogAppendInfo:
         """An append that runs Python code, such as a roll."""
 
         def append() -> LogAppendInfo:
+            if check is not None:
+                self.check_partition(partition)
+                check()
             info = self._write(partition, data, checked, now_ms, expected_offset)
             self.wake(partition)
             self._has_appended = True

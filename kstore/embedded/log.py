@@ -21,6 +21,7 @@ from weakref import ref
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import Place
+from kstore._native.log.log import LOG_END
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
@@ -28,6 +29,7 @@ from kstore.clock import Clock
 from kstore.embedded.batch import Batch
 from kstore.embedded.compacting import import_cleaner
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
+from kstore.embedded.message import Message
 from kstore.embedded.options import OptionValue, Reader, codec
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import Parts, close_all
@@ -36,6 +38,7 @@ from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
+from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.single import open_single
 from kstore.embedded.writable import WritableLog, has_ended
@@ -230,6 +233,20 @@ class Log(WritableLog):
 
     def _append_batch(self, data: bytearray, now_ms: int, expected_offset: int | None, builder: BatchBuilder) -> int:
         return self._host.append(self._partition, data, now_ms, expected_offset, builder).first_offset
+
+    def _conditional_append(self) -> Callable[[Message, KeyCondition], int]:
+        def append(message: Message, condition: KeyCondition) -> int:
+            host, partition = self._host, self._partition
+            now_ms = host.clock.now_ms()
+            data = self._encoder.encode_all([message], now_ms).build()
+            try:
+                return host.append_if(partition, data, now_ms, lambda: _check(partition.log, condition)).first_offset
+            except OutdatedError as outdated:
+                if outdated.offset is not None and outdated.offset >= partition.log.high_watermark:
+                    self.flush()  # With flush_messages, the table sees the other writer's record only after that.
+                raise
+
+        return append
 
     def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
         host, partition = self._owner, self._partition
@@ -479,6 +496,10 @@ class OpenLogs:
                 yield log.close
         for batch in self._batches:
             yield batch.close
+
+
+def _check(log: PartitionLog, condition: KeyCondition) -> None:
+    condition.check(lambda offset, max_bytes: log.read(offset, max_bytes, LOG_END).records, log.log_end_offset)
 
 
 def _batch_boundary(log: PartitionLog, offset: int) -> int:

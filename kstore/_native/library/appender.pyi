@@ -19,7 +19,7 @@ class AppenderCore(Monitor):
         self,
         data: bytearray,
         now_ms: int,
-        expected_offset: int | None,
+        expected_offset: object,
         builder: BatchBuilder | None = None,
         wait: bool = True,
     ) -> int: ...
@@ -45,7 +45,7 @@ class AppenderCore(Monitor):
         """Raises InvalidRecordError for a record without a key if another member compacts the log."""
 
     @abstractmethod
-    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | None) -> None:
+    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: object) -> None:
         """Stamps and appends a checked batch, after a repair or a roll if one is needed."""
 
     @abstractmethod

@@ -269,6 +269,10 @@ class AsyncLog(AsyncReadonlyLog):
 
         return await self._write(append)
 
+    async def table(self) -> AsyncTable:
+        """The latest value of each key, like `Log.table`. Its `put` appends to this log."""
+        return AsyncTable(await readers.run(self._log.table), self._writers)
+
     async def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
         """Appends several records as one batch, like `Log.extend`."""
         log = self._log

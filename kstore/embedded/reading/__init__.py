@@ -1,2 +1,2 @@
-"""Reading any log. In dependency order: arguments, reader, seams, sending, isolation, truncation_watch, source,
-progress, cursor_file, places, missed_tombstones, cursor, views, readable."""
+"""Reading any log. In dependency order: arguments, reader, seams, sending, isolation, truncation_watch,
+key_condition, source, progress, cursor_file, places, missed_tombstones, cursor, views, readable."""

@@ -197,7 +197,7 @@ class ReadableLog(Source):
         return Scan([(self, offset, until)], since, before, isolation)
 
     def table(self) -> Table:
-        """A read-only mapping from keys to their latest values, which follows the log. It reads the whole log once."""
+        """A mapping from keys to their latest values, which follows the log. It reads the whole log once."""
         return Table(self)
 
     def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:

@@ -2,7 +2,7 @@
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from math import ceil
 from weakref import ref
 
@@ -10,9 +10,11 @@ from kstore._native.batches.record import Record
 from kstore._native.library.lookup import Place
 from kstore._native.library.piece import piece_of
 from kstore._native.storage.file_records import FileSlice
+from kstore.embedded.message import Message
 from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, FindCommitted, Isolation
+from kstore.embedded.reading.key_condition import KeyCondition
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import NotCachedError
 from kstore.log.recoveries import Recovery
@@ -81,6 +83,10 @@ class Source(ABC):
     def _leader_epoch(self) -> int | None:
         """The epoch of new batches. None for a log that is only read."""
         return None
+
+    def _conditional_append(self) -> Callable[[Message, KeyCondition], int]:
+        """Returns the function with which a table appends. Raises ValueError for a log that is only read."""
+        raise ValueError(f"put() needs a log that is open for writing, but {self.path} is read-only")
 
     def _retention_ms(self) -> int:
         """The age at which records are deleted. -1 without a limit, or if it is unknown."""

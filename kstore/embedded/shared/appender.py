@@ -12,6 +12,7 @@ import os
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from typing import Any, NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.library.appender import AppenderCore, set_size
@@ -49,6 +50,12 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS, LogDir
 from kstore.model import LONG_MAX, TopicPartition
+
+
+class Precondition(NamedTuple):
+    """Takes the place of an expected offset. `check` gets the end offset under the lock, and raises to refuse."""
+
+    check: Callable[[int], None]
 
 
 class SharedSegment(Segment):
@@ -152,15 +159,18 @@ class Appender(Guard, AppenderCore):
 
     # --- the end of the log ---
 
-    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | None) -> None:
+    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: Any) -> None:
         if len(self._written) > MAX_UNFLUSHED_SEGMENTS:
             self.flush()
         self.run_exclusive(self._append, batch, now_ms, expected_offset)
 
-    def _append(self, batch: RecordBatch, now_ms: int, expected_offset: int | None) -> None:
+    def _append(self, batch: RecordBatch, now_ms: int, expected_offset: Any) -> None:
         self.check()
         page, end, size = self.page, self._settle(), batch.size_in_bytes
-        check_next_offset(self.topic_partition, end.offset, expected_offset)
+        if isinstance(expected_offset, Precondition):
+            expected_offset.check(end.offset)
+        else:
+            check_next_offset(self.topic_partition, end.offset, expected_offset)
         self._rules.stamp(batch, end.offset, page[LEADER_EPOCH], now_ms)
         with self._reporting("appending records to", self._log_dir.io_error):
             segment = self._segment_at(end)

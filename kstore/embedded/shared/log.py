@@ -3,6 +3,7 @@
 import os
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from typing import TYPE_CHECKING, NoReturn, Self, SupportsIndex
 
 from kstore._native.batches.builder import BatchBuilder
@@ -13,12 +14,15 @@ from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, LEADE
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
+from kstore.embedded.message import Message
 from kstore.embedded.options import OptionValue, log_config, topic_configs, warn_of_large_segments
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
+from kstore.embedded.reading.key_condition import KeyCondition
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in
+from kstore.embedded.shared.appender import Precondition
 from kstore.embedded.shared.host import SharedHost
 from kstore.embedded.shared.terms import terms_of
 from kstore.embedded.single import ONLY, check_is_single
@@ -88,6 +92,15 @@ class SharedLog(WritableLog, LogInFiles):
     def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
         host = self._host
         return host, lambda builder: host.append(builder.build(), host.clock.now_ms(), None, builder)
+
+    def _conditional_append(self) -> Callable[[Message, KeyCondition], int]:
+        def append(message: Message, condition: KeyCondition) -> int:
+            now_ms = self._clock().now_ms()
+            builder = self._encoder.encode_all([message], now_ms)
+            precondition = Precondition(partial(condition.check, self._fetch))
+            return self._host.append(builder.build(), now_ms, precondition, builder)
+
+        return append
 
     def flush(self) -> None:
         """Makes the earlier appends of all processes durable.

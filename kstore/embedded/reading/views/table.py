@@ -9,26 +9,33 @@ from contextlib import suppress
 from itertools import chain
 from operator import itemgetter
 
+from kstore._native.batches.record import Record
+from kstore._native.library.encoder import bytes_of
 from kstore._native.library.key_offsets import KeyOffsets, Selection, TableCore
 from kstore._native.library.piece import piece_of
+from kstore.embedded.message import Data, Headers, Message, pairs
 from kstore.embedded.process.guard import Guard
+from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
 from kstore.embedded.reading.missed_tombstones import removed_offset
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
-from kstore.errors import CorruptRecordError, KafkaError, OffsetOutOfRangeError
+from kstore.errors import CorruptRecordError, KafkaError, OffsetConflictError, OffsetOutOfRangeError
+from kstore.times import Time
 
 # The end offset during a change. No log has it, so after an error the next call begins again.
 LOST = -1
+# The offset of an absent key in an OffsetConflictError.
+ABSENT = -1
 # New places are noted for so many bytes at a time, or for one batch.
 RELOCATED_BYTES = 32 * 1024
 
 
 class Table(TableCore, Mapping[bytes, bytes]):
-    """A read-only mapping from keys to their latest committed values. Created by `Log.table`. Threads may share it.
+    """A mapping from keys to their latest committed values. Created by `Log.table`. Threads may share it.
 
     Each call sees the records that were appended before it. A str stands for its UTF-8. `TableCore` has `get`
-    and `table[key]`.
+    and `table[key]`. To change a key, append to the log, or call `put`.
     """
 
     def __init__(self, log: Source) -> None:
@@ -54,17 +61,59 @@ class Table(TableCore, Mapping[bytes, bytes]):
     def values(self) -> ValuesView[bytes]:
         return _Values(self)
 
+    def latest(self, key: bytes | str) -> Record | None:
+        """The record that holds the key's current value, or None if the key is absent. Pass it to `put`."""
+        return self._guard.run_step(self._find_latest, _key_of(key))
+
+    def put(
+        self,
+        key: bytes | str,
+        value: Data,
+        *,
+        replaces: Record | None,
+        headers: Headers = (),
+        timestamp_ms: Time | None = None,
+    ) -> int:
+        """Appends a record if the key's latest record is still `replaces`, and returns its offset.
+
+        `replaces` is the result of `latest`, so None means that the key must be absent. A value of None deletes the
+        key. If another thread or process has changed the key meanwhile, the call appends nothing and raises
+        OffsetConflictError. Changes of other keys do not matter. It also raises the errors of `Log.append`, and
+        ValueError if the log is read-only.
+        """
+        log, key = self._log, _key_of(key)
+        append = log._conditional_append()
+        if replaces is not None and not isinstance(replaces, Record):
+            raise TypeError(f"replaces must be the Record from latest(key), or None, not {replaces!r:.80}")
+        message, obstacle = Message(value, key, pairs(headers), timestamp_ms), None
+        while True:
+            # Compaction must not remove a tombstone that the condition has to find.
+            watch, hold = log._truncation_watch(0), log._hold(is_stable=True)
+            try:
+                current, end_offset = self._guard.run_step(lambda: (self._find_latest(key), self._end_offset))
+                if current != replaces:
+                    raise _conflict(key, replaces, _offset_of(current))
+                return append(message, KeyCondition(key, end_offset, watch))
+            except OutdatedError as outdated:
+                # A record that stops the call twice is behind an open transaction, so the table cannot show it yet.
+                if outdated.offset is not None and outdated.offset == obstacle:
+                    raise _conflict(key, replaces, obstacle) from None
+                obstacle = outdated.offset
+            finally:
+                del hold  # The traceback of an error would keep it.
+
     # --- reading values ---
 
     def _get(self, key: bytes) -> bytes | None:
-        return self._guard.run_step(self._find_value, key)
+        record = self._guard.run_step(self._find_latest, key)
+        return None if record is None else record.value
 
-    def _find_value(self, key: bytes) -> bytes | None:
+    def _find_latest(self, key: bytes) -> Record | None:
         missed = []
         while (offset := self._catch_up().offset_of(key)) >= 0:
             record = stored_at(self._log, offset)
             if record is not None and record.key == key:
-                return record.value
+                return record
             # Compaction or retention has just removed the record, and the next round shows its successor.
             missed.append(offset)
             if missed.count(offset) > 2:
@@ -136,6 +185,28 @@ class Table(TableCore, Mapping[bytes, bytes]):
         """Kafka does not note the tombstones that it removes."""
         log = self._log
         return removed_offset(log) >= offset or (log._may_be_kafkas and log._clean_offset() > offset)
+
+
+def _key_of(key: object) -> bytes:
+    if (found := bytes_of("key", key)) is None:
+        raise TypeError("the key must be bytes or a str, not None")
+    return found
+
+
+def _offset_of(record: Record | None) -> int:
+    return ABSENT if record is None else record.offset
+
+
+def _conflict(key: bytes, replaces: Record | None, actual: int) -> OffsetConflictError:
+    expected = _offset_of(replaces)
+    if replaces is not None and replaces.key != key:
+        reason = f"`replaces` is a record of the key {replaces.key!r:.80}"
+    elif actual == expected:
+        reason = f"its latest record has offset {actual}, but it is not the one in `replaces`"
+    else:
+        found = "it is absent" if actual == ABSENT else f"its latest record has offset {actual}"
+        reason = f"{found}, but the call expected {'no record' if replaces is None else f'offset {expected}'}"
+    return OffsetConflictError(f"key {key!r:.80} was not changed: {reason}", expected=expected, actual=actual)
 
 
 class _Items(ItemsView[bytes, bytes]):
