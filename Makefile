@@ -121,7 +121,7 @@ test-portable: $(VENV)/.test ## links the portable build for macOS, and tests it
 # It needs no other tool than pip does, so it is meant to work on a Mac.
 test-preview: ## installs kstore as a user does, and tries each feature of the portable build once
 	$(PYTHON) -m venv build/preview
-	KSTORE_PORTABLE=1 build/preview/bin/pip install --quiet '.[cli,console]' pytest pytest-timeout
+	KSTORE_PORTABLE=1 build/preview/bin/pip install --quiet --prefer-binary '.[cli,console]' pytest pytest-timeout
 	cp tests/portable/test_preview.py build/preview
 	cd build/preview && bin/pytest -c /dev/null --noconftest --rootdir . --timeout 120 test_preview.py
 
