@@ -7,7 +7,8 @@ close or a renewal does not wait behind the calls that wait for it.
 import asyncio
 import os
 from collections.abc import Callable, Coroutine, Generator
-from concurrent.futures import Future, ThreadPoolExecutor, wait
+from concurrent import futures
+from concurrent.futures import Future, wait
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
@@ -23,16 +24,35 @@ LONGEST_TURN_S = 0.001
 
 
 class Pool:
-    """Up to `count` threads, which start when they are needed and end with this object."""
+    """Up to `count` threads, which start when they are needed and end with this object.
+
+    Python ends all pools with the main thread. A loop that outlives it in another thread then makes the calls itself.
+    """
 
     def __init__(self, name: str, count: int) -> None:
-        self._new_pool = partial(ThreadPoolExecutor, count, f"kstore-{name}")
+        self._name, self._count = f"kstore-{name}", count
         self._pid, self._pool = os.getpid(), self._new_pool()
+
+    def _new_pool(self) -> futures.Executor | None:
+        with suppress(RuntimeError):  # The first use imports a module, which fails after the end of the main thread.
+            return futures.ThreadPoolExecutor(self._count, self._name)
+        return None
 
     def submit(self, function: Callable[[], Result]) -> Future[Result]:
         if self._pid != os.getpid():  # A forked child has none of the threads.
             self._pool, self._pid = self._new_pool(), os.getpid()
-        return self._pool.submit(function)
+        try:
+            if self._pool is not None:
+                return self._pool.submit(function)
+        except RuntimeError as error:
+            if not str(error).startswith("cannot schedule new futures"):
+                raise
+        call: Future[Result] = Future()
+        try:
+            call.set_result(function())
+        except Exception as error:
+            call.set_exception(error)
+        return call
 
 
 class Threads:
