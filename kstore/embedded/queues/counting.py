@@ -12,7 +12,7 @@ from kstore._native.queues.workers import Worker
 from kstore.embedded.queues.stored_queue import StoredQueue
 from kstore.embedded.reading.cursor_file import Place, place_after
 from kstore.embedded.reading.isolation import Isolation
-from kstore.embedded.reading.places import check_place, stored_at
+from kstore.embedded.reading.places import check_place, readable_at, stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
@@ -50,6 +50,12 @@ class State(NamedTuple):
     failed: int
     gone_owners: Collection[int]
 
+    @property
+    def running(self) -> dict[int, Change]:
+        """The jobs that living workers hold, by offset."""
+        held = (each for each in self.changes if each.state == ACQUIRED and each.owner not in self.gone_owners)
+        return {change.first_offset: change for change in held}
+
 
 def state_of(queue: StoredQueue, onlooker: Worker) -> State:
     """The jobs of workers that have ended count as waiting, until the next `take` releases them by its options."""
@@ -63,6 +69,11 @@ def not_before_ms(record: Record) -> int:
         if name == NOT_BEFORE and value is not None and value.isdigit():
             return min(int(value[:20]), LONG_MAX)
     return 0
+
+
+def undelivered(record: Record) -> Change:
+    """The entry that lists a record as a job without a delivery."""
+    return Change(record.offset, record.offset, AVAILABLE, until_ms=not_before_ms(record))
 
 
 class Counter:
@@ -96,6 +107,15 @@ class Counter:
             if change.state == AVAILABLE and change.until_ms > now_ms:
                 yield from (DelayedJob(offset, change.until_ms) for offset in offsets_of(change))
         yield from map(DelayedJob._make, self._unread(state.end_offset, now_ms)[1].items())
+
+    def waiting(self, state: State, now_ms: int) -> Iterator[int]:
+        """The offsets of the jobs that a worker could take now."""
+        for change in state.changes:
+            if change.state != ACKNOWLEDGED and (change.until_ms <= now_ms or change.owner in state.gone_owners):
+                yield from offsets_of(change)
+        unread, delays = self._unread(state.end_offset, now_ms)
+        records = self._read(unread.start, unread.stop).records()
+        yield from (record.offset for record in records if record.offset not in delays)
 
     def _first_job(self, unread: range, delays: Collection[int]) -> Record | None:
         offset = next((each for each in unread if each not in delays), unread.stop)
@@ -137,16 +157,21 @@ def offsets_of(change: Change) -> range:
 def is_delayed(queue: StoredQueue, log: Source, offset: int) -> bool:
     """True also if its time has just come, because the caller cannot prevent that."""
     if offset >= queue.deliveries.end_offset:
-        return (record := stored_at(log, offset)) is not None and not_before_ms(record) > 0
+        return (record := readable_at(log, offset)) is not None and not_before_ms(record) > 0
     status = queue.deliveries.status_of(offset)
     return status is not None and status.state == AVAILABLE and status.until_ms > 0
 
 
-def missing_ranges(queue: StoredQueue, log: Source) -> list[range]:
-    """The unfinished and failed jobs without a record, and the offsets between the last job and the next record."""
+def awaits_retry(queue: StoredQueue, offset: int) -> bool:
+    status = queue.deliveries.status_of(offset)
+    return status is not None and status.state == AVAILABLE and status.count > 0 and status.until_ms > 0
+
+
+def missing_ranges(queue: StoredQueue, log: Source, running: Collection[int]) -> list[range]:
+    """The waiting and failed jobs without a record, and the offsets between the last job and the next record."""
     (start_offset, end_offset), read_offset = log._bounds(), queue.deliveries.end_offset
     jobs = (offset for change in queue.changes_below(end_offset) for offset in offsets_of(change))
-    missing = [range(offset, offset + 1) for offset in jobs if stored_at(log, offset) is None]
+    missing = [range(offset, offset + 1) for offset in jobs if offset not in running and stored_at(log, offset) is None]
     if read_offset < end_offset:
         batch = batch_from(log._fetch, max(start_offset, read_offset))
         missing.append(range(read_offset, end_offset if batch is None else max(start_offset, batch.base_offset)))

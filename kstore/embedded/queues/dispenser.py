@@ -9,21 +9,35 @@ from contextlib import suppress
 from time import monotonic
 
 from kstore._native.batches.record import Record
-from kstore._native.library.cursor_commit import checksum_of
 from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ARCHIVED, AVAILABLE, RELEASE, RENEW, Change, merged
 from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
-from kstore.embedded.queues.counting import State, is_delayed, missing_ranges, not_before_ms, offsets_of, state_of
+from kstore.embedded.queues.counting import (
+    State,
+    awaits_retry,
+    is_delayed,
+    missing_ranges,
+    not_before_ms,
+    offsets_of,
+    state_of,
+    undelivered,
+)
+from kstore.embedded.queues.damaged_jobs import damaged_range, is_damaged, name_remedies
 from kstore.embedded.queues.job_reader import JobReader
 from kstore.embedded.queues.poison_jobs import crashed, is_poison, poison_jobs_of
 from kstore.embedded.queues.queue_file import QueueFile, RecoveryPendingError
+from kstore.embedded.queues.resetting import LONGEST_READ_AHEAD, PUT_BACK, plan_reset
 from kstore.embedded.queues.settings import Settings
-from kstore.embedded.queues.stored_queue import clipped
-from kstore.embedded.reading.cursor_file import place_after
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import Source
-from kstore.errors import InvalidRecordStateError, LogTruncatedError, OffsetOutOfRangeError, QueueError
+from kstore.errors import (
+    CorruptRecordError,
+    InvalidRecordStateError,
+    LogTruncatedError,
+    OffsetOutOfRangeError,
+    QueueError,
+)
 from kstore.rate_limited_logger import RateLimitedLogger
 
 logger = logging.getLogger(__name__)
@@ -31,8 +45,6 @@ _rarely = RateLimitedLogger(logger, seconds=3600)
 
 # A worker that always finds a job looks so often for workers that have ended.
 SWEEP_S = 0.1
-# To discard a delayed job that no worker has read, the file has to list the jobs before it. So many are allowed.
-LONGEST_READ_AHEAD = 100_000
 
 EXPIRED = "the job was held for longer than lock_s"
 DROPPED = "the program dropped the job without accept(): use `with job:`"
@@ -48,6 +60,7 @@ class Dispenser:
         self._now_ms = clock.now_ms
         self._reader = JobReader(log, file, settings)
         self._skips_gaps = settings.skip_gaps
+        self._isolation = settings.isolation
         self._max_deliveries = settings.max_deliveries
         self._poison_jobs = poison_jobs_of(file.path, file.worker)
         self._next_sweep_s = 0.0
@@ -87,23 +100,30 @@ class Dispenser:
                 if runs_alone:
                     poison_jobs.on_delivery(change)
                 return record, change.count, lease
+        if offset < 0 and not deliveries.owners() and deliveries.end_offset < self._log._bounds()[1]:
+            line = "%s: new jobs are held back, because max_unfinished jobs wait for a retry"
+            _rarely.log((self._file.path, "full"), logging.WARNING, line, self._file.path)
         return None
 
     def _deliver_new(self, now_ms: int) -> Delivery | None:
         file, deliveries = self._file, self._file.deliveries
-        while (record := self._reader.next_record(deliveries.end_offset)) is not None:
-            if record.headers and not_before_ms(record) > now_ms:
-                self._set_aside(record)
-                continue
-            lease, offset = file.worker.new_lease(), record.offset
-            [change] = deliveries.acquire(offset, offset, lease.owner, now_ms)
-            file.store([self._reader.entry_for(offset), change])
-            return record, change.count, lease
+        try:
+            while (record := self._reader.next_record(deliveries.end_offset)) is not None:
+                if record.headers and not_before_ms(record) > now_ms:
+                    self._set_aside(record)
+                    continue
+                lease, offset = file.worker.new_lease(), record.offset
+                [change] = deliveries.acquire(offset, offset, lease.owner, now_ms)
+                file.store([self._reader.entry_for(offset), change])
+                return record, change.count, lease
+        except CorruptRecordError as error:
+            name_remedies(error, file, self._log, self._reader.damaged_offset)
+            raise
         return None
 
     def _set_aside(self, record: Record) -> None:
         """Stores the record that was read last as a job without a delivery."""
-        change = Change(record.offset, record.offset, AVAILABLE, until_ms=not_before_ms(record))
+        change = undelivered(record)
         self._file.deliveries.apply(change)
         self._file.store([self._reader.entry_for(record.offset), change])
         if 0 <= (retention_ms := self._log._retention_ms()) < change.until_ms - record.timestamp:
@@ -117,9 +137,12 @@ class Dispenser:
         self._file.apply([Change(offset, offset, ARCHIVED)])
 
     def _read_again(self, offset: int) -> Record | None:
-        record = self._log._record_at(offset)
-        if record is None:
-            check_seam(self._log._fetch, offset)  # A damaged offset looks like compaction.
+        try:
+            if (record := self._log._record_at(offset)) is None:
+                check_seam(self._log._fetch, offset)  # A damaged offset looks like compaction.
+        except CorruptRecordError as error:
+            name_remedies(error, self._file, self._log, offset)
+            raise
         self._file.check_log()
         if self._log._may_be_kafkas:
             self._file.check_recovery()
@@ -138,9 +161,9 @@ class Dispenser:
         return True
 
     def take_back(self, offset: int, count: int, owner: int) -> None:
-        """Undoes a delivery that no worker has seen."""
+        """Undoes a delivery that no worker has seen, or that a shutdown has interrupted."""
         if self.acknowledge(offset, RENEW, owner, 0, None):
-            change, poison = Change(offset, offset, AVAILABLE, count - 1), self._poison_jobs.running
+            change, poison = Change(offset, offset, AVAILABLE, count - 1, PUT_BACK), self._poison_jobs.running
             self._file.apply([crashed(change) if poison is not None and poison.owner == owner else change])
 
     def _sweep(self, now_ms: int) -> bool:
@@ -195,27 +218,57 @@ class Dispenser:
                 raise ValueError(f"{self._file.name} has no failed job at offset {offset}")
             if stored_at(self._log, offset) is None:
                 raise ValueError(f"the record of the failed job at offset {offset} was deleted: discard the job")
-        self._set_state(offsets, AVAILABLE)
+        self._set_state(offsets, AVAILABLE, PUT_BACK)
+
+    def hurry(self, offsets: Collection[int]) -> None:
+        """Ends the delay of the jobs among these that wait for a retry."""
+        for offset in offsets:
+            if awaits_retry(self._file, offset) and (status := self._file.deliveries.status_of(offset)):
+                self._file.apply([Change(offset, offset, AVAILABLE, status.count, status.cause)])
 
     def discard(self, offsets: Collection[int]) -> None:
+        file, running = self._file, self._running()
         for offset in offsets:
-            if offset not in self._file.failed and not is_delayed(self._file, self._log, offset):
-                raise ValueError(f"{self._file.name} has no failed job at offset {offset}, and no delayed one")
+            if offset in file.failed or is_delayed(file, self._log, offset):
+                continue
+            if offset in running or not file.is_unfinished(offset) or not is_damaged(self._log, offset):
+                raise ValueError(f"{file.name} has no failed job at offset {offset}, and no delayed one or damaged one")
+        self.cancel(offsets)
+
+    def cancel(self, offsets: Collection[int]) -> int:
+        """Gives up jobs of any kind, except running and finished ones. Returns their number."""
+        file, running = self._file, self._running()
+        jobs = {each for each in offsets if each in file.failed or (file.is_unfinished(each) and each not in running)}
         try:
-            self._read_ahead(max(offsets, default=-1))
+            self._read_ahead(jobs)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
-        self._set_state(offsets, ACKNOWLEDGED)
+        self._set_state(jobs, ACKNOWLEDGED)
+        return len(jobs)
 
-    def _read_ahead(self, offset: int) -> None:
-        deliveries = self._file.deliveries
-        while (distance := offset - deliveries.end_offset) >= 0:
-            if distance > LONGEST_READ_AHEAD or (record := self._reader.next_record(deliveries.end_offset)) is None:
-                raise ValueError(f"{self._file.name} is {distance} offsets before the job {offset}: discard it later")
-            self._set_aside(record)
+    def _running(self) -> dict[int, Change]:
+        return state_of(self._file, self._file.worker).running
 
-    def _set_state(self, offsets: Collection[int], state: int) -> None:
-        self._file.apply(merged(Change(offset, offset, state) for offset in sorted(offsets)))
+    def _read_ahead(self, jobs: set[int]) -> None:
+        """Lists the records up to the last of the `jobs`, and passes the damaged ones among them."""
+        file, last = self._file, max(jobs, default=-1)
+        while (distance := last - file.deliveries.end_offset) >= 0:
+            try:
+                is_near = distance - len(jobs) < LONGEST_READ_AHEAD
+                record = self._reader.next_record(file.deliveries.end_offset) if is_near else None
+            except CorruptRecordError as error:
+                if not (damaged := damaged_range(self._log, self._reader.damaged_offset)) or set(damaged) - jobs:
+                    name_remedies(error, file, self._log, damaged.start)
+                    raise
+                file.skip(file.deliveries.end_offset, damaged.stop)
+                continue
+            if record is not None:
+                self._set_aside(record)
+            elif file.deliveries.end_offset <= last:
+                raise ValueError(f"{file.name} is {distance} offsets before the job {last}: discard it later")
+
+    def _set_state(self, offsets: Collection[int], state: int, cause: int = 0) -> None:
+        self._file.apply(merged(Change(offset, offset, state, 0, cause) for offset in sorted(offsets)))
         self._file.errors.add(offsets if state == AVAILABLE else (), None, self._needs_error)
 
     # --- a log that has lost records ---
@@ -240,7 +293,7 @@ class Dispenser:
             return RecoveryPendingError(
                 f"{file.name} is ahead of {self._log._topic_partition}, as after a power cut. It goes on when a writer"
                 " has opened the log. After another loss, run"
-                f" {file.command('reset', f'--to {self._last_known_offset()}')}"
+                f" {file.command('reset', f'--to {file.last_known_offset()}')}"
             )
         if (first := file.deliveries.start_offset) < start_offset:
             return QueueError(
@@ -248,37 +301,39 @@ class Dispenser:
                 f" deleted. Call queue.skip_deleted() to go on without them, or run"
                 f" {file.command('discard', '--deleted')}"
             )
-        offset = self._last_known_offset()
-        if isinstance(error, LogTruncatedError):
-            offset = max(start_offset, min(offset, error.offset))
+        offset = self._known_offset(error)
         return QueueError(
             f"{file.name} has lost its place in {self._log._topic_partition}: {error}. Call"
             f" queue.reset({offset}) to go on without skipping a job, or run {file.command('reset', f'--to {offset}')}"
         )
 
-    def _last_known_offset(self) -> int:
-        """The offset after the last record that is as the queue has read it, or the start of the log."""
-        for place in reversed(self._file.earlier_places()):
-            record = stored_at(self._log, place.record_offset)
-            if record is not None and checksum_of(record) == place.record_checksum:
-                return min(place.offset, self._file.deliveries.end_offset)
-        return self._log._bounds()[0]
+    def _known_offset(self, error: OffsetOutOfRangeError) -> int:
+        """The offset up to which the log is as the queue has read it."""
+        offset = self._file.last_known_offset()
+        if isinstance(error, LogTruncatedError):
+            return max(self._log._bounds()[0], min(offset, error.offset))
+        return offset
 
     def skip_deleted(self) -> None:
-        if start_offset := self._log._bounds()[0]:
-            self._file.skip(0, start_offset)
+        """A running job has its record in memory, so its worker may finish it."""
+        offset, start_offset = 0, self._log._bounds()[0]
+        for end_offset in [*sorted(each for each in self._running() if each < start_offset), start_offset]:
+            if offset < end_offset:
+                self._file.skip(offset, end_offset)
+            offset = end_offset + 1
 
     def skip_missing(self) -> None:
-        for offsets in missing_ranges(self._file, self._log):
+        for offsets in missing_ranges(self._file, self._log, self._running()):
             self._file.skip(offsets.start, offsets.stop)
 
     def reset(self, offset: int | None) -> None:
         offset, _ = self._log._range(offset, None)
-        start_offset = self._log._bounds()[0]
-        kept = [
-            each if each.state == ARCHIVED else clipped(each, start_offset, offset)
-            for each in self._file.changes_below(offset)
-            if each.state == ARCHIVED or each.last_offset >= start_offset
-        ]
-        self._file.rewrite(kept, place_after(stored_at(self._log, offset - 1), offset), is_reset=True)
+        lost_offset = None
+        try:
+            self._reader.check_truncation(self._file.deliveries.end_offset)
+            self._file.check_log()
+        except OffsetOutOfRangeError as error:
+            lost_offset = self._known_offset(error)
+        plan = plan_reset(self._file, self._log, offset, self._running(), lost_offset, self._isolation)
+        self._file.rewrite(plan.changes, plan.place, is_reset=True)
         self._reader.forget()

@@ -18,7 +18,7 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
-from kstore.errors import OffsetOutOfRangeError, QueueError
+from kstore.errors import CorruptRecordError, OffsetOutOfRangeError, QueueError
 
 # A reader passes up to so many records that others have taken. Beyond that a new search is cheaper.
 LONGEST_SKIP = 1000
@@ -37,6 +37,8 @@ class JobReader:
         # The offset after the last record that was read, and that record's checksum. LOST during a read.
         self._offset = LOST
         self.checksum = 0
+        # The offset at which the last read has met damage.
+        self.damaged_offset = 0
 
     def entry_for(self, offset: int) -> Change:
         """The entry that names the record which was read last."""
@@ -64,14 +66,19 @@ class JobReader:
         try:
             if is_in_place or (self._skip(offset, end_offset) and not self._watch.is_due(end_offset, end_offset)):
                 return self._deliver(end_offset)
-        except OffsetOutOfRangeError:
-            pass  # The queue may have passed the deleted records, or not have reached the truncated ones.
+        except (OffsetOutOfRangeError, CorruptRecordError):
+            pass  # The queue may have passed the deleted or damaged records, or not have reached the truncated ones.
+        self.damaged_offset = end_offset
         self._progress = progress_from(self._log, self._file.place, self._settings.isolation, follows=True)
         self._file.check_log()
         self._file.check_recovery()
         assert self._progress.watch is not None
         self._watch, self._piece = self._progress.watch, iter(())
-        return self._deliver(end_offset)
+        try:
+            return self._deliver(end_offset)
+        except CorruptRecordError:
+            self.damaged_offset = self._progress.offset
+            raise
 
     def _skip(self, offset: int, end_offset: int) -> bool:
         """Passes the records that others have taken. False if a new search is needed."""

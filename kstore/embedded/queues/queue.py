@@ -2,7 +2,7 @@
 
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from time import monotonic
 from types import TracebackType
@@ -242,12 +242,22 @@ class Queue(Closable):
         self._file.sync()
 
     def discard(self, *jobs: FailedJob | DelayedJob | int) -> None:
-        """Gives up failed or delayed jobs, so that they keep no records. Raises ValueError."""
+        """Gives up failed, delayed or damaged jobs, so that they keep no records. Raises ValueError."""
         self._run(self._dispenser.discard, set(map(_offset_of, jobs)))
         self._file.sync()
 
+    def _cancel(self, offsets: Collection[int]) -> int:
+        """As `discard`, but also for waiting jobs. It leaves out running and finished ones, and counts the others."""
+        count = self._run(self._dispenser.cancel, offsets)
+        self._file.sync()
+        return count
+
+    def _hurry(self, offsets: Collection[int]) -> None:
+        self._run(self._dispenser.hurry, offsets)
+        self._file.sync()
+
     def skip_deleted(self) -> None:
-        """Gives up the unfinished and failed jobs below the start of the log."""
+        """Gives up the waiting, delayed and failed jobs below the start of the log."""
         self._log._check_intact()
         self._file.run(self._dispenser.skip_deleted)
         self._file.sync()
@@ -260,7 +270,9 @@ class Queue(Closable):
     def reset(self, offset: int | None = None) -> None:
         """Makes all records from `offset`, or from the start of the log, new jobs. Raises OffsetOutOfRangeError.
 
-        Earlier jobs that are under way or have failed stay so. Earlier records that were never delivered are skipped.
+        Running jobs stay with their workers, and earlier jobs that were delivered or have failed stay as they are.
+        Earlier records that were never delivered are skipped, but a reset that goes back keeps the delayed ones.
+        Raises ValueError if a job is running more than 100,000 offsets after `offset`.
         """
         self._log._check_intact()
         self._file.run(self._dispenser.reset, offset)

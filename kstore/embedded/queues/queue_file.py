@@ -79,7 +79,7 @@ class QueueFile(Guard, StoredQueue):
         self.store(changes)
 
     def skip(self, start_offset: int, end_offset: int) -> None:
-        """Finishes offsets that have no records."""
+        """Finishes offsets that have no readable records."""
         self.store([last_record(self.record_offset, self.record_checksum, self.known_recovery_id)])
         self.apply([Change(start_offset, end_offset - 1, ARCHIVED)])
 

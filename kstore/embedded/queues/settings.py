@@ -10,6 +10,7 @@ from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
 from kstore.times import Duration, seconds_of
 
 LARGEST_COUNT = 2**31 - 1
+MAX_UNFINISHED = 10_000
 
 
 class QueueOptions(TypedDict, total=False):
@@ -44,7 +45,7 @@ def settings_of(options: QueueOptions, *, is_compacted: bool) -> Settings:
     new_deliveries = partial(
         Deliveries,
         max_deliveries=max_deliveries,
-        max_unfinished=_count_of("max_unfinished", options.get("max_unfinished", 10_000)),
+        max_unfinished=_count_of("max_unfinished", options.get("max_unfinished", MAX_UNFINISHED)),
         delays_ms=tuple(whole_ms("retry_delay_s", delay) for delay in delays),
         lock_ms=lock_ms,
     )

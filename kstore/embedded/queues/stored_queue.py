@@ -7,6 +7,7 @@ from shlex import quote
 from typing import NamedTuple, Self
 from zlib import crc32
 
+from kstore._native.library.cursor_commit import checksum_of
 from kstore._native.queues.deliveries import ACKNOWLEDGED, Change, Deliveries, merged
 from kstore._native.queues.journal import ENTRY_SIZE, JournalCore, encode_entries, last_record
 from kstore.embedded.reading.cursor_file import Place
@@ -85,6 +86,20 @@ class StoredQueue(JournalCore):
             known = (each for each in reversed(self.earlier_places()) if readable_at(self._log, each.record_offset))
             place = next(known, place)._replace(offset=place.offset)
         check_place(self._log, place)
+
+    def last_known_offset(self) -> int:
+        """The offset after the last record that is as the queue has read it, or the start of the log."""
+        for place in reversed(self.earlier_places()):
+            record = readable_at(self._log, place.record_offset)
+            if record is not None and checksum_of(record) == place.record_checksum:
+                return min(place.offset, self.deliveries.end_offset)
+        return self._log._bounds()[0]
+
+    def is_unfinished(self, offset: int) -> bool:
+        """True also for an offset that no worker has read yet."""
+        if offset >= self.deliveries.end_offset:
+            return offset in range(*self._log._bounds())
+        return self.deliveries.status_of(offset) is not None
 
     def lost_offset(self) -> int | None:
         """The offset from which a power cut has removed records that this queue has read. Raises as a read does."""

@@ -1,0 +1,47 @@
+"""Finds the jobs whose records are damaged, so that an operator can give up exactly those."""
+
+from contextlib import suppress
+from shlex import quote
+
+from kstore.embedded.queues.stored_queue import StoredQueue
+from kstore.embedded.reading.places import stored_at
+from kstore.embedded.reading.reader import batch_from
+from kstore.embedded.reading.seams import check_seam
+from kstore.embedded.reading.source import Source
+from kstore.errors import CorruptRecordError
+
+
+def is_damaged(log: Source, offset: int) -> bool:
+    start_offset, end_offset = log._bounds()
+    try:
+        if start_offset <= offset < end_offset and stored_at(log, offset) is None:
+            check_seam(log._fetch, offset)
+    except CorruptRecordError:
+        return True
+    return False
+
+
+def damaged_range(log: Source, offset: int) -> range:
+    """The offsets from `offset` to the end of its damaged batch.
+
+    It is empty if the damage also hides the next batch. Only a repair can then tell which records are intact.
+    """
+    end_offset = offset + 1
+    with suppress(CorruptRecordError):
+        batch = batch_from(log._fetch, offset)
+        # The header may be damaged too, so two of its fields have to agree.
+        if batch is not None and batch.base_offset <= offset and batch.base_offset + batch.count == batch.next_offset:
+            end_offset = max(end_offset, batch.next_offset)
+    is_alone = is_damaged(log, offset) and is_damaged(log, end_offset - 1) and not is_damaged(log, end_offset)
+    return range(offset, end_offset if is_alone else offset)
+
+
+def name_remedies(error: CorruptRecordError, queue: StoredQueue, log: Source, offset: int) -> None:
+    """Adds the commands that help to the message of the error."""
+    repair = f"`kstore log repair {quote(log.path)}` shows how to restore or remove damaged records"
+    if not (offsets := damaged_range(log, offset)):
+        error.args = (f"{error}. The queue {queue.path} cannot read on from offset {offset}. {repair}",)
+        return
+    last = offsets[-1]
+    jobs, named = (f"jobs {offset} to {last}", f"{offset}:{last}") if last > offset else (f"job {offset}", str(offset))
+    error.args = (f"{error}. To give up only the {jobs}, run {queue.command('discard', named)}. {repair}",)

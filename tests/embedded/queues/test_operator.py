@@ -1,0 +1,88 @@
+"""Resets alongside running jobs, and damaged jobs."""
+
+from datetime import timedelta
+
+import pytest
+
+import kstore
+from kstore.embedded.queues import resetting
+from tests.embedded.logs import fill, first_segment, flip
+from tests.embedded.queues.jobs import drain
+
+HOUR = timedelta(hours=1)
+
+
+def test_reset_leaves_a_running_job_with_its_worker(writer):
+    writer.append("later", not_before=HOUR)
+    fill(writer, 3)
+    queue = writer.queue("jobs")
+    queue.take().accept()
+    with queue.take() as running:
+        writer.queue("jobs").reset()
+        assert (running.offset, drain(writer.queue("jobs"))) == (2, [1, 3])
+    assert (drain(queue), [job.offset for job in queue.delayed()]) == ([], [0])
+
+
+def test_reset_is_refused_far_before_a_running_job(writer, monkeypatch):
+    monkeypatch.setattr(resetting, "LONGEST_READ_AHEAD", 2)
+    fill(writer, 3)
+    *_, running = jobs = list(queue := writer.queue("jobs"))
+    with pytest.raises(ValueError, match=r"job 2 is running.*stop the workers"):
+        queue.reset()
+    assert (running.offset, [job.accept() for job in jobs], queue.offset) == (2, [None] * 3, 3)
+
+
+@pytest.mark.parametrize("offset", [2, 5])
+def test_reset_skips_the_jobs_that_a_discard_has_listed(writer, offset):
+    fill(writer, 4)
+    writer.append("later", not_before=HOUR)
+    queue = writer.queue("jobs")
+    queue.take().reject()
+    queue.put_back(0)
+    queue.discard(4)
+    queue.reset(offset)
+    assert drain(queue) == [0, *range(offset, 4)]
+
+
+def test_reset_after_a_truncation_skips_no_listed_job(writer):
+    fill(writer, 2)
+    for _ in range(2):
+        writer.append("later", not_before=HOUR)
+    (queue := writer.queue("jobs")).discard(3)
+    writer.truncate_to(3)
+    queue.reset(3)
+    writer._clock().advance(hours=1)
+    assert drain(queue) == [0, 1, 2]
+
+
+@pytest.mark.parametrize("skip", [kstore.Queue.skip_deleted, kstore.Queue._skip_missing, kstore.Queue.reset])
+def test_running_job_outlives_its_record(writer, skip):
+    fill(writer, 4)
+    with (queue := writer.queue("jobs")).take():
+        writer.delete_before(3)
+        skip(queue)
+    assert (drain(queue), queue.offset) == ([3], 4)
+
+
+@pytest.mark.parametrize("was_delivered", [False, True])
+def test_damaged_job_is_discarded_while_other_workers_are_behind(writer, was_delivered):
+    fill(writer, 6)
+    behind, queue = writer.queue("jobs"), writer.queue("jobs")
+    behind.take().accept()
+    if was_delivered:
+        for job in [queue.take() for _ in range(3)]:
+            job.release()
+    flip(first_segment(writer), 4 * writer.size_in_bytes // 6 - 3)
+    with pytest.raises(kstore.CorruptRecordError, match=r"only the job 3, run `kstore log discard \S+ jobs 3 --ex"):
+        drain(queue)
+    with pytest.raises(ValueError, match="offset 4"):
+        queue.discard(3, 4)
+    queue.discard(3)
+    assert (drain(behind), queue.offset) == ([4, 5], 6)
+
+
+def test_worker_says_why_retries_hold_back_new_jobs(writer, caplog):
+    fill(writer, 3)
+    for job in writer.queue("jobs", max_unfinished=2, retry_delay_s=60):
+        job.release()
+    assert "because max_unfinished jobs wait for a retry" in caplog.text
