@@ -7,9 +7,11 @@ from functools import partial
 from time import monotonic
 from types import TracebackType
 from typing import Self
+from weakref import WeakValueDictionary
 
 from kstore.embedded.aio.threads import Pool, Threads, readers
 from kstore.embedded.aio.waiting import deadline_after
+from kstore.embedded.process.closing import close_all
 from kstore.embedded.queues.counting import DelayedJob, QueueCounts
 from kstore.embedded.queues.queue import POLL_S, FailedJob, Job, JobRecord, Queue
 from kstore.times import Duration, seconds_of
@@ -19,12 +21,15 @@ CALLING_THREADS = 8
 
 
 class AsyncJob(JobRecord):
-    """A `Job` with `await` and `async with`. A cancellation within the block releases it."""
+    """A `Job` with `await` and `async with`. A cancellation within the block releases it.
 
-    __slots__ = ("_job", "_threads")
+    After `AsyncQueue.stop`, such a cancellation does not use up a delivery.
+    """
 
-    def __init__(self, job: Job, threads: Threads) -> None:
-        self._job, self._threads = job, threads
+    __slots__ = ("_job", "_queue", "_threads")
+
+    def __init__(self, job: Job, queue: "AsyncQueue") -> None:
+        self._job, self._queue, self._threads = job, queue, queue._threads
         self.record, self.delivery_count = job.record, job.delivery_count
 
     async def accept(self) -> None:
@@ -44,12 +49,17 @@ class AsyncJob(JobRecord):
         await self._threads.run(self._job.renew)
 
     async def __aenter__(self) -> Self:
+        self._queue._tasks[self._job] = asyncio.current_task()
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self._threads.run_to_end(partial(self._job.__exit__, kind, error, trace))
+        self._queue._tasks.pop(self._job, None)
+        if isinstance(error, asyncio.CancelledError) and self._queue._queue._is_stopped:
+            await self._threads.run_to_end(self._job._take_back)
+        else:
+            await self._threads.run_to_end(partial(self._job.__exit__, kind, error, trace))
 
 
 class JobIterator(AsyncIterator[AsyncJob]):
@@ -79,6 +89,10 @@ class AsyncQueue:
         self.path = queue.path
         # Takes have a thread of their own, so that idle tasks do not delay a renewal.
         self._taker, self._threads = Threads(Pool("take", 1)), Threads(Pool("queue", CALLING_THREADS))
+        # The idle tasks of each loop wait in a line. Only the first one watches the log and polls the queue.
+        self._lines: WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakValueDictionary()
+        # The task of each job that is in an `async with` block.
+        self._tasks: dict[Job, asyncio.Task[object] | None] = {}
 
     def __repr__(self) -> str:
         return f"<AsyncQueue of {self._queue!r}>"
@@ -90,15 +104,33 @@ class AsyncQueue:
     async def take(self, *, timeout_s: Duration | None = None) -> AsyncJob | None:
         """Waits for a job, like `Queue.take`. A cancelled call takes none."""
         deadline = deadline_after(seconds_of("timeout_s", timeout_s))
-        while True:
-            end_offset, job = await self._look_in_thread()
-            if job is not None:
-                return AsyncJob(job, self._threads)
-            if (left_s := deadline - monotonic()) <= 0 or self._queue._is_stopped:
-                return None
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(left_s, POLL_S)):
-                    await self._wait_for_offset(end_offset)
+        end_offset, job = await self._look_in_thread()
+        if job is None and not self._is_over(deadline):
+            job = await self._wait_in_line(end_offset, deadline)
+        return None if job is None else AsyncJob(job, self)
+
+    def _is_over(self, deadline: float) -> bool:
+        return monotonic() >= deadline or self._queue._is_stopped
+
+    async def _wait_in_line(self, end_offset: int, deadline: float) -> Job | None:
+        line = self._lines.setdefault(asyncio.get_running_loop(), asyncio.Lock())
+        is_first = not line.locked()
+        try:
+            async with asyncio.timeout(None if deadline == float("inf") else deadline - monotonic()):
+                await line.acquire()
+        except TimeoutError:
+            return (await self._look_in_thread())[1]
+        try:
+            # The task before this one may have left more jobs, or have seen a `stop` or an error.
+            end_offset, job = (end_offset, None) if is_first else await self._look_in_thread()
+            while job is None and not self._is_over(deadline):
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(deadline - monotonic(), POLL_S)):
+                        await self._wait_for_offset(end_offset)
+                end_offset, job = await self._look_in_thread()
+            return job
+        finally:
+            line.release()
 
     async def _look_in_thread(self) -> tuple[int, Job | None]:
         return await self._taker.run_to_end(self._look, lambda found: found[1]._take_back() if found[1] else None)
@@ -134,7 +166,7 @@ class AsyncQueue:
         await self._threads.run(self._queue.put_back, *jobs)
 
     async def discard(self, *jobs: FailedJob | DelayedJob | int) -> None:
-        """Gives up failed or delayed jobs."""
+        """Gives up failed, delayed or damaged jobs."""
         await self._threads.run(self._queue.discard, *jobs)
 
     async def skip_deleted(self) -> None:
@@ -151,7 +183,10 @@ class AsyncQueue:
 
     async def close(self) -> None:
         """The jobs that have not ended return to the queue."""
-        await self._threads.close_after(self._queue.close)
+        tasks = self._tasks.copy() if self._queue._is_stopped else {}
+        # A program may cancel its workers and close the queue without waiting for them.
+        cancelled = [job._take_back for job, task in tasks.items() if task is not None and task.cancelling()]
+        await self._threads.close_after(partial(close_all, [*cancelled, self._queue.close]))
 
     async def __aenter__(self) -> Self:
         await self._threads.run_to_end(self._queue._open)

@@ -57,9 +57,10 @@ async def wait_in_files(log: LogInFiles, has_news: Callable[[], Awaitable[bool]]
     deadline, pauses = deadline_after(timeout_s), pauses_s()
     while True:
         signal = Signal()
-        with changes.waking(log.path, signal.wake):
+        with changes.waking(log.path, signal.wake) as is_watched:
             if await has_news():
+                log._news_s = monotonic()
                 return True
             if (left_s := deadline - monotonic()) <= 0:
                 return False
-            await signal.wait(min(left_s, next(pauses)))
+            await signal.wait(min(left_s, log._pause_s(pauses, is_watched)))

@@ -38,19 +38,20 @@ class DirectoryChanges:
         self._waiting: dict[int, set[Wake]] = {}
 
     @contextmanager
-    def waking(self, directory: str, wake: Wake) -> Iterator[None]:
-        """Within this context, calls `wake` in another thread at the next change, if inotify works."""
+    def waking(self, directory: str, wake: Wake) -> Iterator[bool]:
+        """Within this context, calls `wake` in another thread at the next change. False if inotify fails."""
         waiting: set[Wake] = set()
+        is_watched = True
         with self._lock:
             try:
                 if self._descriptor < 0:
                     uninterrupted(self._start)
                 waiting = self._waiting.setdefault(watch_once(self._descriptor, directory), waiting)
             except (OSError, RuntimeError):
-                pass
+                is_watched = False
             waiting.add(wake)
         try:
-            yield
+            yield is_watched
         finally:
             waiting.discard(wake)
 

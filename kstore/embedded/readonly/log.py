@@ -25,7 +25,7 @@ from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
-from kstore.embedded.readonly.changes import changes, pauses_s
+from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
@@ -79,6 +79,8 @@ class LogInFiles(QueueSource, Closable):
         # The result of `_read_version`, which holds while these files are unchanged.
         self._known_version: tuple[FileTimes, object] = (FileTimes(is_settled), None)
         self._waiting: set[Wakeup] = set()
+        # The time at which a wait has last found new records.
+        self._news_s = time.monotonic()
         self._listing = CachedFile(self._path, partial(_list_segments, self._path))
         self._start_offsets = _checkpoint(os.path.join(root, LOG_START_OFFSET_CHECKPOINT))
         self._clean_offsets = _checkpoint(os.path.join(root, CLEANER_OFFSET_CHECKPOINT))
@@ -285,14 +287,19 @@ class LogInFiles(QueueSource, Closable):
         try:
             while True:
                 woken.is_set = False
-                with changes.waking(self._path, woken.set):
+                with changes.waking(self._path, woken.set) as is_watched:
                     if self._has_news(offset, find_committed, watch):
+                        self._news_s = time.monotonic()
                         return True
                     if (left_s := deadline - time.monotonic()) <= 0:
                         return False
-                    woken.wait(min(left_s, next(pauses)))
+                    woken.wait(min(left_s, self._pause_s(pauses, is_watched)))
         finally:
             self._waiting.discard(woken)
+
+    def _pause_s(self, pauses: Iterator[float], is_watched: bool) -> float:
+        """An idle worker begins a new wait ten times a second. With inotify, it need not repeat the short pauses."""
+        return max(next(pauses), min(time.monotonic() - self._news_s, LONGEST_PAUSE_S) if is_watched else 0)
 
 
 class ReadonlyLog(LogInFiles):
