@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from kstore import Log, QueueError
+from kstore import CorruptRecordError, CursorError, Log, QueueError
 from tests.cli.run import Kstore
-from tests.embedded.logs import fill, flip, open_log
+from tests.embedded.logs import fill, first_segment, flip, offsets, open_log
 from tests.embedded.queues.jobs import drain
 from tests.embedded.reading.test_isolation import Transactions
 
@@ -40,7 +40,7 @@ def test_queues_are_counted_and_backed_up(tmp_path, capfd):
 def run_named_command(kstore, text):
     """Runs the first command of a message: without --execute, which changes nothing, and as it stands."""
     _, *arguments = shlex.split(re.search("`(kstore log .*? --execute)`", text)[1])
-    files = {path: path.read_bytes() for path in Path(arguments[2]).parent.rglob("*.queue")}
+    files = {path: path.read_bytes() for path in Path(arguments[2]).parent.rglob("*.[qc]u*")}
     planned = kstore(*arguments[:-1])
     assert (planned.status, planned.out.splitlines()[-1]) == (0, "nothing was changed; --execute does this")
     assert files == {path: path.read_bytes() for path in files}
@@ -113,6 +113,8 @@ def test_command_in_each_error_lets_the_queue_go_on(tmp_path, capfd, harm, first
         ("discard mailer 5", "no failed job at offset 5"),
         ("discard mailer", "name the jobs"),
         ("discard mailer 1 --failed", "name the jobs"),
+        ("discard mailer --deleted --failed", "name the jobs"),
+        ("seek mailer --to 0", "no cursor 'mailer'; it has none"),
         ("reset mailer --to 9", "offset 9 is not in"),
     ],
 )
@@ -140,3 +142,54 @@ def test_discard_makes_no_job_of_an_aborted_record(tmp_path, capfd):
         offset = log.append("later", not_before=4_000_000_000_000)
         ran = Kstore(capfd)("log", "discard", tmp_path, "mailer", str(offset), "--execute")
         assert ("the transaction at offset 0" in ran.err, drain(queue)) == (True, [])
+
+
+def test_waiting_jobs_are_shown_and_cancelled(tmp_path, capfd):
+    kstore = Kstore(capfd)
+    with Log.open(tmp_path, shared=True) as log, log.queue("mailer") as queue:
+        log.extend(["running", "retry", "\x1b[2J" + "long" * 50, b"\xff", "kept"])
+        with queue.take():
+            queue.take().release(delay_s=3600)
+            shown = kstore("log", "queues", tmp_path, "--waiting").out
+            assert ("\x1b" in shown, "longlong" in shown, "\\xff" in shown) == (False, True, True)
+            assert "is running" in kstore("log", "discard", tmp_path, "mailer", "0", "--execute").err
+            assert "end the delay of 1 job" in run_named_command(kstore, kstore("log", "queues", tmp_path).out)
+            assert "2 jobs at offsets 2, 3" in kstore("log", "discard", tmp_path, "mailer", "2:3", "--execute").out
+        assert [(job.value, job.delivery_count) for job in list(queue)] == [(b"retry", 2), (b"kept", 1)]
+
+
+@pytest.mark.parametrize(("size", "named"), [(1, "1 job at offset 2"), (3, "3 jobs at offsets 2, 3, 4")])
+def test_command_in_the_error_gives_up_only_the_damaged_batch(tmp_path, capfd, size, named):
+    with open_log(tmp_path) as log, log.queue("mailer") as queue:
+        fill(log, 2)
+        log.extend(["damaged"] * size)
+        flip(first_segment(log), log.size_in_bytes - 3)
+        fill(log, 2)
+        with pytest.raises(CorruptRecordError) as caught:
+            drain(queue)
+        assert named in run_named_command(Kstore(capfd), str(caught.value))
+        assert drain(queue) == [2 + size, 3 + size]
+        assert Kstore(capfd)("log", "reset", tmp_path, "mailer", "--to", 2 + size, "--execute").status == 0
+        assert drain(queue) == [2 + size, 3 + size]
+
+
+def test_cursors_are_listed_and_moved(tmp_path, capfd):
+    kstore = Kstore(capfd)
+    with open_log(tmp_path / "my log") as log:
+        fill(log, 5)
+        (cursor := log.cursor("uplink")).reset(4)
+        log.cursor(path=tmp_path / "elsewhere")
+        rows = kstore("log", "cursors", log.path, "--file", tmp_path / "elsewhere", "--json").rows
+        assert [(row["cursor"], row["offset"], row["lag"]) for row in rows] == [("uplink", 4, 1), ("elsewhere", 0, 5)]
+        log.truncate_to(2)
+        fill(log, 3, "new")
+        with pytest.raises(CursorError) as caught:
+            cursor.read()
+        listed = kstore("log", "cursors", log.path)
+        assert (listed.status, str(caught.value) in listed.err) == (1, True)
+        assert "from offset 4 to 2" in run_named_command(kstore, listed.err)
+        assert offsets(cursor) == [2, 3, 4]
+        flip(Path(cursor.path), 30)
+        assert "replace the damaged file" in kstore("log", "seek", log.path, "uplink", "--to", "end", "--execute").out
+        assert "offset 9 is not in" in kstore("log", "seek", log.path, "uplink", "--to", "9", "--execute").err
+        assert cursor.offset == 5

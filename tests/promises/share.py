@@ -146,3 +146,28 @@ def test_old_release_opens_a_killed_log_with_zeros(tmp_path, old, kind):
     with member(old, killed, kind, APPEND) as process:
         assert appends_and_reads(process, 1)
     assert kstore.Log.open(killed, readonly=True).end_offset == 301
+
+
+# --- cursors ---
+
+# Reads and commits as many records as each line of its input says, and prints their offsets.
+FORWARD = """
+import sys, kstore
+assert kstore.__file__.startswith(sys.argv[1]), kstore.__file__
+with kstore.Log.open(sys.argv[2], shared=True) as log:
+    cursor = log.cursor("uplink")
+    print("joined", flush=True)
+    for line in sys.stdin:
+        found = [(record.offset, cursor.commit())[0] for record in cursor.read(limit=int(line))]
+        print(*found, log.delete_finished("uplink"), flush=True)
+"""
+
+
+def test_releases_take_turns_at_one_cursor(tmp_path, checkouts):
+    with open_log(tmp_path, shared=True) as log:
+        log.extend(["reading"] * 8)
+    with ExitStack() as stack:
+        members = [stack.enter_context(member(each, tmp_path, program=FORWARD)) for each in checkouts]
+        for turn, process in enumerate(2 * members):
+            print(2, file=process.stdin, flush=True)
+            assert process.stdout.readline().split() == [str(2 * turn + each) for each in range(3)]

@@ -2,11 +2,14 @@
 
 import argparse
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
-from kstore.cli.terminal.errors import FAILED, UsageError
+from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.places import parse_offset
 from kstore.cli.values.options import add_decoding
+from kstore.errors import KstoreError
 from kstore.model import LONG_MAX
 
 KINDS = ("log", "index", "timeindex", "txnindex", "snapshot", "checkpoint", "epochs", "offsets", "properties")
@@ -48,16 +51,19 @@ QUEUES_EXAMPLES = """
 kstore log queues jobs                          the queues in a directory
 kstore log queues jobs --failed                 their failed jobs, with the errors
 kstore log queues jobs --delayed                the jobs that wait for their time or for a retry
+kstore log queues jobs --waiting                the jobs that a worker could take now
 kstore log queues jobs --file mailer.queue      a queue that was opened with path=
 """
 
 RETRY_EXAMPLES = """
 kstore log retry jobs mailer 17 42              says what it would do
 kstore log retry jobs mailer --failed --execute
+kstore log retry jobs mailer --delayed --execute    runs the jobs that wait for a retry now
 """
 
 DISCARD_EXAMPLES = """
-kstore log discard jobs mailer 17 --execute            a failed or a delayed job
+kstore log discard jobs mailer 17 --execute            a waiting, delayed, failed or damaged job
+kstore log discard jobs mailer 100:199 --execute       all such jobs from offset 100 to 199
 kstore log discard jobs mailer --failed --execute      lets delete_finished free their records
 kstore log discard jobs ./mailer.queue --deleted       a queue that was opened with path=
 """
@@ -65,6 +71,17 @@ kstore log discard jobs ./mailer.queue --deleted       a queue that was opened w
 RESET_EXAMPLES = """
 kstore log reset jobs mailer --to 1042
 kstore log reset jobs mailer --to start --execute      runs all jobs of the log again
+kstore log reset jobs mailer --to end --execute        skips the backlog
+"""
+
+CURSORS_EXAMPLES = """
+kstore log cursors readings                         the cursors in a directory
+kstore log cursors readings --file uplink.cursor    also one that was opened with path=
+"""
+
+SEEK_EXAMPLES = """
+kstore log seek readings uplink --to 1042               says what it would do
+kstore log seek readings uplink --to start --execute    reads all records again
 """
 
 
@@ -112,6 +129,7 @@ def add_commands(commands: Commands) -> None:
     add_export(group)
     add_backup(group)
     add_queues(group)
+    add_cursors(group)
 
 
 def add_repair(group: Commands) -> None:
@@ -190,29 +208,67 @@ def add_queues(group: Commands) -> None:
     views = queues.add_mutually_exclusive_group()
     views.add_argument("--failed", action="store_true", help="list the failed jobs instead")
     views.add_argument("--delayed", action="store_true", help="list the delayed jobs instead")
+    views.add_argument("--waiting", action="store_true", help="list the waiting jobs instead")
     add_json(queues)
-    retry = add_queue_change(group, "retry", "run failed jobs of a queue again", RETRY_EXAMPLES)
-    discard = add_queue_change(group, "discard", "give up failed or delayed jobs of a queue", DISCARD_EXAMPLES)
+    retry = add_queue_change(group, "retry", "run failed jobs of a queue again, or delayed retries now", RETRY_EXAMPLES)
+    discard = add_queue_change(group, "discard", "give up jobs of a queue that are not running", DISCARD_EXAMPLES)
     for parser in (retry, discard):
-        parser.add_argument("offsets", nargs="*", metavar="OFFSET", type=integer(0), help="the jobs")
+        parser.add_argument("offsets", nargs="*", metavar="OFFSET", type=job_range, help="a job, or jobs as FIRST:LAST")
         parser.add_argument("--failed", action="store_true", help="all failed jobs")
+    retry.add_argument("--delayed", action="store_true", help="all jobs that wait for a retry")
+    discard.add_argument("--delayed", action="store_true", help="all jobs that wait for their time or for a retry")
+    discard.add_argument("--waiting", action="store_true", help="all jobs that a worker could take now")
     discard.add_argument("--deleted", action="store_true", help="all jobs whose records are gone")
     reset = add_queue_change(group, "reset", "make the records from an offset on new jobs", RESET_EXAMPLES)
-    reset.add_argument("--to", required=True, metavar="OFFSET", type=offset_or_start, help="an offset, or start")
+    reset.add_argument("--to", required=True, metavar="OFFSET", type=target, help="an offset, start or end")
+
+
+def add_cursors(group: Commands) -> None:
+    cursors = add_command(
+        group,
+        "cursors",
+        run_cursors,
+        summary="list the library's cursors",
+        description="Shows the offset of each cursor, and its lag behind the end of the log. Changes nothing.",
+        examples=CURSORS_EXAMPLES,
+    )
+    seek = add_command(
+        group,
+        "seek",
+        run_seek,
+        summary="move a cursor to an offset",
+        description="Says what it will do, and does that with --execute. Stop the reader of the cursor first.",
+        examples=SEEK_EXAMPLES,
+    )
+    for parser in (cursors, seek):
+        parser.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
+    cursors.add_argument("--file", action="append", default=[], help="a cursor's file elsewhere; may be repeated")
+    add_json(cursors)
+    seek.add_argument("cursor", metavar="CURSOR", help="the name of a cursor, or its file with a slash")
+    seek.add_argument("--to", required=True, metavar="OFFSET", type=target, help="an offset, start or end")
+    seek.add_argument("--execute", action="store_true", help="make the change")
 
 
 def add_queue_change(group: Commands, verb: str, summary: str, examples: str) -> argparse.ArgumentParser:
     description = "Says what it will do, and does that with --execute. Writers and workers may go on."
     parser = add_command(group, verb, run_queue_change, summary=summary, description=description, examples=examples)
-    parser.set_defaults(change=verb, deleted=False)
+    parser.set_defaults(change=verb)
     parser.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
     parser.add_argument("queue", metavar="QUEUE", help="the name of a queue, or its file with a slash")
     parser.add_argument("--execute", action="store_true", help="make the change")
     return parser
 
 
-def offset_or_start(text: str) -> int | None:
-    return None if text == "start" else integer(0)(text)
+def target(text: str) -> int | str:
+    return text if text in ("start", "end") else integer(0)(text)
+
+
+def job_range(text: str) -> range:
+    first, colon, last = text.partition(":")
+    offsets = range(integer(0)(first), integer(0)(last if colon else first) + 1)
+    if not offsets:
+        raise argparse.ArgumentTypeError(f"the range '{text}' ends before it begins")
+    return offsets
 
 
 def offset_range(text: str) -> tuple[int, int]:
@@ -290,34 +346,55 @@ def run_backup(options: argparse.Namespace) -> int:
     return 0
 
 
-def run_queues(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.queues import View, show_queues
-
-    view = View.FAILED if options.failed else View.DELAYED if options.delayed else View.COUNTS
+@contextmanager
+def reporting(path: str) -> Iterator[None]:
+    """Turns the errors of the library into one line."""
     try:
-        is_sound = show_queues(options.path, options.file, view, as_json=options.json)
+        yield
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
-    return 0 if is_sound else FAILED
+        raise UsageError(f"{error.filename or path}: {error.strerror or error}") from error
+    except (KstoreError, ValueError) as error:
+        raise CommandError(str(error)) from None
+
+
+def run_queues(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.queues import View, show_queues
+
+    view = next((each for each in View if getattr(options, each.name.lower(), False)), View.COUNTS)
+    with reporting(options.path):
+        return 0 if show_queues(options.path, options.file, view, as_json=options.json) else FAILED
 
 
 def run_queue_change(options: argparse.Namespace) -> int:
     from kstore.cli.logs.queue_changes import QueueChange
 
-    if options.change != "reset" and bool(options.offsets) + options.failed + options.deleted != 1:
-        raise UsageError(f"name the jobs by offsets, or with --failed{' or --deleted' * (options.change == 'discard')}")
-    try:
+    known = [kind for kind in ("failed", "delayed", "waiting", "deleted") if kind in options]
+    kinds = [kind for kind in known if getattr(options, kind)]
+    if known and (bool(options.offsets) == bool(kinds) or ("deleted" in kinds and kinds[1:])):
+        raise UsageError(f"name the jobs either by offsets, or with {' or '.join(f'--{kind}' for kind in known)}")
+    with reporting(options.path):
         change = QueueChange(options.path, options.queue, executes=options.execute)
         if options.change == "reset":
             change.reset(options.to)
-        elif options.deleted:
+        elif "deleted" in kinds:
             change.discard_deleted()
         else:
-            (change.retry if options.change == "retry" else change.discard)(sorted(set(options.offsets)) or None)
-    except BrokenPipeError:
-        raise
-    except OSError as error:
-        raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
+            (change.retry if options.change == "retry" else change.discard)(options.offsets, change.select(kinds))
+    return 0
+
+
+def run_cursors(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.cursors import show_cursors
+
+    with reporting(options.path):
+        return 0 if show_cursors(options.path, options.file, as_json=options.json) else FAILED
+
+
+def run_seek(options: argparse.Namespace) -> int:
+    from kstore.cli.logs.cursors import seek
+
+    with reporting(options.path):
+        seek(options.path, options.cursor, options.to, executes=options.execute)
     return 0

@@ -4,21 +4,26 @@ A change takes the lock of the queue like a worker, and only reads the log. So t
 """
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.storage.new_files import check_link
-from kstore.cli.logs.queues import find_queues, name_of
+from kstore._native.system_clock import SystemClock
+from kstore.cli.logs.queues import find_queues, look_at, name_of
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line
-from kstore.embedded.queues.counting import is_delayed, missing_ranges
+from kstore.embedded.queues.counting import Counter, awaits_retry, missing_ranges
+from kstore.embedded.queues.damaged_jobs import is_damaged
 from kstore.embedded.queues.queue import Queue
+from kstore.embedded.queues.resetting import plan_reset
 from kstore.embedded.queues.stored_queue import DamagedHeaderError, StoredQueue, read_queue
-from kstore.embedded.reading.cursor_file import Place, place_after
-from kstore.embedded.reading.places import stored_at
+from kstore.embedded.reading.cursor_file import Place
+from kstore.embedded.reading.isolation import READ_UNCOMMITTED
+from kstore.embedded.reading.places import place_at, stored_at
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.errors import KstoreError, OffsetOutOfRangeError
+from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
 
 # The number of offsets that a plan names.
 NAMED = 10
@@ -30,7 +35,7 @@ class Plan(NamedTuple):
 
 
 class QueueChange:
-    """Its methods raise CommandError, OSError."""
+    """Its methods raise CommandError, KstoreError, ValueError, OSError."""
 
     def __init__(self, path: str, name: str, *, executes: bool) -> None:
         """`name` is that of a queue in the directory, or a file with a slash."""
@@ -42,84 +47,152 @@ class QueueChange:
             raise UsageError(f"{path} has {len(found)} queues named {name!r}: name the directory of one partition")
         if not found:
             known = ", ".join(sorted(set(map(name_of, queues)))) or "none"
-            raise UsageError(f"{path} has no queue {name!r}; it has {known}. Write a file as ./{name}")
+            advice = f"Write a file as ./{name}, and move a cursor with `kstore log seek`"
+            raise UsageError(f"{path} has no queue {name!r}; it has {known}. {advice}")
         self._file, self._executes = found[0], executes
         self._log: ReadonlyLog = queues[self._file]
 
-    def retry(self, offsets: Sequence[int] | None) -> None:
-        """None stands for all failed jobs whose records exist."""
+    def select(self, kinds: Collection[str]) -> list[int]:
+        """The offsets of the jobs that are "failed", "delayed" or "waiting"."""
+        queue, counter, now_ms = self._read(), Counter(self._log, READ_UNCOMMITTED), SystemClock().now_ms()
+        state, jobs = look_at(queue), set(queue.failed if "failed" in kinds else ())
+        if "delayed" in kinds:
+            jobs.update(job.offset for job in counter.delayed(state, now_ms))
+        if "waiting" in kinds:
+            jobs.update(counter.waiting(state, now_ms))
+        return sorted(jobs)
+
+    def retry(self, named: Sequence[range], selected: Sequence[int]) -> None:
         queue = self._read()
-        for offset in offsets or ():
-            if offset not in queue.failed:
-                raise CommandError(f"{self._file} has no failed job at offset {offset}")
+
+        def objection(offset: int) -> str | None:
+            if offset not in queue.failed and not awaits_retry(queue, offset):
+                return f"{self._file} has no failed job at offset {offset}, and none that waits for a retry"
             if stored_at(self._log, offset) is None:
-                raise CommandError(f"the record of the failed job at offset {offset} was deleted: discard the job")
-        jobs = offsets or [offset for offset in sorted(queue.failed) if stored_at(self._log, offset) is not None]
-        self._carry_out(Plan(f"give all deliveries again to {_jobs_text(jobs)}", lambda opened: opened.put_back(*jobs)))
+                return f"the record of the job at offset {offset} was deleted: discard the job"
+            return None
 
-    def discard(self, offsets: Sequence[int] | None) -> None:
-        """None stands for all failed jobs."""
+        jobs = self._choose(queue, named, selected, objection)
+        failed, delayed = [at for at in jobs if at in queue.failed], [at for at in jobs if at not in queue.failed]
+        texts = [f"give all deliveries again to {_jobs_text(failed)}"] if failed or not delayed else []
+        texts += [f"end the delay of {_jobs_text(delayed)}"] if delayed else []
+
+        def change(opened: Queue) -> None:
+            opened.put_back(*failed)
+            opened._hurry(delayed)
+
+        self._carry_out(Plan(", and ".join(texts), change))
+
+    def discard(self, named: Sequence[range], selected: Sequence[int]) -> None:
         queue = self._read()
-        for offset in offsets or ():
-            if offset not in queue.failed and not is_delayed(queue, self._log, offset):
-                raise CommandError(f"{self._file} has no failed job at offset {offset}, and no delayed one")
-        jobs = offsets or sorted(queue.failed)
-        self._refuse_transactions(queue.deliveries.end_offset, max(jobs, default=-1))
-        self._carry_out(Plan(f"give up {_jobs_text(jobs)}", lambda opened: opened.discard(*jobs)))
+        running = look_at(queue).running
 
-    def _refuse_transactions(self, offset: int, last_offset: int) -> None:
-        """The records up to an unread job become jobs, and the isolation of the workers is not known here."""
-        while offset <= last_offset and (batch := batch_from(self._log._fetch, offset)) is not None:
-            if batch.is_transactional:
-                raise CommandError(
-                    f"no worker has read the transaction at offset {batch.base_offset} yet: discard the job"
-                    f" {last_offset} afterwards, or with queue.discard({last_offset})"
-                )
-            offset = batch.next_offset
+        def objection(offset: int) -> str | None:
+            if offset in running:
+                return f"the job at offset {offset} of {self._file} is running: stop its worker, or wait for its end"
+            if offset in queue.failed or (queue.is_unfinished(offset) and self._is_job(queue, offset)):
+                return None
+            return f"{self._file} has no failed job at offset {offset}, and no waiting or delayed one"
+
+        def cancel(opened: Queue) -> None:
+            if missed := len(jobs) - opened._cancel(jobs):
+                raise CommandError(f"workers have taken {count_text(missed, 'job')} meanwhile; the others are given up")
+
+        jobs = self._choose(queue, named, selected, objection)
+        last = max(jobs, default=-1)
+        if (offset := self._find_transaction(queue.deliveries.end_offset, last)) is not None:
+            raise CommandError(
+                f"no worker has read the transaction at offset {offset} yet: discard the job {last} afterwards, or a"
+                f" delayed one with queue.discard({last})"
+            )
+        self._carry_out(Plan(f"give up {_jobs_text(jobs)}", cancel))
+
+    def _is_job(self, queue: StoredQueue, offset: int) -> bool:
+        is_listed = offset < queue.deliveries.end_offset
+        return is_listed or is_damaged(self._log, offset) or self._log._record_at(offset) is not None
+
+    def _choose(
+        self,
+        queue: StoredQueue,
+        named: Sequence[range],
+        selected: Sequence[int],
+        objection: Callable[[int], str | None],
+    ) -> list[int]:
+        """An objection to a single offset is an error. Ranges and selections leave such offsets out."""
+        jobs, end_offset = set(selected), max(self._log._bounds()[1], queue.deliveries.end_offset)
+        for offsets in named:
+            if offsets.stop - offsets.start == 1 and (text := objection(offsets.start)):
+                raise CommandError(text)
+            jobs.update(range(max(offsets.start, queue.needed_offset), min(offsets.stop, end_offset)))
+        return [offset for offset in sorted(jobs) if objection(offset) is None]
+
+    def _find_transaction(self, offset: int, last_offset: int) -> int | None:
+        """The records up to an unread job are listed as jobs, and the isolation of the workers is not known here."""
+        with suppress(CorruptRecordError, OffsetOutOfRangeError):  # The change itself reports these.
+            while offset <= last_offset and (batch := batch_from(self._log._fetch, offset)) is not None:
+                if not batch.is_crc_valid():
+                    offset += 1
+                elif batch.is_transactional:
+                    return batch.base_offset
+                else:
+                    offset = batch.next_offset
+        return None
 
     def discard_deleted(self) -> None:
-        ranges = missing_ranges(self._read(), self._log)
+        queue = self._read()
+        ranges = missing_ranges(queue, self._log, look_at(queue).running)
         text = f"give up {_jobs_text([each.start for each in ranges], sum(map(len, ranges)))}, whose records are gone"
         self._carry_out(Plan(text, lambda opened: opened._skip_missing()))
 
-    def reset(self, offset: int | None) -> None:
-        """None stands for the start of the log."""
-        try:
-            offset, end_offset = self._log._range(offset, None)
-        except OffsetOutOfRangeError as error:
-            raise CommandError(str(error)) from None
+    def reset(self, target: int | str) -> None:
+        offset, end_offset = range_from(self._log, target)
         text = f"make all records from offset {offset} on new jobs: {end_offset - offset} now"
         try:
-            queue = read_queue(self._file, self._log, may_be_cut=True).without_lost_records()
+            queue = self._read()
         except DamagedHeaderError:
-            place = place_after(stored_at(self._log, offset - 1), offset)
-            self._carry_out(Plan(f"replace the damaged file, and {text}", Queue._open), place)
+            self._carry_out(Plan(f"replace the damaged file, and {text}", Queue._open), place_at(self._log, offset))
             return
-        except KstoreError as error:
-            raise CommandError(str(error)) from None
+        lost_offset = None
+        try:
+            queue.check_log()
+        except OffsetOutOfRangeError:
+            lost_offset = queue.last_known_offset()
+        plan = plan_reset(queue, self._log, offset, look_at(queue).running, lost_offset, READ_UNCOMMITTED)
+        if plan.running and (found := self._find_transaction(offset, plan.running[-1])) is not None:
+            raise CommandError(f"a job is running after the transaction at offset {found}: stop the workers first")
         if offset < (read_offset := queue.deliveries.end_offset):
             text += f". The queue has read up to offset {read_offset}, so finished jobs may run again"
-        elif offset > read_offset:
-            text += f". It skips {count_text(offset - read_offset, 'job')} that no worker has taken"
+        if plan.running:
+            text += f". Workers keep what they are running: {_jobs_text(plan.running)}"
+        if plan.skipped:
+            text += f". It skips {count_text(plan.skipped, 'job')} that no worker has taken"
+        if plan.kept:
+            text += f". It keeps {count_text(plan.kept, 'earlier unfinished job')}, which `kstore log discard` gives up"
         self._carry_out(Plan(text, lambda opened: opened.reset(offset)))
 
     def _read(self) -> StoredQueue:
-        try:
-            return read_queue(self._file, self._log, may_be_cut=True).without_lost_records()
-        except KstoreError as error:
-            raise CommandError(str(error)) from None
+        return read_queue(self._file, self._log, may_be_cut=True).without_lost_records()
 
     def _carry_out(self, plan: Plan, place_if_damaged: Place | None = None) -> None:
-        print(one_line(f"{self._file}: {plan.text}"), flush=True)
-        if not self._executes:
-            print("nothing was changed; --execute does this")
-            return
-        try:
+        def change() -> None:
             with self._log._new_queue(None, self._file, {}) as queue:
                 queue._file.place_if_damaged = place_if_damaged
                 plan.change(queue)
-        except (KstoreError, ValueError) as error:  # A worker may have come in between.
-            raise CommandError(str(error)) from None
+
+        carry_out(f"{self._file}: {plan.text}", change if self._executes else None)
+
+
+def range_from(log: ReadonlyLog, target: int | str) -> tuple[int, int]:
+    """The offset for a number, "start" or "end", and the end of the log. Raises OffsetOutOfRangeError."""
+    return log._range(target if isinstance(target, int) else None if target == "start" else log.end_offset, None)
+
+
+def carry_out(text: str, change: Callable[[], object] | None) -> None:
+    print(one_line(text), flush=True)
+    if change is None:
+        print("nothing was changed; --execute does this")
+    else:
+        change()
         print("done")
 
 

@@ -5,14 +5,14 @@ from collections.abc import Iterator
 from enum import Enum, auto
 from functools import partial
 
-from kstore._native.queues.deliveries import Change
+from kstore._native.queues.deliveries import AVAILABLE, Change
 from kstore._native.queues.workers import Worker
 from kstore._native.system_clock import SystemClock
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.output import Column, Row, one_line, print_table, size_text, timestamp_text, warn
+from kstore.cli.terminal.output import Column, Row, count_text, one_line, print_table, size_text, timestamp_text, warn
 from kstore.cli.terminal.progress import duration_text
 from kstore.embedded.paths.directories import has_segments
-from kstore.embedded.queues.counting import Counter, State, state_of
+from kstore.embedded.queues.counting import Counter, State, offsets_of, state_of
 from kstore.embedded.queues.error_file import ErrorFile
 from kstore.embedded.queues.finished import (
     CURSOR_MAGIC,
@@ -23,8 +23,10 @@ from kstore.embedded.queues.finished import (
     kept_bytes,
     reader_files,
 )
+from kstore.embedded.queues.settings import MAX_UNFINISHED
 from kstore.embedded.queues.stored_queue import MAGIC, StoredQueue, read_queue
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED
+from kstore.embedded.reading.places import readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
 from kstore.errors import KstoreError
 
@@ -33,18 +35,23 @@ class View(Enum):
     COUNTS = auto()
     FAILED = auto()
     DELAYED = auto()
+    WAITING = auto()
 
 
 NAMES = [Column("LOG", "log"), Column("QUEUE", "queue")]
 JOB = [Column(name.upper(), name, right=True) for name in ("offset", "deliveries")]
 KEPT, ERROR = Column("KEEPS", "kept_bytes", right=True, text=size_text), Column("ERROR", "error")
+VALUE = Column("VALUE", "short_value")
+# The table shows so many characters of a job.
+VALUE_WIDTH = 60
 COLUMNS = {
     View.COUNTS: [
         *(Column(name.upper(), name, right=True) for name in ("waiting", "running", "delayed", "failed")),
         Column("OLDEST", "oldest_age_s", right=True, text=duration_text),
     ],
-    View.FAILED: [*JOB, KEPT, ERROR],
-    View.DELAYED: [*JOB, Column("DUE", "not_before_ms", text=timestamp_text), ERROR],
+    View.FAILED: [*JOB, KEPT, VALUE, ERROR],
+    View.DELAYED: [*JOB, Column("DUE", "not_before_ms", text=timestamp_text), VALUE, ERROR],
+    View.WAITING: [*JOB, VALUE],
 }
 
 
@@ -56,10 +63,12 @@ def show_queues(path: str, files: list[str], view: View, *, as_json: bool) -> bo
         names = {"log": os.path.basename(log.path), "queue": name_of(file)}
         try:
             queue = read_queue(file, log).without_lost_records()
-            rows += [{**names, **row} for row in ROWS[view](queue, log)]
+            rows += [{**names, **row, **_content(log, row, as_json)} for row in ROWS[view](queue, log)]
             need = Need(file, queue.deliveries.start_offset, sorted(queue.failed))
-            if view is not View.DELAYED and (size := _kept_bytes(queue, log)):
+            if view in (View.COUNTS, View.FAILED) and (size := _kept_bytes(queue, log)):
                 notes.append(describe_failed_jobs(log, need, size))
+            if view is View.COUNTS and rows[-1]["waiting"]:
+                notes += _describe_retries(queue)
         except KstoreError as error:
             warn(str(error))
             is_sound = False
@@ -73,16 +82,22 @@ def name_of(file: str) -> str:
     return os.path.basename(file).removesuffix(".queue")
 
 
-def find_queues(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
-    """The logs by the files of their queues: the ones in the directory, and `files`."""
+def find_logs(path: str) -> dict[str, ReadonlyLog]:
+    """The logs in a log directory, or the one in a partition's directory, by their names."""
     path = os.path.realpath(path)
     found = [open_readonly(path)] if has_segments(path) else map(partial(ReadonlyLog, path), partitions_in(path))
     if not (logs := {os.path.basename(log.path): log for log in found}):
         raise UsageError(f"{path} has no log")
+    return logs
+
+
+def find_queues(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
+    """The logs by the files of their queues: the ones in the directory, and `files`."""
+    logs = find_logs(path)
     queues = {file: log for log in logs.values() for file in reader_files(log) if _is_queue(file)}
     for file in files:
         if first_words(file)[0] == CURSOR_MAGIC:
-            raise UsageError(f"{file} is a cursor, not a queue. A program moves it with cursor.reset(offset)")
+            raise UsageError(f"{file} is a cursor, not a queue. `kstore log seek` moves it")
         name = os.fsdecode(first_words(file)[-1])
         if name not in logs and len(logs) == 1 and file.endswith(".queue"):
             [name] = logs  # Its first line may be damaged.
@@ -97,7 +112,7 @@ def _is_queue(file: str) -> bool:
     return kind == MAGIC or (kind not in (b"", CURSOR_MAGIC) and file.endswith(".queue"))
 
 
-def _state_of(queue: StoredQueue) -> State:
+def look_at(queue: StoredQueue) -> State:
     onlooker = Worker(os.path.dirname(queue.path))
     onlooker.appear()
     return state_of(queue, onlooker)
@@ -110,7 +125,7 @@ def _kept_bytes(queue: StoredQueue, log: ReadonlyLog) -> int:
 
 
 def _counts(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
-    counts = Counter(log, READ_UNCOMMITTED).counts(_state_of(queue), SystemClock().now_ms())
+    counts = Counter(log, READ_UNCOMMITTED).counts(look_at(queue), SystemClock().now_ms())
     yield counts._asdict() | {
         "first_failed_offset": min(queue.failed, default=None),
         "kept_bytes": _kept_bytes(queue, log),
@@ -131,10 +146,40 @@ def _failures(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
 
 def _delays(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
     errors = ErrorFile(queue.path).read()
-    for job in Counter(log, READ_UNCOMMITTED).delayed(_state_of(queue), SystemClock().now_ms()):
+    for job in Counter(log, READ_UNCOMMITTED).delayed(look_at(queue), SystemClock().now_ms()):
         status: Change | None = queue.deliveries.status_of(job.offset)
         count = 0 if status is None else status.count
         yield job._asdict() | {"deliveries": count, "error": errors.get(job.offset) if count else None}
 
 
-ROWS = {View.COUNTS: _counts, View.FAILED: _failures, View.DELAYED: _delays}
+def _waiting(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
+    for offset in Counter(log, READ_UNCOMMITTED).waiting(look_at(queue), SystemClock().now_ms()):
+        status: Change | None = queue.deliveries.status_of(offset)
+        yield {"offset": offset, "deliveries": 0 if status is None else status.count}
+
+
+def _content(log: ReadonlyLog, row: Row, as_json: bool) -> Row:
+    """The key and value of the job in a row, as text. They are None if the record is gone or damaged."""
+    if "offset" not in row:
+        return {}
+    record = readable_at(log, row["offset"])
+    parts = (None, None) if record is None else (record.key, record.value)
+    key, value = (None if part is None else part.decode(errors="backslashreplace") for part in parts)
+    if as_json:
+        return {"key": key, "value": value}
+    return {"short_value": value if value is None or len(value) <= VALUE_WIDTH else value[: VALUE_WIDTH - 3] + "..."}
+
+
+def _describe_retries(queue: StoredQueue) -> Iterator[str]:
+    """The options of the workers are not stored, so their limit is not known here."""
+    now_ms = SystemClock().now_ms()
+    delayed = (each for each in queue.deliveries.snapshot() if each.state == AVAILABLE and each.until_ms > now_ms)
+    if count := sum(len(offsets_of(each)) for each in delayed if each.count):
+        yield (
+            f"{queue.path}: {count_text(count, 'job')} waiting for a retry. Workers take no new job while"
+            f" max_unfinished ({MAX_UNFINISHED:,} by default) jobs are running or wait for a retry."
+            f" {queue.command('retry', '--delayed')} runs the retries now"
+        )
+
+
+ROWS = {View.COUNTS: _counts, View.FAILED: _failures, View.DELAYED: _delays, View.WAITING: _waiting}

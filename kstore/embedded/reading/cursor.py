@@ -202,6 +202,15 @@ class Cursor:
         self._may_be_recovered = self._log._may_be_kafkas
         self._missed.check(offset, wait)
 
+    def _check_place(self) -> None:
+        """Raises the CursorError that a read would raise, and changes no file."""
+        commit = self._committed()
+        try:
+            if not awaits_recovery(self._log, commit.recovery_id, commit.place.offset):
+                check_place(self._log, current_place(self._log, commit))
+        except OffsetOutOfRangeError as error:
+            raise self._lost_place(error) from None
+
     def _is_cached_marker(self, offset: int) -> bool:
         try:
             return self._log._is_marker(offset, wait=False)

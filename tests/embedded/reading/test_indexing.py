@@ -143,3 +143,10 @@ def test_damaged_base_offset_does_not_take_the_known_place_of_another_batch(writ
     fill(writer, 10)
     flip(first_segment(writer), 7 * (writer.size_in_bytes // 10) + 7, 0x02)  # offset 7 becomes 5
     assert [writer[offset].value for offset in (1, 5, 5)] == [b"value 1", b"value 5", b"value 5"]
+
+
+def test_advice_for_a_negative_slice_works(writer):
+    writer.extend(["a", "b", "c"])
+    with pytest.raises(TypeError, match="takes no slice") as caught:
+        writer[-5:-1]
+    assert [record.value for record in eval(str(caught.value).partition("use ")[2], {"log": writer})] == [b"a", b"b"]

@@ -1,0 +1,96 @@
+"""`kstore log cursors` and `kstore log seek`: show and move the library's cursors."""
+
+import os
+
+from kstore._native.storage.new_files import check_link
+from kstore.cli.logs.queue_changes import carry_out, range_from
+from kstore.cli.logs.queues import find_logs
+from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.output import Column, Row, count_text, print_table, warn
+from kstore.embedded.queues.finished import CURSOR_MAGIC, first_words, reader_files
+from kstore.embedded.queues.stored_queue import MAGIC
+from kstore.embedded.reading.cursor import Cursor
+from kstore.embedded.reading.cursor_file import DamagedCursorError
+from kstore.embedded.readonly.log import ReadonlyLog
+from kstore.errors import KstoreError
+
+SUFFIX = ".cursor"
+COLUMNS = [
+    *(Column(name.upper(), name) for name in ("log", "cursor")),
+    *(Column(name.upper(), name, right=True) for name in ("offset", "lag")),
+]
+
+
+def show_cursors(path: str, files: list[str], *, as_json: bool) -> bool:
+    """False if a cursor cannot continue."""
+    rows: list[Row] = []
+    is_intact = True
+    for file, log in _find_cursors(path, files).items():
+        try:
+            offset = (cursor := Cursor(log, file)).offset
+            names = {"log": os.path.basename(log.path), "cursor": _name_of(file)}
+            rows.append({**names, "offset": offset, "lag": max(0, log.end_offset - offset)})
+            cursor._check_place()
+        except KstoreError as error:
+            warn(str(error))
+            is_intact = False
+    print_table(COLUMNS, rows, as_json=as_json)
+    return is_intact
+
+
+def seek(path: str, name: str, target: int | str, *, executes: bool) -> None:
+    """`target` is an offset, "start" or "end". Raises UsageError, KstoreError, OSError."""
+    file, log = _find_cursor(path, name)
+    offset, end_offset = range_from(log, target)
+    cursor, is_damaged = Cursor(log, file), False
+    try:
+        text = f"move it from offset {cursor.offset} to {offset}"
+        if (skipped := offset - max(cursor.offset, log.start_offset)) > 0:
+            text += f", which skips {count_text(skipped, 'record')}"
+    except DamagedCursorError:
+        text, is_damaged = f"replace the damaged file by a cursor at offset {offset}", True
+    text += f". Its lag is then {end_offset - offset}. Stop its reader first, because a commit would undo this"
+
+    def change() -> None:
+        if is_damaged:
+            os.unlink(file)
+        cursor.reset(offset)
+
+    carry_out(f"{file}: {text}", change if executes else None)
+
+
+def _name_of(file: str) -> str:
+    return os.path.basename(file).removesuffix(SUFFIX)
+
+
+def _is_cursor(file: str) -> bool:
+    kind = first_words(file)[0]
+    return kind == CURSOR_MAGIC or (kind != MAGIC and file.endswith(SUFFIX))
+
+
+def _find_cursors(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
+    """The logs by the files of their cursors: the ones in the directory, and `files`."""
+    logs = find_logs(path)
+    cursors = {file: log for log in logs.values() for file in reader_files(log) if _is_cursor(file)}
+    for file in files:
+        check_link(os.path.abspath(file))
+        name = os.fsdecode(first_words(file)[-1])
+        if name not in logs and len(logs) == 1:
+            [name] = logs  # Its line may be damaged. Reading it refuses the cursor of another log.
+        if name not in logs or not _is_cursor(file):
+            raise UsageError(f"{file} is not a cursor of a log in {path}")
+        cursors[os.path.realpath(file)] = logs[name]
+    return cursors
+
+
+def _find_cursor(path: str, name: str) -> tuple[str, ReadonlyLog]:
+    """`name` is that of a cursor in the directory, or a file with a slash."""
+    cursors = _find_cursors(path, [name] if os.sep in name else [])
+    found = [os.path.realpath(name)] if os.sep in name else [file for file in cursors if _name_of(file) == name]
+    if len(found) > 1:
+        raise UsageError(f"{path} has {len(found)} cursors named {name!r}: name the directory of one partition")
+    if not found:
+        known = ", ".join(sorted(set(map(_name_of, cursors)))) or "none"
+        raise UsageError(f"{path} has no cursor {name!r}; it has {known}. Write a file as ./{name}")
+    check_link(found[0])
+    return found[0], cursors[found[0]]
