@@ -95,7 +95,8 @@ def sync_readers(directory: str) -> None:
     """
     others = _other_readers.get(directory, set())
     others -= {path for path in others.copy() if not os.path.exists(path)}
-    for path in {f"{directory}/{name}" for name in os.listdir(directory) if is_reader_file(name)} | others:
+    places = (directory, os.path.dirname(directory))
+    for path in {f"{place}/{name}" for place in places for name in os.listdir(place) if is_reader_file(name)} | others:
         place, name = os.path.split(path)
         with suppress(PermissionError):
             DiskDirectory(place).sync_file(name)

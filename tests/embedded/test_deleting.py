@@ -1,6 +1,7 @@
 """Retention and `delete_before` alongside queues and cursors."""
 
 import os
+import shutil
 
 import pytest
 
@@ -23,10 +24,11 @@ def test_readers_are_durable_before_records_are_deleted(tmp_path, monkeypatch, s
         fill(log, 3)
         drain(queue := log.queue("jobs"))
         (cursor := log.cursor(path=tmp_path / "elsewhere")).commit(log[2])
+        of_other_process = shutil.copy(cursor.path, f"{tmp_path}/log/other.cursor")
         monkeypatch.setattr(DiskDirectory, "sync_file", note)
         log._clock().advance(hours=by_retention)
         log.tend() if by_retention else log.delete_before(queue.offset)
-        assert (log.start_offset, {queue.path, cursor.path} - synced) == (3, set())
+        assert (log.start_offset, {queue.path, cursor.path, of_other_process} - synced) == (3, set())
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """A cursor follows the queue's rule after a power cut, and its file stays readable for earlier releases."""
 
 import asyncio
+import os
 import random
 import re
 from pathlib import Path
@@ -135,3 +136,17 @@ def test_cursor_without_a_commit_begins_at_the_current_start(writer):
     cursor = writer.cursor("reader")
     writer.delete_before(2)
     assert forward(cursor) == [2]
+
+
+def test_power_cut_takes_unflushed_records_below_the_start_of_the_log(machine):
+    fill(machine.log, 15)
+    forward(machine.cursor())
+    machine.log.delete_before(10)
+    end_offset = max(4, machine.log.flushed_offset)
+    path = machine.crash(max(10, end_offset), starts=False)
+    if end_offset == 4:
+        os.truncate(min(path.glob("log-0/*.log")), 300)
+    machine.start()
+    first = machine.log.end_offset
+    fill(machine.log, 8)
+    assert forward(machine.cursor()) == list(range(first, first + 8))
