@@ -15,6 +15,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.commands.access.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.after_restore import add_after_restore
+from kstore.cli.commands.cluster.after_snapshot import add_after_snapshot
 from kstore.cli.commands.cluster.problems import print_problems
 from kstore.cli.figures.health import Status, as_json, status_of, summary, with_problems, with_quorum, worst_first
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
@@ -92,6 +93,7 @@ def add_commands(commands: Commands) -> None:
     add_connection(status)
     add_close_zookeeper(group)
     add_after_restore(group)
+    add_after_snapshot(group)
 
 
 def run_status(options: argparse.Namespace) -> int:

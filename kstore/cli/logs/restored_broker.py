@@ -1,0 +1,204 @@
+"""Compares the restored directories of one broker with its cluster, and removes the logs that it must not continue.
+
+Nothing changes before the cluster has answered for every partition. A run that was interrupted can be repeated.
+"""
+
+import os
+import shutil
+from collections.abc import Collection, Sequence
+from contextlib import ExitStack, suppress
+from enum import Enum
+from typing import NamedTuple
+
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.refusals import reason
+from kstore.cli.clients.survey import Survey
+from kstore.cli.figures.configs import read_topic_configs
+from kstore.cli.logs.files import directory_names
+from kstore.cli.logs.repair.stored import StoredLog, stored_logs
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import count_text
+from kstore.cluster.topic_names import INTERNAL_TOPICS
+from kstore.errors import UnknownTopicOrPartitionError
+from kstore.log.dirs.dir_lock import DirLock
+from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
+from kstore.log.producers.producer_snapshots import CorruptSnapshotError, decode_snapshot
+from kstore.log.storage.checkpoint_file import fsync_directory
+from kstore.log.storage.directory import (
+    DELETE_DIR_SUFFIX,
+    FUTURE_DIR_SUFFIX,
+    SNAPSHOT_SUFFIX,
+    STRAY_DIR_SUFFIX,
+    TXN_INDEX_SUFFIX,
+    delete_dir_name,
+    offset_of,
+    parse_partition_dir_name,
+)
+from kstore.model import METADATA_TOPIC, TopicPartition
+from kstore.protocol.messages.metadata import MetadataRequest
+
+# These versions have topic ids.
+METADATA_VERSIONS = range(10, 13)
+
+
+class Action(Enum):
+    CONTINUE = "continue"
+    REMOVE = "remove"
+    SET_ASIDE = f"rename to *{STRAY_DIR_SUFFIX}"
+    KEEP = "KEEP"
+
+
+class Step(NamedTuple):
+    path: str
+    key: TopicPartition
+    action: Action
+    reason: str = ""
+
+
+def prepare(log_dirs: Sequence[str], pool: Pool, *, keeps_leaderless: bool, executes: bool) -> None:
+    """Raises CommandError, ConfigError, DirectoryInUseError, OSError."""
+    roots = [each for each in log_dirs if os.path.isdir(each)]
+    with ExitStack() as locks:
+        for root in roots:
+            locks.callback(DirLock(root).release)
+        owner = _owner_of(roots)
+        logs = {log: _key_of(log.name) for root in roots for log in stored_logs(root).values()}
+        logs = {log: key for log, key in logs.items() if key.topic != METADATA_TOPIC}
+        planner = Planner(pool, owner, {key.topic for key in logs.values()}, keeps_leaderless=keeps_leaderless)
+        steps = [planner.plan(log, key) for log, key in logs.items()]
+        steps += [step for root in roots for step in _unfinished_moves(root)]
+        _show(steps)
+        if executes:
+            _carry_out(roots, steps)
+    print("start the broker now" if executes else "nothing was changed; --execute does this")
+
+
+def _owner_of(roots: Sequence[str]) -> MetaProperties:
+    owners = [owner for root in roots if (owner := read_meta_properties(root)) is not None]
+    if not owners:
+        raise UsageError(f"no directory of log.dirs has {META_PROPERTIES}; restore the snapshot first")
+    if len({(each.cluster_id, each.node_id) for each in owners}) > 1:
+        raise UsageError("the directories of log.dirs belong to different brokers")
+    return owners[0]
+
+
+def _key_of(name: str) -> TopicPartition:
+    key = parse_partition_dir_name(name)
+    assert key is not None
+    return key
+
+
+class Planner:
+    """Knows the present state of `topics`. Raises CommandError if the cluster leaves a doubt."""
+
+    def __init__(self, pool: Pool, owner: MetaProperties, topics: Collection[str], *, keeps_leaderless: bool) -> None:
+        self._broker_id = owner.node_id
+        self._keeps_leaderless = keeps_leaderless
+        self._survey = survey = Survey(pool)
+        if survey.cluster_id != owner.cluster_id:
+            raise CommandError(f"the directories belong to cluster {owner.cluster_id}, not to {survey.cluster_id}")
+        if owner.node_id in survey.brokers:
+            raise CommandError(f"broker {owner.node_id} is registered; stop it, and wait until its session has expired")
+        self._topic_ids = _topic_ids(pool, topics)
+        configs = read_topic_configs(survey, sorted(self._topic_ids), ["cleanup.policy"])
+        if unread := [name for name in self._topic_ids if not configs.get(name) or name not in survey.topics]:
+            raise CommandError(f"{unread[0]}: cleanup.policy cannot be read; that needs DescribeConfigs on the topic")
+        self._compacted = {name for name, rows in configs.items() if "compact" in rows[0]["value"]}
+
+    def plan(self, log: StoredLog, key: TopicPartition) -> Step:
+        return Step(log.directory.path, key, *self._judge(log, key))
+
+    def _judge(self, log: StoredLog, key: TopicPartition) -> tuple[Action, str]:
+        topic_id, partition = self._topic_ids.get(key.topic), self._survey.partitions.get(key)
+        if topic_id is None:
+            return Action.SET_ASIDE, "its topic was deleted"
+        if log.topic_id not in (None, topic_id):
+            return Action.SET_ASIDE, "its topic was deleted and created again"
+        if partition is None or self._broker_id not in partition.replicas:
+            return Action.SET_ASIDE, "it is no longer a replica of this broker"
+        if len(partition.replicas) == 1:
+            return Action.KEEP, "it is the sole copy, so all changes since the snapshot are lost"
+        if (kind := self._kind_of(log, key)) is None:
+            return Action.CONTINUE, ""
+        if partition.leader is not None:
+            return Action.REMOVE, f"it is {kind}, and is fetched again from broker {partition.leader}"
+        if self._keeps_leaderless:
+            return Action.KEEP, "it has no leader; deleted keys and aborted records may return"
+        others = [each for each in partition.replicas if each != self._broker_id]
+        raise CommandError(
+            f"{key} is {kind} and has no leader, so this may be its best copy. Start brokers {others}, and elect one of"
+            " them if necessary. If their logs are lost too, use --keep-leaderless"
+        )
+
+    def _kind_of(self, log: StoredLog, key: TopicPartition) -> str | None:
+        """None if the log may be continued."""
+        if key.topic in INTERNAL_TOPICS:
+            return "internal"
+        if key.topic in self._compacted or log.is_compacted:
+            return "compacted"
+        return "transactional" if _has_transactions(log) else None
+
+
+def _topic_ids(pool: Pool, names: Collection[str]) -> dict[str, bytes]:
+    """Leaves out deleted topics. It asks by name, because a list of all topics hides those that the client may not
+    see."""
+    topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in names]
+    found = pool.ask_any(MetadataRequest(topics=topics, allow_auto_topic_creation=False), METADATA_VERSIONS).topics
+    for topic in found:
+        if topic.error_code not in (0, UnknownTopicOrPartitionError.code):
+            raise CommandError(f"{topic.name}: {reason(topic.error_code, None)}")
+    return {topic.name or "": topic.topic_id for topic in found if not topic.error_code}
+
+
+def _has_transactions(log: StoredLog) -> bool:
+    """Reads only the records behind the last producer snapshot, which knows the open transactions before it."""
+    directory, offset = log.directory, 0
+    names = directory.names()
+    if any(directory.size_of(name) for name in names if name.endswith(TXN_INDEX_SUFFIX)):
+        return True
+    if snapshot := max((name for name in names if name.endswith(SNAPSHOT_SUFFIX)), default=None):
+        with suppress(CorruptSnapshotError):
+            producers = decode_snapshot(directory.read_file(snapshot) or b"")
+            if any(each.coordinator_epoch >= 0 or each.current_txn_first_offset >= 0 for each in producers):
+                return True
+            offset = offset_of(snapshot)
+    return any(batch.is_transactional for batch in log.batches(offset))
+
+
+def _unfinished_moves(root: str) -> list[Step]:
+    """Such a copy is as old as its source, and would replace the log that is fetched again."""
+    return [
+        Step(os.path.join(root, name), _key_of(name), Action.REMOVE, "it is an unfinished move between directories")
+        for name in directory_names(root)
+        if name.endswith(FUTURE_DIR_SUFFIX)
+    ]
+
+
+def _show(steps: Sequence[Step]) -> None:
+    for step in steps:
+        if step.action is not Action.CONTINUE:
+            print(f"{step.path}: {step.action.value}, because {step.reason}")
+    continued = sum(step.action is Action.CONTINUE for step in steps)
+    print(f"{count_text(continued, 'other partition')} will fetch only the records since the snapshot", flush=True)
+
+
+def _carry_out(roots: Sequence[str], steps: Sequence[Step]) -> None:
+    """The proofs of complete data go first (rule complete-data). A log is renamed before its files are removed, so that
+    an interruption leaves no part of it in use."""
+    for root in roots:
+        for name in (INCARNATION_FILE, CLEAN_SHUTDOWN_FILE):
+            with suppress(FileNotFoundError):
+                os.remove(os.path.join(root, name))
+        fsync_directory(root)
+    removed = []
+    for step in steps:
+        if suffix := {Action.REMOVE: DELETE_DIR_SUFFIX, Action.SET_ASIDE: STRAY_DIR_SUFFIX}.get(step.action):
+            target = os.path.join(os.path.dirname(step.path), delete_dir_name(step.key, suffix))
+            os.rename(step.path, target)
+            if step.action is Action.REMOVE:
+                removed.append(target)
+    for root in roots:
+        fsync_directory(root)
+    for path in removed:
+        shutil.rmtree(path)
