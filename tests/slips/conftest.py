@@ -23,7 +23,13 @@ def quorum(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Quorum]:
 
 
 @pytest.fixture
-def site(kind: str, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
+def more_settings() -> dict[str, str]:
+    """A module may override it."""
+    return {}
+
+
+@pytest.fixture
+def site(kind: str, more_settings: dict[str, str], request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Site]:
     """Running brokers of the back end `kind`."""
     if kind == ALONE:
         settings = {1: {}}
@@ -36,7 +42,7 @@ def site(kind: str, request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[
         controllers, first = request.getfixturevalue("quorum"), next(FIRST_IDS)
         settings = {number: kraft.QUICK | controllers.broker_settings(number) for number in range(first, first + 3)}
     states = SMALL | {"share.coordinator.state.topic.replication.factor": str(len(settings))}
-    found = Site(kind, [Broker(tmp_path, number, states | each) for number, each in settings.items()])
+    found = Site(kind, [Broker(tmp_path, number, states | each | more_settings) for number, each in settings.items()])
     try:
         found.start()
         yield found

@@ -93,7 +93,8 @@ class Site:
 
     def start(self) -> None:
         for broker in self.brokers:
-            broker.start(90)
+            if not broker.is_running:
+                broker.start(90)
         admin = AdminClient({"bootstrap.servers": self.victim.bootstrap})
         ids = {each.id for each in self.brokers}
         eventually(lambda: set(admin.list_topics(timeout=10).brokers), wanted=ids.issubset)
