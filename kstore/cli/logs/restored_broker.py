@@ -141,7 +141,7 @@ class Planner:
 
 
 def _topic_ids(pool: Pool, names: Collection[str]) -> dict[str, bytes]:
-    """Leaves out deleted topics. It asks by name, because a list of all topics hides those that the client may not
+    """Leaves out deleted topics. It asks by name, because a list of all topics omits any that the client may not
     see."""
     topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in names]
     found = pool.ask_any(MetadataRequest(topics=topics, allow_auto_topic_creation=False), METADATA_VERSIONS).topics
