@@ -8,6 +8,7 @@ from kstore._native.library.shared_page import SharedPage
 from kstore._native.log.segment import SegmentCore
 from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileRecords
+from kstore.embedded.shared.appender import Precondition
 
 _Result = TypeVar("_Result")
 _Arguments = TypeVarTuple("_Arguments")
@@ -19,7 +20,7 @@ class AppenderCore(Monitor):
         self,
         data: bytearray,
         now_ms: int,
-        expected_offset: object,
+        expected_offset: int | Precondition | None,
         builder: BatchBuilder | None = None,
         wait: bool = True,
     ) -> int: ...
@@ -45,7 +46,7 @@ class AppenderCore(Monitor):
         """Raises InvalidRecordError for a record without a key if another member compacts the log."""
 
     @abstractmethod
-    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: object) -> None:
+    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | Precondition | None) -> None:
         """Stamps and appends a checked batch, after a repair or a roll if one is needed."""
 
     @abstractmethod

@@ -15,7 +15,7 @@ PIECE_BYTES = 1024 * 1024
 
 
 class OutdatedError(KstoreError):
-    """The comparison has to be repeated. `offset` is in a later batch with the key, or None if the log was cut."""
+    """The comparison has to be repeated. `offset` is that of a later record of the key, or None after a cut."""
 
     def __init__(self, offset: int | None) -> None:
         super().__init__()
@@ -37,13 +37,15 @@ class KeyCondition:
             raise OutdatedError(None)
         while offset < end_offset:
             try:
-                piece = piece_of(reader.content(fetch(offset, PIECE_BYTES)), offset, end_offset)
+                batches = reader.content(fetch(offset, PIECE_BYTES))
             except OffsetOutOfRangeError:
                 raise OutdatedError(None) from None
             except OSError as error:
                 raise KafkaStorageError(f"reading offset {offset}: {error}") from error
-            if self._key in map(attrgetter("key"), piece):
-                raise OutdatedError(piece.next_offset - 1)
+            piece = piece_of(batches, offset, end_offset)
+            if self._key in map(attrgetter("key"), piece):  # This loop runs no Python code.
+                records = piece_of(batches, offset, end_offset)
+                raise OutdatedError(next(record.offset for record in records if record.key == self._key))
             if piece.next_offset == offset:
                 raise KafkaStorageError(f"the log ends at offset {end_offset}, but offset {offset} cannot be read")
             offset = piece.next_offset

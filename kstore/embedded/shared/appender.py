@@ -12,7 +12,7 @@ import os
 from abc import abstractmethod
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.library.appender import AppenderCore, set_size
@@ -159,12 +159,12 @@ class Appender(Guard, AppenderCore):
 
     # --- the end of the log ---
 
-    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: Any) -> None:
+    def _append_rarely(self, batch: RecordBatch, now_ms: int, expected_offset: int | Precondition | None) -> None:
         if len(self._written) > MAX_UNFLUSHED_SEGMENTS:
             self.flush()
         self.run_exclusive(self._append, batch, now_ms, expected_offset)
 
-    def _append(self, batch: RecordBatch, now_ms: int, expected_offset: Any) -> None:
+    def _append(self, batch: RecordBatch, now_ms: int, expected_offset: int | Precondition | None) -> None:
         self.check()
         page, end, size = self.page, self._settle(), batch.size_in_bytes
         if isinstance(expected_offset, Precondition):

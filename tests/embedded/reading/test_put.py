@@ -150,8 +150,9 @@ def test_record_behind_an_open_transaction_conflicts(writer):
     table, transactions = writer.table(), Transactions(writer)
     transactions.write(producer_id=1)
     assert table.put("ann", "first", replaces=None) == 1
+    writer.append("later", key="bob")
     assert table.latest("ann") is None
-    with pytest.raises(OffsetConflictError, match="has offset 1"):
+    with pytest.raises(OffsetConflictError, match="has offset 1,"):
         table.put("ann", "second", replaces=None)
     transactions.end(1, commit=False)
     table.put("ann", "second", replaces=table.latest("ann"))
