@@ -77,6 +77,7 @@ class Search:
             if broker.node_id in leader_ids:
                 told_ms = self._client.send_to(broker, DescribeClusterRequest(include_problems=True), 0).time_ms
                 now_ms[broker.node_id] = told_ms if told_ms >= 0 else round(time.time() * 1000)
+        self.missing += [f"the time of broker {each}, which has just left" for each in leader_ids - now_ms.keys()]
         return now_ms
 
     def _is_known(self, transactional_id: str | None, transaction: OpenTransaction) -> bool:
