@@ -16,8 +16,8 @@ from kstore.errors import CorruptMetadataError, RequestTimedOutError, SessionLos
 
 TIMEOUT_S = 10
 MAX_RUNNING_CALLS = 2 * CALLS_AT_ONCE
-# A waiting call takes about 3 KB.
-MAX_CALLS = 25 * CALLS_AT_ONCE
+# Enough for 100 wide requests at once. A waiting call takes about 3 KB.
+MAX_CALLS = 100 * CALLS_AT_ONCE
 
 
 class _Request:
@@ -57,7 +57,7 @@ class ClientCalls:
 
     def __init__(self) -> None:
         self._connected = asyncio.Event()
-        # The time of the loop at which the connection was lost.
+        # The time of the loop at which the loss of the connection was noticed.
         self._lost_s = -math.inf
         self._running = asyncio.Semaphore(MAX_RUNNING_CALLS)
         self._count = 0

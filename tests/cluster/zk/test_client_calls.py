@@ -4,7 +4,8 @@ import asyncio
 
 import pytest
 
-from kstore.cluster.zk.client_calls import MAX_CALLS, MAX_RUNNING_CALLS, TIMEOUT_S, is_for_client, zookeeper_call
+from kstore.cluster.zk import client_calls
+from kstore.cluster.zk.client_calls import MAX_RUNNING_CALLS, TIMEOUT_S, is_for_client, zookeeper_call
 from kstore.cluster.zk.session import CONNECTED, SUSPENDED, Session
 from kstore.errors import RequestTimedOutError
 from kstore.testing.znodes.kazoo_calls import Result
@@ -29,12 +30,14 @@ async def start(work):
     return task
 
 
-def test_clients_wait_in_limited_numbers_and_do_not_hold_up_the_broker() -> None:
+def test_clients_wait_in_limited_numbers_and_do_not_hold_up_the_broker(monkeypatch) -> None:
+    monkeypatch.setattr(client_calls, "MAX_CALLS", 1000)
+
     async def run() -> None:
         session = memory_session()
         sent = silence(session)
-        waiting = await start(asyncio.gather(*(ask(session) for _ in range(MAX_CALLS))))
-        with pytest.raises(RequestTimedOutError, match="5000 calls of other requests are already waiting"):
+        waiting = await start(asyncio.gather(*(ask(session) for _ in range(1000))))
+        with pytest.raises(RequestTimedOutError, match="1000 calls of other requests are already waiting"):
             await ask(session)
         own = await start(session.exists("/controller"))
         assert sent == [*["/"] * MAX_RUNNING_CALLS, "/controller"]

@@ -14,6 +14,7 @@ from urllib.parse import unquote
 from kstore.cluster.quotas.entity import ABSENT, DEFAULT, Entity
 from kstore.cluster.quotas.keys import LARGEST, QuotaChanges, keys_of, with_changes
 from kstore.cluster.zk import znodes
+from kstore.cluster.zk.pipeline import pipelined
 from kstore.cluster.zk.session import Create, Delete, OperationFailed, Session
 from kstore.cluster.zk.stores.notified_update import update_and_notify
 from kstore.cluster.zk.stores.user_znodes import INVALID_NAMES, encode_name, parse_secret_config
@@ -31,7 +32,7 @@ class QuotaZnodes:
     async def entities(self) -> list[Entity]:
         """All entities that have a znode. It may have no quota."""
         users, clients, ips = await asyncio.gather(*map(self._children, ("users", "clients", "ips")))
-        users_clients = await asyncio.gather(*(self._children(f"{user}/clients") for user in users))
+        users_clients = await pipelined(self._children, [f"{user}/clients" for user in users])
         paths = [*users, *clients, *ips, *(path for children in users_clients for path in children)]
         return [entity for path in paths if (entity := parse_entity(path)) is not None]
 

@@ -18,7 +18,6 @@ from kstore.cluster.zk.configs import Resource, changed_resource
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import TopicPartition
-from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.backends.zookeeper.stores.change_listener import RETRY_S, ChangeListener
 from kstore.server.config.config_keys import without_secrets
@@ -45,8 +44,6 @@ class ConfigListener(ChangeListener[Resource]):
         self.reconfigure_broker: Callable[[ClusterImage], None] = lambda _image: None
         # Resources whose last read failed.
         self._missing: set[Resource] = set()
-        # Every round of rereading finds the same missing znodes.
-        self._rarely = RateLimitedLogger(log, seconds=15 * 60)
         self._found_at_start: set[Resource] = set()
         self._reading: asyncio.Task[None] | None = None
         # Held from a read until its values are applied. A short read could overtake a long one, whose older values
@@ -125,13 +122,13 @@ class ConfigListener(ChangeListener[Resource]):
                 self._reading = self._context.start_task(self._read_missing())
         except CorruptMetadataError as error:
             if len(wanted) == 1:
-                log.error("%s", error)
+                self._log_damage(error, "its last known values stay, and without any no record is deleted")
                 self._missing.discard(wanted[0])
                 self._keep_records(wanted[0])
             else:
-                # Read the znodes one by one, so that a damaged one does not keep the others from being read.
-                for resource in wanted:
-                    await self._reload([resource], are_new=are_new)
+                # Halve the list, so that a damaged znode does not keep the others from being read.
+                await self._reload(wanted[: len(wanted) // 2], are_new=are_new)
+                await self._reload(wanted[len(wanted) // 2 :], are_new=are_new)
 
     def _in_use(self, resources: list[Resource]) -> list[Resource]:
         """Leaves out the topics without logs here, because deleted topics have no znode either."""

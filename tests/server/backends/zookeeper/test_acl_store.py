@@ -13,7 +13,7 @@ def test_each_refresh_reads_a_bounded_number_of_changes(monkeypatch: pytest.Monk
     store, write, written = access.ZooKeeperAcls(Mock(), Mock(), Mock(), Mock()), AsyncMock(), list[int]()
     monkeypatch.setattr(access, "PATTERNS_PER_REFRESH", 2)
     monkeypatch.setattr(store, "_change_pattern", write)
-    monkeypatch.setattr(store, "update", AsyncMock(side_effect=lambda: written.append(write.await_count)))
+    monkeypatch.setattr(store, "refresh", AsyncMock(side_effect=lambda: written.append(write.await_count)))
     acls = [Acl(Pattern(ResourceType.TOPIC, name), "User:a", "*", Operation.READ, Permission.ALLOW) for name in "abcde"]
     assert asyncio.run(store.add(acls)) == {}
     assert written == [2, 4, 5]

@@ -1,6 +1,5 @@
 """ACLs and users of a cluster, in ZooKeeper. Each broker has a copy in memory for its decisions and logins."""
 
-import logging
 import operator
 from collections.abc import Callable, Collection, Iterable, Mapping
 
@@ -18,8 +17,6 @@ from kstore.security.scram_credential import ScramCredential
 from kstore.server.access.stores import Failures
 from kstore.server.backends.zookeeper.stores.change_listener import StartTask
 from kstore.server.backends.zookeeper.stores.znode_mirror import ZnodeMirror
-
-log = logging.getLogger(__name__)
 
 # A refresh has a time limit, so it must not have to read all changes of a large request.
 PATTERNS_PER_REFRESH = 1000
@@ -39,10 +36,6 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
         """Creates the parent znodes and reads all ACLs. Raises SessionLostError, CorruptMetadataError."""
         await self._znodes.prepare()
         await self.update()
-
-    async def refresh(self) -> None:
-        async with zookeeper_call():
-            await self.update()
 
     async def add(self, acls: Collection[Acl]) -> Failures:
         return await self._change_in_order(acls, operator.or_, first=Permission.DENY)
@@ -100,17 +93,13 @@ class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
         return self._users.get(user, {}).get(mechanism)
 
-    async def refresh(self) -> None:
-        async with zookeeper_call():
-            await self.update()
-
     def all(self) -> Mapping[str, Credentials]:
         return self._users
 
     async def change(self, user: str, changes: CredentialChanges) -> None:
         async with zookeeper_call():
             await self._znodes.change(user, changes)
-            await self.update()
+        await self.refresh()
 
     async def _all_keys(self) -> Iterable[str]:
         return [*await self._znodes.names(), *self._users]
@@ -122,7 +111,7 @@ class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
         try:
             return await self._znodes.read(key)
         except CorruptMetadataError as error:
-            log.error("%s; this user cannot log in", error)
+            self._log_damage(error, "this user cannot log in")
             return {}
 
     def _apply(self, key: str, value: Credentials) -> None:

@@ -17,11 +17,12 @@ from kstore.clock import Clock
 from kstore.cluster.zk.notifications import Notifications, Unread
 from kstore.cluster.zk.session import Session
 from kstore.errors import CorruptMetadataError, SessionLostError
+from kstore.rate_limited_logger import RateLimitedLogger
 
 log = logging.getLogger(__name__)
 
 RETRY_S = 0.5
-# The rereading costs the same in a cluster of any size, and takes longer in a large one.
+# A large cluster does not reread more znodes per second than a small one, so its rounds take longer.
 REREAD_INTERVAL_S = 30
 REREAD_KEYS = 200
 
@@ -48,6 +49,8 @@ class ChangeListener(ABC, Generic[Key]):
         self._timer: asyncio.TimerHandle | None = None
         # The keys that the current round of rereading has not reached yet.
         self._to_reread: list[Key] = []
+        # Every round of rereading finds the same damaged or missing znodes.
+        self._rarely = RateLimitedLogger(log, seconds=15 * 60)
 
     @abstractmethod
     async def _all_keys(self) -> Iterable[Key]:
@@ -81,6 +84,9 @@ class ChangeListener(ABC, Generic[Key]):
     def _is_stopped(self) -> bool:
         return self._session.is_closed
 
+    def _log_damage(self, error: CorruptMetadataError, consequence: str) -> None:
+        self._rarely.log(str(error), logging.ERROR, "%s; %s", error, consequence)
+
     def _mark_read(self, unread: Iterable[Unread]) -> None:
         for directory, each in zip(self._directories, unread, strict=True):
             directory.mark_read(each, self._clock.monotonic_ms())
@@ -110,7 +116,7 @@ class ChangeListener(ABC, Generic[Key]):
                     self._is_update_due = True
                     await sleep(RETRY_S)
                 except CorruptMetadataError as error:
-                    log.error("changes in %s cannot be read: %s", directories, error)  # The timer tries again.
+                    self._log_damage(error, f"changes in {directories} are not read")  # The timer tries again.
         finally:
             self._task = None
 

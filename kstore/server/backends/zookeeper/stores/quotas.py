@@ -3,7 +3,6 @@
 A damaged or unreadable znode is logged and does not stop the start, because the broker is safe without its quota.
 """
 
-import logging
 from collections.abc import Iterable, Mapping
 
 from kstore.clock import Clock
@@ -18,8 +17,6 @@ from kstore.server.backends.zookeeper.stores.change_listener import StartTask
 from kstore.server.backends.zookeeper.stores.znode_mirror import ZnodeMirror
 from kstore.server.quotas.client_quotas import ClientQuotas
 
-log = logging.getLogger(__name__)
-
 
 class ZooKeeperQuotas(ZnodeMirror[Entity, QuotaValues]):
     def __init__(self, session: Session, quotas: ClientQuotas, clock: Clock, start_task: StartTask) -> None:
@@ -29,10 +26,6 @@ class ZooKeeperQuotas(ZnodeMirror[Entity, QuotaValues]):
 
     def check(self, entity: Entity) -> None:
         quota_znodes.check_names(entity)
-
-    async def refresh(self) -> None:
-        async with zookeeper_call():
-            await self.update()
 
     async def change(self, changes: Mapping[Entity, QuotaChanges]) -> Mapping[Entity, KafkaError]:
         failures = {}
@@ -51,7 +44,7 @@ class ZooKeeperQuotas(ZnodeMirror[Entity, QuotaValues]):
         try:
             return [*await self._znodes.entities(), *self._quotas.values]
         except CorruptMetadataError as error:
-            log.error("%s; stored quotas may not be in force", error)
+            self._log_damage(error, "stored quotas may not be in force")
             return list(self._quotas.values)
 
     def _changed_key(self, path: str, data: bytes) -> Entity | None:
@@ -61,7 +54,7 @@ class ZooKeeperQuotas(ZnodeMirror[Entity, QuotaValues]):
         try:
             return await self._znodes.read(key)
         except CorruptMetadataError as error:
-            log.error("%s; its last valid quotas stay in force", error)
+            self._log_damage(error, "its last valid quotas stay in force")
             return self._quotas.values.get(key, {})
 
     def _apply(self, key: Entity, value: QuotaValues) -> None:

@@ -1,15 +1,13 @@
 """A copy of znodes in memory, in which each key is read by itself: the ACLs of a pattern, a user, or a quota."""
 
-import logging
 from abc import abstractmethod
 from collections.abc import Collection
 from typing import Generic, TypeVar
 
+from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.pipeline import pipelined
 from kstore.errors import CorruptMetadataError
 from kstore.server.backends.zookeeper.stores.change_listener import ChangeListener, Key
-
-log = logging.getLogger(__name__)
 
 Value = TypeVar("Value")
 
@@ -26,6 +24,13 @@ class ZnodeMirror(ChangeListener[Key], Generic[Key, Value]):
     @abstractmethod
     def _apply(self, key: Key, value: Value) -> None: ...
 
+    async def refresh(self) -> None:
+        """Applies all changes so far, for a client's request. Raises KafkaError."""
+        async with zookeeper_call():
+            # Check first, because during an outage an update of the background holds the lock.
+            await self._session.client_calls.wait_for_connection()
+            await self.update()
+
     async def _reload(self, keys: Collection[Key]) -> None:
         values = await pipelined(self._read_if_valid, keys)
         # All values are applied in one turn of the event loop, so no request sees half of a full read.
@@ -40,5 +45,5 @@ class ZnodeMirror(ChangeListener[Key], Generic[Key, Value]):
         except CorruptMetadataError as error:
             if not self._has_loaded:
                 raise
-            log.error("%s; its last valid content stays in force", error)
+            self._log_damage(error, "its last valid content stays in force")
             return None
