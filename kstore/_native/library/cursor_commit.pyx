@@ -14,9 +14,12 @@ from kstore._native.system import calls
 from zlib import crc32
 
 cdef enum:
+    CHECKSUM_DIGITS = 8
     MARK_DIGITS = 60
     CRC_DIGITS = 32
 
+cdef const char *HEX = b"0123456789abcdef"
+cdef const char *BLANKS = b" \t"
 cdef int FLAGS = os.O_RDWR | os.O_CLOEXEC
 
 
@@ -29,19 +32,23 @@ def checksum_of(Record record not None):
 
 
 def cursor_lines(str name not None, int64_t offset, int64_t record_offset, uint32_t record_checksum, int64_t mark):
-    cdef bytes text = f"kstore-cursor 1 {name} {offset:020d} {record_offset:020d} {record_checksum:08x}".encode()
+    cdef char tail[1 + CHECKSUM_DIGITS + 1 + MARK_DIGITS + CRC_DIGITS + 1]
+    cdef char *blanks = tail + <int>CHECKSUM_DIGITS + 2
+    write_digits(tail, record_checksum, CHECKSUM_DIGITS, 4, HEX)
+    cdef bytes text = f"kstore-cursor 1 {name} {offset:020d} {record_offset:020d} ".encode() + tail[:CHECKSUM_DIGITS]
     cdef uint32_t checksum = crc32(text)
-    cdef char blanks[MARK_DIGITS + CRC_DIGITS + 1]
-    write_blanks(blanks, mark, MARK_DIGITS)
-    write_blanks(blanks + <int>MARK_DIGITS, checksum, CRC_DIGITS)
-    blanks[MARK_DIGITS + CRC_DIGITS] = b"\n"
-    return b"".join((text, f" {checksum:08x}\n".encode(), blanks[: sizeof(blanks)]))
+    tail[0], tail[CHECKSUM_DIGITS + 1], blanks[MARK_DIGITS + CRC_DIGITS] = b" ", b"\n", b"\n"
+    write_digits(tail + 1, checksum, CHECKSUM_DIGITS, 4, HEX)
+    write_digits(blanks, mark, MARK_DIGITS, 1, BLANKS)
+    write_digits(blanks + <int>MARK_DIGITS, checksum, CRC_DIGITS, 1, BLANKS)
+    return text + tail[: sizeof(tail)]
 
 
-cdef void write_blanks(char *target, uint64_t number, int digits) noexcept:
+cdef inline void write_digits(char *target, uint64_t number, int count, int bits, const char *digits) noexcept:
+    """Each digit stands for so many `bits`. This is faster than Python's formatting."""
     cdef int i
-    for i in range(digits):
-        target[i] = b"\t" if number >> (digits - 1 - i) & 1 else b" "
+    for i in range(count):
+        target[i] = digits[(number >> ((count - 1 - i) * bits)) & ((1 << bits) - 1)]
 
 
 def overwrite(str path not None, bytes expected, bytes content not None, bint flush, bint wait):

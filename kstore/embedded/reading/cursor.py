@@ -52,7 +52,7 @@ class Cursor:
     def __init__(self, log: Source, path: str) -> None:
         self._log = log
         self.path = path
-        self._file = CursorFile(path, log._topic_partition)
+        self._file = CursorFile(path, log._topic_partition, log._check_in_place)
         self._missed = MissedTombstones(log, path)
         # The last record that was delivered or passed, and the offset to commit.
         self._record: Record | None = None
@@ -125,8 +125,8 @@ class Cursor:
     # --- the file ---
 
     def _committed(self) -> Commit:
-        start_offset, _ = self._log._bounds()
-        return self._file.read() or Commit(Place(start_offset))
+        self._log._check()
+        return self._file.read() or Commit(Place(self._log._bounds()[0]))
 
     def _store(self, place: Place, *, flush: bool, wait: bool = True) -> None:
         """Without `wait` it raises NotCachedError and stores nothing if it would wait for the disk."""
@@ -136,7 +136,7 @@ class Cursor:
             self._may_be_recovered = self._log._may_be_kafkas
         if (recovery_id := self._recovery_id) is None or self._may_be_recovered:
             recovery_id = self._recovery_id_for(place, wait)
-        self._file.write(place, recovery_id, flush, wait, self._log._check_in_place)
+        self._file.write(place, recovery_id, flush, wait)
         self._missed.on_commit(place.offset, wait)
 
     def _recovery_id_for(self, place: Place, wait: bool) -> int:
@@ -179,13 +179,15 @@ class Cursor:
     def _resume(self) -> Place:
         """The committed place, or the end of the log that a power cut has left."""
         log, commit = self._log, self._committed()
+        if log._survives_forks:
+            log._bounds()  # The first use of a shared log in a forked child may recover it.
         last_id = last_recovery_id(log, may_begin=True)
         place = commit.place if commit.recovery_id == last_id else current_place(log, commit)
         self._recovery_id, self._is_ahead = last_id, False
-        if place != commit.place:
+        if place is not commit.place:
             warn_of_power_cut(logger, "cursor", self.path, place.offset, commit.place.offset)
             with suppress(OSError):  # Without this write the next read finds the same place again.
-                self._file.write(place, last_id, False, True, log._check_in_place)
+                self._file.write(place, last_id, False, True)
         elif log._may_be_kafkas and place.offset > (end_offset := log._bounds()[1]):
             if awaits_recovery(log, commit.recovery_id, place.offset):
                 line = "%s is ahead of %s, as after a power cut. It goes on when a writer has opened the log"

@@ -75,11 +75,15 @@ def parse_commit(content: bytes, path: str, name: str) -> Commit | None:
 class CursorFile:
     """The file is open only during a call, so any number of cursors stay within the limit of open files."""
 
-    def __init__(self, path: str, topic_partition: TopicPartition) -> None:
+    def __init__(
+        self, path: str, topic_partition: TopicPartition, check_log: Callable[[], object] = lambda: None
+    ) -> None:
+        """`check_log` is called before a file with unexpected content is changed."""
         self._path = path
+        self._check_log = check_log
         self._name = str(topic_partition)
-        # The last commit that was seen. A file that still has it needs no other check.
-        self._known: bytes | None = None
+        # The last commit that was seen, and its meaning. A file that still has it needs no other check.
+        self._known: tuple[bytes, Place, int] | None = None
 
     def read(self) -> Commit | None:
         """None if the file is missing or has no commit. Raises CursorError, OSError."""
@@ -88,10 +92,12 @@ class CursorFile:
                 content = file.read(MAX_BYTES)
         except FileNotFoundError:
             return None
+        if (known := self._known) is not None and content == known[0]:
+            return Commit(*known[1:])
         if content and not any(content) and os.path.getsize(self._path) >= MAX_BYTES:
             content = b"?"  # No cursor is that long.
         if (commit := parse_commit(content, self._path, self._name)) is not None:
-            self._known = content
+            self._known = content, *commit
         return commit
 
     def reserve(self, find_start: Callable[[], int]) -> None:
@@ -103,19 +109,17 @@ class CursorFile:
                 if not os.path.getsize(self._path):
                     overwrite(self._path, None, content, False, True)
 
-    def write(self, place: Place, recovery_id: int, flush: bool, wait: bool, check_log: Callable[[], object]) -> None:
-        """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError.
-
-        `check_log` is called before a file with unexpected content is changed.
-        """
-        content = cursor_lines(self._name, *place, recovery_id)
-        if self._known is None or not overwrite(self._path, self._known, content, flush, wait):
+    def write(self, place: Place, recovery_id: int, flush: bool, wait: bool) -> None:
+        """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""
+        offset, record_offset, record_checksum = place
+        content = cursor_lines(self._name, offset, record_offset, record_checksum, recovery_id)
+        if self._known is None or not overwrite(self._path, self._known[0], content, flush, wait):
             if not wait:
                 raise NotCachedError(f"{self._path} has to be checked or created")
-            check_log()
+            self._check_log()
             if self.read() is None or not overwrite(self._path, None, content, flush, wait):
                 self._write_first(content)
-        self._known = content
+        self._known = content, place, recovery_id
 
     def _write_first(self, content: bytes) -> None:
         path = os.path.abspath(self._path)
