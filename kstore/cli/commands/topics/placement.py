@@ -1,90 +1,135 @@
-"""Spreads replicas evenly over brokers and moves as few as possible. No I/O."""
+"""Decides which brokers get the replicas of partitions, and which of them is the preferred leader. No I/O.
 
-from collections import Counter
-from collections.abc import Mapping, Sequence
+The aims, in this order: the replicas of a partition are in as many racks as possible; each topic is spread evenly; all
+topics together are spread evenly; few replicas move. Preferred leaders are spread last, by the order of the replicas.
+"""
 
-Key = tuple[str, int]
+from collections.abc import Iterable, Mapping, Sequence
+
+from kstore.cli.commands.topics.balance import Balance
+from kstore.cli.terminal.places import Key
+
 Placement = dict[Key, list[int]]
+Racks = Mapping[int, str | None]
 
 
 def spread(
-    current: Mapping[Key, Sequence[int]],
-    brokers: Sequence[int],
-    racks: Mapping[int, str | None],
-    *,
-    copies: int | None = None,
+    current: Mapping[Key, Sequence[int]], brokers: Sequence[int], racks: Racks, *, copies: int | None = None
 ) -> Placement:
-    """New replicas for each partition on `brokers`, as many as now, or `copies`.
+    """New replicas for each partition on `brokers`: as many as it has now, or `copies`.
 
-    A replica stays on its broker, unless another broker has at least two replicas less. The replicas of a partition are
-    spread over as many racks as possible. The first replica is the preferred leader. Leaders are balanced last, only by
-    changing the order. Raises ValueError if a partition needs more replicas than there are brokers.
+    Raises ValueError if a partition needs more replicas than there are brokers.
     """
-    placement: Placement = {}
-    load: Counter[int] = Counter(dict.fromkeys(brokers, 0))
-    for (topic, number), replicas in sorted(current.items()):
-        wanted = len(replicas) if copies is None else copies
-        if wanted > len(brokers):
-            raise ValueError(f"{topic}-{number}: {wanted} replicas do not fit on {len(brokers)} brokers; see --copies")
-        placement[topic, number] = [replica for replica in replicas if replica in load][:wanted]
-        load.update(placement[topic, number])
-    for key, replicas in placement.items():
-        wanted = len(current[key]) if copies is None else copies
-        while len(replicas) < wanted:
-            used = Counter(racks.get(replica) for replica in replicas)
-            free = [broker for broker in brokers if broker not in replicas]
-            chosen = min(free, key=lambda broker: (used[racks.get(broker)], load[broker]))
-            replicas.append(chosen)
-            load[chosen] += 1
-    _even_out(placement, load, racks)
-    _even_out_leaders(placement)
+    wanted = {key: len(replicas) if copies is None else copies for key, replicas in sorted(current.items())}
+    for (topic, number), count in wanted.items():
+        if count > len(brokers):
+            raise ValueError(f"{topic}-{number}: {count} replicas do not fit on {len(brokers)} brokers; see --copies")
+    kept = {key: [each for each in current[key] if each in brokers][:count] for key, count in wanted.items()}
+    return _complete(_Replicas(current, kept, brokers, racks, may_move_all=True), wanted)
+
+
+def evacuate(current: Mapping[Key, Sequence[int]], broker: int, others: Sequence[int], racks: Racks) -> Placement:
+    """Moves the replicas of `broker` to `others`, and no other replica. Each of them must have a place to go."""
+    kept = {key: [each for each in replicas if each != broker] for key, replicas in sorted(current.items())}
+    return _complete(_Replicas(current, kept, others, racks, may_move_all=False), {k: len(current[k]) for k in kept})
+
+
+def _complete(replicas: "_Replicas", wanted: Mapping[Key, int]) -> Placement:
+    for key, count in wanted.items():
+        replicas.fill(key, count)
+    replicas.even_out()
+    placement = {key: _in_old_order(replicas.original[key], found) for key, found in replicas.placement.items()}
+    leaders = _Leaders(replicas, placement)
+    leaders.even_out()
+    for key, leader in leaders.leaders.items():
+        found = placement[key]
+        found[found.index(leader)], found[0] = found[0], leader
     return placement
 
 
-def _even_out(placement: Placement, load: Counter[int], racks: Mapping[int, str | None]) -> None:
-    while True:
-        move = _next_move(placement, load, racks)
-        if move is None:
-            return
-        key, source, target = move
-        replicas = placement[key]
+def _in_old_order(old: Sequence[int], new: Sequence[int]) -> list[int]:
+    """A new replica takes the place of one that leaves."""
+    added = [each for each in reversed(new) if each not in old]
+    return [each if each in new else added.pop() for each in old if each in new or added] + added[::-1]
+
+
+class _Replicas(Balance):
+    def __init__(
+        self,
+        original: Mapping[Key, Sequence[int]],
+        placement: Placement,
+        brokers: Sequence[int],
+        racks: Racks,
+        *,
+        may_move_all: bool,
+    ) -> None:
+        self.original = original
+        self.placement = placement
+        self.may_move_all = may_move_all
+        self._racks = racks
+        self._has_racks = len({racks.get(broker) for broker in brokers}) > 1
+        super().__init__(placement, brokers)
+
+    def holders(self, key: Key) -> Sequence[int]:
+        return self.placement[key]
+
+    def old_holders(self, key: Key) -> Sequence[int]:
+        return self.original[key]
+
+    def pass_seat(self, key: Key, source: int, target: int) -> None:
+        replicas = self.placement[key]
         replicas[replicas.index(source)] = target
-        load[source] -= 1
-        load[target] += 1
+
+    def takers(self, key: Key, source: int) -> Iterable[int]:
+        """Leaves out the racks that already have more of the other replicas than the rack of `source`."""
+        if not self.may_move_all and source in self.old_holders(key):
+            return ()
+        replicas, rack_of = self.placement[key], self._racks.get
+        free = [broker for broker in self.brokers if broker not in replicas]
+        if not self._has_racks:
+            return free
+        used = [rack_of(each) for each in replicas if each != source]
+        most = used.count(rack_of(source))
+        return [broker for broker in free if used.count(rack_of(broker)) <= most]
+
+    def fill(self, key: Key, count: int) -> None:
+        """Adds the missing replicas, and moves replicas out of a rack that has too many."""
+        replicas = self.placement[key]
+        while len(replicas) < count:
+            replicas.append(broker := self._best_place(key))
+            self.count(key, broker, 1)
+        while self.may_move_all and self._has_racks and 0 < len(replicas) < len(self.brokers):
+            source, target = max(replicas, key=lambda each: self._crowding(key, each)), self._best_place(key)
+            if self._crowding(key, source)[0] - self._crowding(key, target)[0] < 2:
+                return
+            self.move(key, source, target)
+
+    def _best_place(self, key: Key) -> int:
+        free = (broker for broker in self.brokers if broker not in self.placement[key])
+        return min(free, key=lambda broker: self._crowding(key, broker))
+
+    def _crowding(self, key: Key, broker: int) -> tuple[int, int, int]:
+        in_rack = list(map(self._racks.get, self.placement[key])).count(self._racks.get(broker))
+        return in_rack if self._has_racks else 0, self.in_topic[key[0]][broker], self.total[broker]
 
 
-def _next_move(
-    placement: Placement, load: Counter[int], racks: Mapping[int, str | None]
-) -> tuple[Key, int, int] | None:
-    """The next move from the broker with the most replicas to the one with the fewest, without reducing the number of
-    racks of a partition."""
-    by_load = sorted(load, key=lambda broker: (load[broker], broker))
-    for source in reversed(by_load):
-        for target in by_load:
-            if load[source] - load[target] < 2:
-                break
-            for key, replicas in placement.items():
-                if source not in replicas or target in replicas:
-                    continue
-                after = [target if replica == source else replica for replica in replicas]
-                if len({racks.get(one) for one in after}) >= len({racks.get(one) for one in replicas}):
-                    return key, source, target
-    return None
+class _Leaders(Balance):
+    def __init__(self, replicas: _Replicas, placement: Placement) -> None:
+        self._replicas = replicas
+        self._placement = placement
+        self.leaders = {key: found[0] for key, found in placement.items() if found}
+        super().__init__(self.leaders, replicas.brokers)
 
+    def holders(self, key: Key) -> Sequence[int]:
+        return (self.leaders[key],)
 
-def _even_out_leaders(placement: Placement) -> None:
-    """Swaps the first replica of a partition with another one while that balances the preferred leaders."""
-    firsts: Counter[int] = Counter(replicas[0] for replicas in placement.values() if replicas)
-    changed = True
-    while changed:
-        changed = False
-        for replicas in placement.values():
-            if not replicas:
-                continue
-            least = min(replicas, key=lambda replica: firsts[replica])
-            if firsts[replicas[0]] - firsts[least] >= 2:
-                firsts[replicas[0]] -= 1
-                firsts[least] += 1
-                place = replicas.index(least)
-                replicas[0], replicas[place] = replicas[place], replicas[0]
-                changed = True
+    def old_holders(self, key: Key) -> Sequence[int]:
+        return self._replicas.original[key][:1]
+
+    def pass_seat(self, key: Key, source: int, target: int) -> None:
+        self.leaders[key] = target
+
+    def takers(self, key: Key, source: int) -> Iterable[int]:
+        if not self._replicas.may_move_all and source in self.old_holders(key):
+            return ()
+        return [each for each in self._placement[key] if each != source and each in self.brokers]
