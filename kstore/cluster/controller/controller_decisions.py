@@ -529,6 +529,20 @@ class ControllerDecisions:
             )
         ]
 
+    def awaited_by_deletions(self) -> dict[str, list[int]]:
+        """The topics whose deletion cannot end, each with the brokers that are down and still have its replicas."""
+        awaited = {
+            name: {
+                replica
+                for index, partition in self.image.topics[name].partitions.items()
+                for replica in partition.replicas
+                if replica not in self.image.brokers and (replica, index) not in deleted
+            }
+            for name, deleted in self.deleting.items()
+            if name in self.image.topics
+        }
+        return {name: sorted(brokers) for name, brokers in awaited.items() if brokers}
+
     # --- after a write ---
 
     def apply_written(self, plan: Plan, versions: Mapping[TopicPartition, int | None]) -> Steps[list[BrokerRequest]]:

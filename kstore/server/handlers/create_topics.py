@@ -20,6 +20,7 @@ from kstore.errors import (
     InvalidRequestError,
     KafkaError,
     PartlyRefusedError,
+    TopicAlreadyExistsError,
     TopicAuthorizationError,
 )
 from kstore.model import METADATA_TOPIC, ZERO_UUID
@@ -47,9 +48,12 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
 
     def decide(image: ClusterImage) -> list[Message]:
         creation = context.topics.creation(image)
+        waiting = context.backend.waiting_deletions()
         for topic in wanted:
             if denial := context.authorizer.creation_denial(request, topic.name):
                 results.append(refused(topic.name, denial))
+            elif topic.name in waiting:
+                results.append(refused(topic.name, still_being_deleted(topic.name, waiting[topic.name])))
             else:
                 results.append(accept(context, topic, creation, told, validate_only=asked.validate_only))
         return [] if asked.validate_only else creation.records
@@ -76,6 +80,14 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
             result.configs, result.num_partitions, result.replication_factor = [], -1, -1
             result.topic_config_error_code = TopicAuthorizationError.code
     return CreateTopicsResponse(topics=results)
+
+
+def still_being_deleted(name: str, reason: str) -> TopicAlreadyExistsError:
+    """Begins with Kafka's words (ZkAdminManager.createTopics)."""
+    return TopicAlreadyExistsError(
+        f"topic {name!r} is marked for deletion, and {reason}. Start that broker. If it is lost, start one with its id"
+        " and an empty log directory"
+    )
 
 
 class Told:

@@ -173,6 +173,15 @@ class MetadataBackend(ABC):
         return True
 
     @property
+    def hears_controller(self) -> bool:
+        """False if this broker's view of the cluster may be out of date."""
+        return self.has_metadata
+
+    def waiting_deletions(self) -> Mapping[str, str]:
+        """The topics whose deletion waits for a broker that is down, each with that reason. The controller knows."""
+        return {}
+
+    @property
     def may_lead(self) -> bool:
         """False while other brokers may have taken over the partitions of this one (rule session-expiry)."""
         return True

@@ -1,7 +1,7 @@
 """The problems of this broker that need an operator's eye. They come from memory, so a hung disk does not delay
 them."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.health import State
@@ -23,13 +23,17 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
     """The first of each kind. The last of them has the number of further ones."""
     found: dict[str, list[Problem]] = {}
 
-    def add(problems: Iterator[Problem]) -> None:
+    def add(problems: Iterable[Problem]) -> None:
         for problem in problems:
             found.setdefault(problem.kind, []).append(problem)
 
     add(_of_disks(context))
     if (session := context.backend.status().zookeeper_session) is not None and not session.is_connected:
         found[ProblemKind.NO_ZOOKEEPER] = [Problem(kind=ProblemKind.NO_ZOOKEEPER, since_ms=-1)]
+    elif not context.backend.hears_controller:
+        found[ProblemKind.NO_CONTROLLER] = [Problem(kind=ProblemKind.NO_CONTROLLER, since_ms=-1)]
+    for topic, reason in context.backend.waiting_deletions().items():
+        add([Problem(kind=ProblemKind.WAITING_DELETION, since_ms=-1, topic=topic, detail=reason)])
     for log in list(context.replicas.logs.cleaner.in_repair):
         add(_of_damage(context, log))
         yield

@@ -336,6 +336,10 @@ class KraftBackend(ClusterBackend):
     async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
         raise NotControllerError(ONLY_CONTROLLERS)
 
+    @property
+    def hears_controller(self) -> bool:
+        return self.member.lifecycle.has_controller
+
     def has_controller(self) -> bool:
         return self.member.lifecycle.has_controller and self.member.observer.is_current
 

@@ -173,6 +173,13 @@ class ZooKeeperBackend(ClusterBackend):
     def has_metadata(self) -> bool:
         return self.member.first_metadata.has_arrived and self.member.is_registered
 
+    def waiting_deletions(self) -> Mapping[str, str]:
+        awaited = self.member.controller.api.awaited_by_deletions()
+        return {
+            topic: f"its deletion waits for broker{'s' * (len(ids) > 1)} {', '.join(map(str, ids))}"
+            for topic, ids in awaited.items()
+        }
+
     def has_controller(self) -> bool:
         return self.may_lead and self.member.session.is_connected
 

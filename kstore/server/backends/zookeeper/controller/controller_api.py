@@ -96,6 +96,10 @@ class ControllerApi:
         if refusals:
             raise PartlyRefusedError(refusals)
 
+    def awaited_by_deletions(self) -> dict[str, list[int]]:
+        """Empty unless this broker is the controller."""
+        return self._term.decisions().awaited_by_deletions() if self.is_active else {}
+
     async def _create_topics(
         self, decisions: ControllerDecisions, changes: TopicChangeSet, refusals: dict[str, KafkaError]
     ) -> Responses:
