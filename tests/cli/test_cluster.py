@@ -276,7 +276,7 @@ def test_reassign_wait_times_out(ask: Callable[..., Ran], cluster: Cluster, topi
     with paused(cluster.members[away]):
         words = ("topics", "reassign", topic, "--replicas", f"{controller},{away}", "--execute", "--wait", 0.3)
         late = ask(*words)
-        assert (late.status, "1 partition still being moved after 0.3 s" in late.err) == (1, True)
+        assert (late.status, "after 0.3 s: 1 partition still being moved" in late.err) == (1, True)
     eventually(lambda: ask("topics", "reassign", "--list", "--json").rows, wanted=lambda rows: rows == [])
     assert partitions_of(ask, topic)[0]["replicas"] == [controller, away]
     wait_for_order(ask)

@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from tests.cli.troubles import TROUBLES, lose_records, troubled_cluster
+from tests.cli.troubles import TROUBLES, hang_disk, lose_records, troubled_cluster
+from tests.judge.java import free_port
 
 
 def status(kstore, cluster, *arguments):
@@ -38,3 +39,48 @@ def test_unreadable_records_do_not_stop_a_rolling_restart(kstore, tmp_path):
 def test_state_of_a_kafka_broker_is_unknown(kstore, kafka_4):
     ran = kstore("cluster", "status", "-b", kafka_4.bootstrap)
     assert (ran.status, "unknown for broker 1: it is Kafka or an older kstore" in ran.out) == (0, True)
+
+
+def test_wait_ignores_a_bad_disk(kstore, tmp_path, monkeypatch):
+    with troubled_cluster(tmp_path) as cluster:
+        hang_disk(cluster, monkeypatch)
+        assert (status(kstore, cluster).status, status(kstore, cluster, "--wait", "30").status) == (4, 0)
+
+
+@pytest.mark.parametrize("trouble", ["Broker silent", "No ZooKeeper", "No controller"])
+def test_wait_fails_although_the_isrs_are_whole(kstore, tmp_path, monkeypatch, trouble):
+    with troubled_cluster(tmp_path) as cluster:
+        node = cluster.all[1]
+        if trouble == "Broker silent":
+            cluster.brokers.faults.disconnect(api="DescribeCluster", broker=2, times=None)
+        elif trouble == "No ZooKeeper":
+            monkeypatch.setattr(node.context.backend.member.session, "state", "suspended")
+        else:
+            monkeypatch.setattr(node.context.backend.member, "is_registered", False)
+        for wait in ((), ("--wait", "0.1")):
+            ran = status(kstore, cluster, *wait)
+            assert (ran.status, f"{trouble}: broker 2" in ran.out, "0 under-replicated" in ran.out) == (3, True, True)
+        monkeypatch.undo()
+
+
+def test_port_forward_is_not_taken_for_dead_brokers(kstore, kstore_broker):
+    kstore_broker.create_topic("orders")
+    bootstrap = kstore_broker.bootstrap_servers
+    kstore_broker.advertise("127.0.0.1", port := free_port())
+    ran = kstore("cluster", "status", "-b", bootstrap)
+    assert (ran.status, f"Addresses unreachable: broker 1; 127.0.0.1:{port}" in ran.out) == (0, True), ran
+    assert ("silent" in ran.out, "not there" in ran.out) == (False, False)
+    assert kstore("cluster", "status", "-b", bootstrap, "--wait", 0.1).status == 3
+
+
+def test_partitions_are_grouped_by_topic_and_cause(kstore, kstore_cluster):
+    kstore_cluster.create_topic("wide", partitions=50, replicas=3)
+    kstore_cluster.create_topic("single", partitions=3, replicas=1, min_insync_replicas=1)
+    kstore_cluster.faults.stop_broker(down := kstore_cluster.leader("single", 1))
+    words = ("cluster", "status", "-b", kstore_cluster.bootstrap_servers)
+    lines = [" ".join(line.split()) for line in kstore(*words).out.splitlines() if "is down" in line][:2]
+    assert lines == [
+        f"single offline broker {down} is down partition 1",
+        f"wide under-replicated broker {down} is down 50 partitions: 0-49",
+    ]
+    assert len(kstore(*words, "--json").rows[0]["partitions"]) == 51

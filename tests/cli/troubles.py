@@ -87,7 +87,7 @@ TROUBLES: dict[Callable, tuple[int, str, tuple[str, ...]]] = {
     repair_records: (0, "Healthy", ("Records repaired", "orders-0, offset", "SMART")),
     delay_repair: (5, "Records unreadable", ("Repair running", "cannot be read", "TOPIC_AUTHORIZATION_FAILED")),
     fill_disk: (3, "Disk full", ("Disk full", "since 20", "Enlarge the disk")),
-    hang_disk: (0, "Disk hangs", ("Disk hangs", "on broker 2", "since 20", "Do not restart")),
+    hang_disk: (4, "Disk hangs", ("Disk hangs", "on broker 2", "since 20", "Do not restart")),
     hang_transaction: (0, "Transaction hangs", ("producer 99", "kstore transactions hanging orders")),
     delay_deletion: (0, "Deletion late", ("Deletion late", "orders-0 on brokers 1, 2, 3", "retention")),
     set_clock_ahead: (0, "Clocks differ", ("Clocks differ", "broker 2", "20 min ahead of broker", "NTP")),

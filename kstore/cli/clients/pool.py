@@ -56,6 +56,11 @@ class Pool:
         return cls(bootstrap_of(options), options.timeout, security)
 
     @property
+    def last_responder(self) -> Address:
+        """The address that has responded to the last `ask_any`."""
+        return self._first[0]
+
+    @property
     def timeout_ms(self) -> int:
         """For a request. It is shorter than the timeout of the socket, so that the broker's own error arrives."""
         return round(1000 * max(0.8 * self.timeout, self.timeout - 1))

@@ -43,6 +43,11 @@ class Reader:
         partition = self._connection.kafka.TopicPartition
         self._consumer.assign([partition(topic, index, offset) for (topic, index), offset in offsets.items()])
 
+    def add(self, offsets: Mapping[Key, int]) -> None:
+        """Keeps the partitions that are assigned already."""
+        partition = self._connection.kafka.TopicPartition
+        self._consumer.incremental_assign([partition(*key, offset) for key, offset in offsets.items()])
+
     def offsets_of_last(self, count: int, partitions: Collection[Key]) -> dict[Key, int]:
         """Changes the assignment of the consumer."""
         first = offsets_at(self._connection, self._consumer, partitions, EARLIEST_TIMESTAMP)

@@ -9,6 +9,7 @@ from kstore.error_names import error_name
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
 UNKNOWN_TOPIC = errors.UnknownTopicOrPartitionError.code
 NOT_CONTROLLER = errors.NotControllerError.code
+DENIALS = (errors.TopicAuthorizationError.code, errors.ClusterAuthorizationError.code)
 # Messages for error codes without one in the response (Errors.java).
 REASONS = {
     UNKNOWN_TOPIC: "there is no such partition",
@@ -24,6 +25,10 @@ REASONS = {
     errors.ElectionNotNeededError.code: "no election is needed",
     errors.NoReassignmentInProgressError.code: "no reassignment is in progress",
 }
+
+
+class DeniedError(CommandError):
+    """The client lacks a permission, so it is no use to try again."""
 
 
 def reason(code: int, message: str | None) -> str:
@@ -44,7 +49,8 @@ def raise_if_refused(*results: HasError) -> None:
     """Raises CommandError for the first of these parts of a response that has an error."""
     for result in results:
         if result.error_code:
-            raise CommandError(reason(result.error_code, result.error_message))
+            kind = DeniedError if result.error_code in DENIALS else CommandError
+            raise kind(reason(result.error_code, result.error_message))
 
 
 def security_hint(bootstrap: str) -> str | None:

@@ -4,7 +4,6 @@ from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
 from kstore.cli.figures.configs import read_broker_config, read_topic_configs
-from kstore.cli.figures.health import worst_first
 from kstore.cli.figures.monitor import Figures, Monitor
 from kstore.cli.figures.topics import partition_row
 from kstore.cli.terminal.errors import CommandError
@@ -20,7 +19,6 @@ def overview(monitor: Monitor, figures: Figures, _name: str) -> JsonObject:
     if monitor.error is not None:
         found["brokers"] = [row | {"alive": False} for row in found["brokers"]]
     return found | {
-        "partitions": worst_first(found["partitions"]),
         "rate_history": monitor.history.points(("rate", "")),
         "lag_history": monitor.history.points(("lag", "")),
     }

@@ -20,6 +20,8 @@ class Disks(NamedTuple):
     paths: list[str]
     current_paths: dict[Key, str]
     future_paths: dict[Key, str]
+    # The total and the free bytes of each directory's disk.
+    spaces: dict[str, tuple[int, int]]
 
 
 def read_disks(survey: Survey, *, skipped: Set[int] = frozenset()) -> dict[int, Disks]:
@@ -37,9 +39,9 @@ def read_disks(survey: Survey, *, skipped: Set[int] = frozenset()) -> dict[int, 
 
 
 def _disks_of(response: DescribeLogDirsResponse) -> Disks:
-    spaces = [(each.total_bytes, each.usable_bytes) for each in response.results if each.total_bytes > 0]
-    total, free = min(spaces, key=lambda each: each[1] / each[0]) if spaces else (None, None)
-    disks = Disks({}, total, free, [each.log_dir for each in response.results if not each.error_code], {}, {})
+    spaces = {each.log_dir: (each.total_bytes, each.usable_bytes) for each in response.results if each.total_bytes > 0}
+    total, free = min(spaces.values(), key=lambda each: each[1] / each[0]) if spaces else (None, None)
+    disks = Disks({}, total, free, [each.log_dir for each in response.results if not each.error_code], {}, {}, spaces)
     for directory in response.results:
         for topic in directory.topics:
             for each in topic.partitions:

@@ -1,9 +1,11 @@
 """The health of a cluster: its brokers, and the partitions without a leader or with replicas out of sync."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
+from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.clients.partition import OFFLINE, SHORT, UNDER_MIN_ISR, Partition
+from kstore.cli.terminal.output import brokers_text
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -11,6 +13,8 @@ if TYPE_CHECKING:
     from kstore.cli.figures.quorum import Quorum
 
 UNDER_REPLICATED, UNAVAILABLE, UNREADABLE = 3, 4, 5
+STATES = (OFFLINE, UNDER_MIN_ISR, SHORT)
+MAX_RUNS = 6
 # Broker id -> its address and rack.
 Nodes = Mapping[int, tuple[str, str | None]]
 
@@ -31,12 +35,27 @@ class Status(NamedTuple):
 
     @property
     def exit_status(self) -> int:
-        has_unreadable_records = self.problems is not None and self.problems.has_unreadable_records
-        return self.sync_status or (UNREADABLE if has_unreadable_records else 0)
+        if self._sync_status or self.problems is None:
+            return self._sync_status
+        if self.problems.has_unreadable_records:
+            return UNREADABLE
+        if self.problems.has_bad_disk:
+            return UNAVAILABLE
+        return UNDER_REPLICATED if self.problems.has_broker_out_of_touch else 0
 
     @property
-    def sync_status(self) -> int:
-        """The exit status by leaders and replicas alone. Rolling restarts wait for it to be 0."""
+    def wait_status(self) -> int:
+        """0 if a broker may be stopped. Disks and damage do not count, because a restart may be their remedy.
+
+        The ISRs alone are not enough: they stay as they are until the session of a dead broker has expired, and for as
+        long as ZooKeeper is down.
+        """
+        problems = self.problems
+        is_in_doubt = problems is not None and (problems.has_broker_out_of_touch or problems.is_unreachable)
+        return self._sync_status or (UNDER_REPLICATED if is_in_doubt or self.controller is None else 0)
+
+    @property
+    def _sync_status(self) -> int:
         if not self.failing:
             return UNDER_REPLICATED if self.quorum is not None and self.quorum.leader is None else 0
         return UNAVAILABLE if any(row["state"] != SHORT for row in self.failing) else UNDER_REPLICATED
@@ -69,12 +88,41 @@ def with_problems(
     status: Status, problems: "Problems", silent: Collection[int] = (), seen_ms: Mapping[int, int] | None = None
 ) -> Status:
     """`seen_ms` is the time of each broker's last response, as far as it is known."""
+    silent = () if problems.is_unreachable else silent
     absent = [row["broker"] for row in status.brokers if not row["alive"] or row["broker"] in silent]
     return status._replace(problems=problems.with_silent({each: (seen_ms or {}).get(each, -1) for each in absent}))
 
 
-def worst_first(failing: Sequence[JsonObject]) -> list[JsonObject]:
-    return sorted(failing, key=lambda row: (OFFLINE, UNDER_MIN_ISR, SHORT).index(row["state"]))
+def partition_groups(status: Status) -> list[JsonObject]:
+    """The failing partitions, with one row for those of a topic that have the same state and cause. The worst first."""
+    down = {row["broker"] for row in status.brokers if not row["alive"]}
+    groups: dict[tuple[int, str, str], list[int]] = {}
+    for row in status.failing:
+        groups.setdefault((STATES.index(row["state"]), row["topic"], _cause(row, down)), []).append(row["partition"])
+    return [
+        {"topic": topic, "state": STATES[state], "cause": cause, "partitions": numbers, "summary": _summary(numbers)}
+        for (state, topic, cause), numbers in sorted(groups.items())
+    ]
+
+
+def _cause(row: JsonObject, down: Set[int]) -> str:
+    absent = sorted(down & set(row["replicas"]))
+    behind = sorted(set(row["replicas"]) - down - set(row["isr"]))
+    causes = [
+        f"{brokers_text(ids)} {'are' if ids[1:] else 'is'} {state}"
+        for ids, state in ((absent, "down"), (behind, "out of sync"))
+        if ids
+    ]
+    return "; ".join(causes) or "no leader is elected"
+
+
+def _summary(numbers: Sequence[int]) -> str:
+    """Such as `partition 3` or `50 partitions: 0-49`."""
+    if len(numbers) == 1:
+        return f"partition {numbers[0]}"
+    runs = [[number for _, number in run] for _, run in groupby(enumerate(numbers), lambda each: each[1] - each[0])]
+    shown = [f"{run[0]}-{run[-1]}" if run[1:] else str(run[0]) for run in runs[:MAX_RUNS]]
+    return f"{len(numbers)} partitions: {', '.join(shown)}{', ...' if runs[MAX_RUNS:] else ''}"
 
 
 def row_of(partition: Partition, min_isr: Mapping[str, int]) -> JsonObject:
@@ -129,5 +177,6 @@ def as_json(status: Status) -> JsonObject:
         "brokers": status.brokers,
         **summary(status),
         "partitions": status.failing,
+        "partition_groups": partition_groups(status),
         **({} if status.problems is None else status.problems.as_json()),
     }

@@ -15,7 +15,7 @@ from kstore.cli.figures.health import Status
 from kstore.cli.figures.history import KEPT_S, History, Series
 from kstore.cli.figures.moves import read_moves
 from kstore.cli.figures.offsets import read_bounds
-from kstore.cli.figures.problems import Problems, read_problems
+from kstore.cli.figures.problems import UNREACHABLE, Problems, read_problems
 from kstore.cli.figures.quorum import read_quorum
 from kstore.cli.figures.topics import is_internal, topic_row, total
 from kstore.cli.figures.transactions import read_open_transactions
@@ -145,12 +145,12 @@ class Monitor:
         status = health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr)
         rows = {row["broker"]: row for row in status.brokers}
         self._last_seen_s |= dict.fromkeys(survey.brokers, now_s := time.monotonic())
-        hung = problems.brokers_with(ProblemKind.HUNG_DISK)
+        excused = problems.brokers_with(ProblemKind.HUNG_DISK) | problems.brokers_with(UNREACHABLE)
         for id, address in self._pool.known.copy().items():
             if id not in rows and now_s - self._last_seen_s.get(id, now_s) > KEPT_S:
                 continue
             row = rows.setdefault(id, health.broker_row(id, {}, None))
-            row |= {"address": str(address), "alive": row["alive"] and (id not in survey.silent or id in hung)}
+            row |= {"address": str(address), "alive": row["alive"] and (id not in survey.silent or id in excused)}
         for id, each in disks.items():
             rows[id] |= {"size": sum(each.replicas.values()), "disk": each.total, "free": each.free}
         self._answered_ms |= {id: int(1000 * time.time()) for id, row in rows.items() if row["alive"]}

@@ -13,6 +13,7 @@ from kstore.protocol.problem_kinds import ProblemKind
 
 VERSIONS = range(3)
 SILENT_BROKER = "silent-broker"
+UNREACHABLE = "unreachable-addresses"
 WRONG_CLOCK = "wrong-clock"
 MAX_CLOCK_DIFFERENCE_S = 60
 
@@ -59,6 +60,19 @@ WORDINGS: Mapping[str, Wording] = {
         " says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it (docs/hung-disk.md)."
         " Replace a machine that is lost (docs/cluster-operations.md).",
     ),
+    UNREACHABLE: Wording(
+        "Addresses unreachable",
+        "warn",
+        "The bootstrap address responds, but no advertised address of a broker can be reached from here, as with a"
+        " port-forward. So the disks and sessions of the brokers are unknown. Run the command inside the cluster's"
+        " network, or check `advertised.listeners`.",
+    ),
+    ProblemKind.NO_CONTROLLER: Wording(
+        "No controller",
+        "warn",
+        "The broker is starting, or does not hear from its controller, so its view of the cluster may be old. It"
+        " continues by itself when the controller responds (docs/cluster-operations.md).",
+    ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",
         "warn",
@@ -88,6 +102,12 @@ WORDINGS: Mapping[str, Wording] = {
         "Data stays beyond its time. Look for an open transaction, an absent replica or damage in this partition, and"
         " for `{topic}-{partition}` in the broker's log (docs/guarantees.md, section 7).",
     ),
+    ProblemKind.WAITING_DELETION: Wording(
+        "Deletion waits",
+        "warn",
+        "The name of the topic cannot be used until all its replicas are deleted. Start the broker that it waits for."
+        " If that one is lost, start a broker with its id and an empty log directory (docs/cluster-operations.md).",
+    ),
     ProblemKind.REPAIRED_RECORDS: Wording(
         "Records repaired", "good", "No record was lost. Look at the disk with `dmesg` and SMART (docs/damage.md)."
     ),
@@ -103,6 +123,21 @@ class Problems(NamedTuple):
     @property
     def has_unreadable_records(self) -> bool:
         return any(row["unreadable"] for row in self.rows)
+
+    @property
+    def has_bad_disk(self) -> bool:
+        return self._has(ProblemKind.FULL_DISK, ProblemKind.HUNG_DISK, ProblemKind.FAILED_DISK)
+
+    @property
+    def has_broker_out_of_touch(self) -> bool:
+        return self._has(SILENT_BROKER, ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER)
+
+    @property
+    def is_unreachable(self) -> bool:
+        return self._has(UNREACHABLE)
+
+    def _has(self, *kinds: str) -> bool:
+        return any(row["kind"] in kinds for row in self.rows)
 
     def brokers_with(self, kind: str) -> set[int]:
         return {broker for row in self.rows if row["kind"] == kind for broker in row["brokers"]}
@@ -121,6 +156,10 @@ class Problems(NamedTuple):
 def read_problems(survey: Survey) -> Problems:
     began_s = time.monotonic()
     responses = survey.ask_all(DescribeClusterRequest(include_problems=True), VERSIONS)
+    if _is_behind_forwarding(survey):
+        addresses = ", ".join(str(address) for _, address in sorted(survey.brokers.items()))
+        problem = DescribeClusterResponse.BrokerProblem(kind=UNREACHABLE, since_ms=-1, detail=addresses)
+        return Problems([_row(problem, -1) | {"brokers": sorted(survey.brokers)}])
     times_ms = {broker: each.time_ms for broker, each in responses.items() if each.time_ms >= 0}
     clocks = list(_wrong_clocks(times_ms, MAX_CLOCK_DIFFERENCE_S + time.monotonic() - began_s))
     reported = frozenset(broker for broker, each in responses.items() if each.problems_status == NONE)
@@ -133,6 +172,12 @@ def read_problems(survey: Survey) -> Problems:
             unknown[broker] = DENIED if is_denied else NOT_REPORTED
     rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
     return Problems(_merged(rows + clocks), unknown)
+
+
+def _is_behind_forwarding(survey: Survey) -> bool:
+    """True if no advertised address responds, although the metadata has just come from another address."""
+    is_silent = bool(survey.brokers) and survey.silent.keys() == survey.brokers.keys()
+    return is_silent and survey.pool.last_responder not in survey.brokers.values()
 
 
 def _wrong_clocks(times_ms: Mapping[int, int], tolerance_s: float) -> Iterator[JsonObject]:
@@ -149,7 +194,8 @@ def _wrong_clocks(times_ms: Mapping[int, int], tolerance_s: float) -> Iterator[J
 def _row(problem: "DescribeClusterResponse.BrokerProblem", broker: int) -> JsonObject:
     wording = WORDINGS.get(problem.kind, NEWER_KIND)
     has_offsets = 0 <= problem.first_offset < problem.end_offset
-    place = f"{problem.topic}-{problem.partition}" if problem.topic else problem.log_dir
+    has_partition = bool(problem.topic) and problem.partition >= 0
+    place = f"{problem.topic}-{problem.partition}" if has_partition else problem.topic or problem.log_dir
     if has_offsets:
         first, last = problem.first_offset, problem.end_offset - 1
         place += f", offsets {first} to {last}" if first < last else f", offset {first}"
@@ -161,7 +207,7 @@ def _row(problem: "DescribeClusterResponse.BrokerProblem", broker: int) -> JsonO
         "place": place,
         "log_dir": problem.log_dir or None,
         "topic": problem.topic or None,
-        "partition": problem.partition if problem.topic else None,
+        "partition": problem.partition if has_partition else None,
         "first_offset": problem.first_offset if has_offsets else None,
         "end_offset": problem.end_offset if has_offsets else None,
         "since": problem.since_ms if problem.since_ms >= 0 else None,
@@ -179,7 +225,8 @@ def _merged(rows: list[JsonObject]) -> list[JsonObject]:
         same = merged.setdefault((row["kind"], row["place"], row["detail"], row["topic"] or row["brokers"][0]), row)
         if same is not row:
             same["brokers"] = sorted({*same["brokers"], *row["brokers"]})
-            same["since"], same["left_out"] = min(same["since"], row["since"]), max(same["left_out"], row["left_out"])
+            same["since"] = min((each["since"] for each in (same, row) if each["since"] is not None), default=None)
+            same["left_out"] = max(same["left_out"], row["left_out"])
             same |= {"unreadable": True, "tone": "bad"} if row["unreadable"] else {}
     order = {kind: number for number, kind in enumerate(WORDINGS)}
     return sorted(merged.values(), key=lambda row: (not row["unreadable"], order.get(row["kind"], len(order))))

@@ -37,6 +37,15 @@ class Progress:
         self._amount_text = amount_text
         self._began_s = self._shown_s = time.monotonic()
         self._is_visible = False
+        # The amount that does not count for the rate.
+        self._done_before = 0
+
+    def restart_rate(self) -> None:
+        self._began_s, self._done_before = time.monotonic(), self.done
+
+    def plain_line(self) -> str:
+        """The progress without a bar, for a pipe."""
+        return self.line(time.monotonic() - self._began_s, is_plain=True)
 
     def advance(self, done: int, detail: str | None = None) -> None:
         self.done += done
@@ -46,13 +55,13 @@ class Progress:
             sys.stderr.write(ERASE_LINE + line[: shutil.get_terminal_size().columns - 1])
             sys.stderr.flush()
 
-    def line(self, elapsed_s: float) -> str:
-        rate, text = self.done / elapsed_s, self._amount_text
+    def line(self, elapsed_s: float, *, is_plain: bool = False) -> str:
+        rate, text = max(0, self.done - self._done_before) / max(elapsed_s, 1e-9), self._amount_text
         if not self.total:
             return f"{self.what}: {text(self.done)}, {text(round(rate))}/s"
         left = f", {duration_text(max(0, self.total - self.done) / rate)} left" if rate > 0 else ""
         percent = min(100, 100 * self.done // self.total)
-        bar = f"[{'#' * (percent * BAR_COLUMNS // 100):.<{BAR_COLUMNS}}] " if self._has_bar else ""
+        bar = f"[{'#' * (percent * BAR_COLUMNS // 100):.<{BAR_COLUMNS}}] " if self._has_bar and not is_plain else ""
         return f"{self.what}: {bar}{percent} % of {text(self.total)}, {text(round(rate))}/s{left}"
 
     def clear(self) -> None:

@@ -36,7 +36,7 @@ def test_overview_shows_a_broker_that_is_down_and_a_cluster_that_is_gone(browser
     assert len(browser.all(".plot canvas")) == 2
     kstore_cluster.faults.stop_broker(2)
     browser.find("tr", kstore_cluster.brokers[2], "down")
-    browser.find("tr", "orders 0 under-replicated", "2 out of sync")
+    browser.find("tr", "orders under-replicated", "broker 2 is down")
     for broker in (1, 3):
         kstore_cluster.faults.stop_broker(broker)
     browser.find(".banner", "no broker answers", "These figures are from")
@@ -194,10 +194,10 @@ def test_offline_partitions_come_first(browser, console, kstore_cluster):
     kstore_cluster.create_topic("single", partitions=3, replicas=1, min_insync_replicas=1)
     kstore_cluster.faults.stop_broker(kstore_cluster.leader("single", 2))
     for page, texts in (
-        ("overview", ["single 2 offline"]),
-        ("topics", ["single", "1 offline"]),
+        ("overview", ["single offline", "partition 2"]),
+        ("topics", ["single", "1 partition offline"]),
         ("topics/single/partitions", ["2 offline"]),
     ):
         browser.get(f"{console.url}#/{page}")
         browser.find("tbody tr:first-child", *texts)
-    browser.find(".tile", "1 offline")
+    browser.find(".tile", "1 partition offline")

@@ -5,7 +5,7 @@ import textwrap
 from itertools import groupby
 from typing import TYPE_CHECKING
 
-from kstore.cli.terminal.output import heading, one_line, timestamp_text
+from kstore.cli.terminal.output import brokers_text, heading, one_line, timestamp_text
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ def print_problems(problems: "Problems", most: int | None) -> None:
     if most is not None and len(problems.rows) > most:
         print(f"and {len(problems.rows) - most} more problems")
     for reason in dict.fromkeys(problems.unknown.values()):
-        brokers = _brokers_text(sorted(each for each, own in problems.unknown.items() if own == reason))
+        brokers = brokers_text(sorted(each for each, own in problems.unknown.items() if own == reason))
         print(f"damage and disks are unknown for {brokers}: {one_line(reason)}")
     if not problems.rows and not problems.unknown:
         print("no damage, full or hung disk, late deletion or hanging transaction is known")
@@ -39,14 +39,10 @@ def print_problems(problems: "Problems", most: int | None) -> None:
 
 def _describe(row: JsonObject) -> str:
     parts = [
-        " on ".join(filter(None, (row["place"], _brokers_text(row["brokers"])))),
+        " on ".join(filter(None, (row["place"], brokers_text(row["brokers"])))),
         row["since"] is not None and f"since {timestamp_text(row['since'] // 1000 * 1000)}",
         row["unreadable"] and "cannot be read",
         row["detail"],
         row["left_out"] and f"and {row['left_out']} more",
     ]
     return "; ".join(str(part) for part in parts if part)
-
-
-def _brokers_text(brokers: list[int]) -> str:
-    return f"broker{'s' if brokers[1:] else ''} {', '.join(map(str, brokers))}"

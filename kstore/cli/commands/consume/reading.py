@@ -3,16 +3,18 @@
 import argparse
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.offline import OfflinePartitions, offline_text
 from kstore.cli.clients.offsets import chosen_partitions, offsets_at, start_offsets
 from kstore.cli.clients.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.commands.consume.consumed import record_of
 from kstore.cli.commands.consume.hidden import find_hidden, find_hidden_if_possible, warn_of_hidden
 from kstore.cli.commands.produce.records import SECONDS
+from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import timestamp_text, warn
 from kstore.cli.terminal.places import BEGINNING, Key, RequestedOffset
 from kstore.cli.values.decoder import TEXT, Decoder
@@ -71,20 +73,35 @@ class Reading:
         self._finished: set[Key] = set()
         # The offset and the leader epoch that a member of a group will commit.
         self._stored: dict[Key, tuple[int, int | None]] = {}
+        self._offline = OfflinePartitions(connection, consumer, "the other partitions are read meanwhile")
+        self._offline.note(connection.metadata(consumer), self._chosen)
+        # The partitions that were offline at the start, so that their offsets are still unknown.
+        self._postponed = set() if options.group else set(self._offline.since_s)
+        self._place = RequestedOffset(BEGINNING)
         until: RequestedOffset | None = options.until
-        has_end = options.exit_at_end or until is not None
-        # A reader without a group needs all leaders anyway, and needs the result to notice the end.
-        find = find_hidden_if_possible if options.group else find_hidden
-        self._hidden = find(connection, consumer, self._chosen) if has_end and not options.uncommitted else {}
+        self._has_end = options.exit_at_end or until is not None
         self._until_ms = until.number if until is not None and until.kind == "time" else None
-        self._until_offsets = {} if until is None or until.kind == "time" else self._limits(until)
+        self._hidden: dict[Key, range] = {}
+        self._until_offsets: dict[Key, int] = {}
 
-    def _limits(self, until: RequestedOffset) -> dict[Key, int]:
+    def _find_ends(self, keys: Collection[Key]) -> None:
+        options = self._options
+        if self._has_end and not options.uncommitted:
+            # A reader without a group needs these leaders anyway, and needs the result to notice the end.
+            find = find_hidden_if_possible if options.group else find_hidden
+            self._hidden |= find(self._connection, self._consumer, keys)
+        if options.until is not None and options.until.kind != "time":
+            self._until_offsets |= self._limits(options.until, keys)
+
+    def _offsets_of_last(self, count: int, keys: Collection[Key]) -> dict[Key, int]:
+        with closing(self._connection.consumer(READER_CONFIG)) as other:
+            return Reader(self._connection, other).offsets_of_last(count, keys)
+
+    def _limits(self, until: RequestedOffset, keys: Collection[Key]) -> dict[Key, int]:
         if until.counts_from_end:
-            with closing(self._connection.consumer(READER_CONFIG)) as other:
-                return Reader(self._connection, other).offsets_of_last(-until.number, self._chosen)
+            return self._offsets_of_last(-until.number, keys)
         timestamp = EARLIEST_TIMESTAMP if until.kind == BEGINNING else LATEST_TIMESTAMP
-        limits = offsets_at(self._connection, self._consumer, self._chosen, timestamp)
+        limits = offsets_at(self._connection, self._consumer, keys, timestamp)
         if until.kind != "offset":
             return limits
         if until.number > (end_offset := max(limits.values())):
@@ -93,20 +110,29 @@ class Reading:
 
     def assign(self, place: RequestedOffset) -> None:
         self._partitions.update(self._chosen)
-        if place.counts_from_end:
-            self._reader.assign(self._reader.offsets_of_last(-place.number, self._partitions))
+        self._place = place
+        self._start(self._partitions - self._postponed)
+
+    def _start(self, keys: Collection[Key]) -> None:
+        if not keys:
             return
-        offsets = start_offsets(self._connection, place, self._partitions)
+        place = self._place
+        self._find_ends(keys)
+        if place.counts_from_end:
+            self._reader.add(self._offsets_of_last(-place.number, keys))
+            return
+        offsets = start_offsets(self._connection, place, keys)
         if place.kind == "offset" and place.number > (end_offset := max(offsets.values())):
             warn(f"offset {place.number} is beyond the end ({end_offset}), so reading begins there{as_time(place)}")
         # librdkafka reports no end for a position behind the start of an open transaction.
         for key, hidden in self._hidden.items():
-            if offsets[key] > hidden.start:
+            if offsets.get(key, 0) > hidden.start:
                 self._at_end.add(key)
                 self._on_position(key, offsets[key])
-        self._reader.assign(offsets)
+        self._reader.add(offsets)
 
     def join(self) -> None:
+        self._find_ends(self._chosen)
         self._consumer.subscribe(self._options.topics, on_assign=self._assigned, on_revoke=self._revoked)
 
     def _assigned(self, consumer: "Consumer", partitions: "list[TopicPartition]") -> None:
@@ -125,8 +151,24 @@ class Reading:
                 self._on_message(message)
             if messages:
                 sys.stdout.flush()
+            if not messages or self._postponed:
+                self._follow_leaders()
         if self._left != 0 and (hidden := self._still_hidden()):
             warn_of_hidden(self._options, hidden)
+
+    def _follow_leaders(self) -> None:
+        """Starts the partitions that have got a leader. Raises CommandError if the end waits only for offline ones."""
+        left, offline = self._partitions - self._done(), self._offline
+        if not left:
+            return  # A member of a group has no partitions yet.
+        offline.check(left)
+        if returned := self._postponed - offline.since_s.keys():
+            self._postponed -= returned
+            self._start(returned)
+        if self._has_end and left <= offline.since_s.keys():
+            waited_s = time.monotonic() - max(offline.since_s[key] for key in left)
+            if waited_s >= self._connection.failover_timeout:
+                raise CommandError(f"records are missing, because {offline_text(left)}; see `kstore cluster status`")
 
     def _still_hidden(self) -> dict[Key, range]:
         """Without the offsets that were not asked for."""
@@ -135,10 +177,12 @@ class Reading:
         wanted = {key: range(each.start, min(each.stop, limit)) for key, each in self._hidden.items()}
         return {key: each for key, each in wanted.items() if each and key in self._partitions}
 
-    def _is_done(self) -> bool:
+    def _done(self) -> set[Key]:
         is_over = self._options.exit_at_end or (self._until_ms is not None and 1000 * time.time() >= self._until_ms)
-        done = self._finished | self._at_end if is_over else self._finished
-        return self._left == 0 or bool(self._partitions and done >= self._partitions)
+        return self._finished | self._at_end if is_over else self._finished
+
+    def _is_done(self) -> bool:
+        return self._left == 0 or bool(self._partitions and self._done() >= self._partitions)
 
     def _on_message(self, message: "Message") -> None:
         key = (message.topic(), message.partition())

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.offline import OfflinePartitions, offline_text
 from kstore.cli.clients.options import add_connection, key_values
 from kstore.cli.commands.completers import add_topic
 from kstore.cli.commands.produce.inputs import read_records
@@ -18,10 +19,12 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.habits import did_you_mean
 from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import count_text, print_json, warn
+from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
 
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError, Message, Producer
+    from confluent_kafka.admin import ClusterMetadata
 
 EXAMPLES = """
 echo hello | kstore produce greetings
@@ -134,13 +137,15 @@ def run(options: argparse.Namespace) -> int:
         "linger.ms": 5,
     }
     producer = connection.producer(config)
-    topics = connection.metadata(producer).topics
+    metadata = connection.metadata(producer)
+    topics = metadata.topics
     if options.topic not in topics:
         warn(f"{options.topic} does not exist, so the broker may create it{did_you_mean(options.topic, topics)}")
     if is_typed(options):
         print("Type one record per line. Ctrl-D ends.", file=sys.stderr)
     with HeldSignals() as signals:
         sending = Sending(connection, producer, options, signals)
+        sending.watch_leaders(metadata)
         try:
             send_all(sending, signals, options)
         except KeyboardInterrupt as interrupt:
@@ -210,6 +215,13 @@ class Sending:
         self._last_sent = ""  # source of the last record that was sent
         self.sent = self.written = self.failed = 0
         self.reason = ""
+        self._offline = OfflinePartitions(connection, producer, "records for an offline partition wait for its leader")
+        self._keys: list[Key] = []
+
+    def watch_leaders(self, metadata: "ClusterMetadata") -> None:
+        numbers = metadata.topics[self._topic].partitions if self._topic in metadata.topics else ()
+        self._keys = [(self._topic, each) for each in numbers if self._partition in (None, each)]
+        self._offline.note(metadata, self._keys)
 
     def send(self, record: RecordToSend, where: str) -> None:
         """Sends a record. `where` is its source, for the message of CommandError."""
@@ -233,6 +245,7 @@ class Sending:
             except BufferError:
                 self._signals.raise_held()
                 self._producer.poll(0.1)
+                self._offline.check(self._keys)
             except self._connection.kafka.KafkaException as error:
                 reason = self._connection.topic_error(error.args[0])
                 raise CommandError(f"{where}: {self._topic}: {reason}") from None
@@ -244,7 +257,9 @@ class Sending:
     def _delivered(self, error: "KafkaError | None", message: "Message") -> None:
         if error is not None:
             self.failed += 1
-            self.reason = self.reason or self._connection.topic_error(error)
+            key = (self._topic, message.partition())
+            is_offline = key in self._offline.since_s
+            self.reason = self.reason or (offline_text([key]) if is_offline else self._connection.topic_error(error))
             return
         self.written += 1
         if self._prints_results:
@@ -279,5 +294,6 @@ class Sending:
         while self._producer.flush(1) and time.monotonic() < deadline:
             if self._signals.is_asked:
                 deadline = min(deadline, time.monotonic() + self._connection.timeout)
+            self._offline.check(self._keys)
             self.progress.advance(0, f"{len(self._producer)} records wait for a response")
         self.progress.clear()

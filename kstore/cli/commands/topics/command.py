@@ -11,12 +11,14 @@ from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.commands.completers import add_topic
 from kstore.cli.commands.topics.elect import add_elect
+from kstore.cli.commands.topics.min_isr import MIN_ISR, check_min_isr
 from kstore.cli.commands.topics.reassign_options import add_reassign
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
 from kstore.cli.terminal.places import parse_topic
+from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.units import without_units
 
 if TYPE_CHECKING:
@@ -40,6 +42,12 @@ PARTITION_COLUMNS = (
     Column("FIRST OFFSET", "first_offset", right=True),
     Column("END OFFSET", "end_offset", right=True),
 )
+
+CONTENT_OF_INTERNAL = {
+    GROUPS_TOPIC: "the committed offsets of all consumer groups",
+    TRANSACTIONS_TOPIC: "the states of all transactions",
+    SHARE_GROUPS_TOPIC: "the positions of all share groups",
+}
 
 CREATE_EXAMPLES = """
 kstore topics create orders --partitions 6
@@ -128,6 +136,7 @@ def add_changes(group: Commands) -> None:
     )
     add_topic(delete, nargs="+")
     delete.add_argument("--if-exists", action="store_true", help="a missing topic is no error")
+    delete.add_argument("--internal", action="store_true", help="allow Kafka's own topics, such as __consumer_offsets")
     add_json(delete)
     empty = add_command(
         group,
@@ -210,12 +219,16 @@ def run_create(options: argparse.Namespace) -> int:
     with connection.errors():
         futures = admin.create_topics(topics, request_timeout=connection.timeout, operation_timeout=connection.timeout)
     exists = connection.kafka.KafkaError.TOPIC_ALREADY_EXISTS if options.if_not_exists else None
-    return print_results(
+    status = print_results(
         connection, futures, "created", tolerated=exists, was="exists", as_json=options.json, keys=configs
     )
+    created = [topic for topic, future in futures.items() if future.done() and not future.exception()]
+    check_min_isr(connection, admin, created, configs.get(MIN_ISR), options.replicas)
+    return status
 
 
 def run_delete(options: argparse.Namespace) -> int:
+    refuse_internal(options)
     connection = Connection(options)
     admin = connected_admin(connection)
     with connection.errors():
@@ -242,6 +255,15 @@ def run_empty(options: argparse.Namespace) -> int:
             else:
                 print(f"emptied {name}: {count_text(count, 'offset')} deleted")
     return 0
+
+
+def refuse_internal(options: argparse.Namespace) -> None:
+    for topic in options.topics:
+        if topic in CONTENT_OF_INTERNAL and not options.internal:
+            raise CommandError(
+                f"nothing was deleted, because {topic} holds {CONTENT_OF_INTERNAL[topic]}. Add --internal if you really"
+                " want to lose them"
+            )
 
 
 def connected_admin(connection: Connection) -> "AdminClient":
@@ -300,6 +322,8 @@ def run_alter(options: argparse.Namespace) -> int:
         print_json({"topic": options.topic, "result": "altered"})
     else:
         print(f"altered {options.topic}")
+    if MIN_ISR in (*configs, *options.delete_config):
+        check_min_isr(connection, admin, [options.topic], configs.get(MIN_ISR))
     return 0
 
 

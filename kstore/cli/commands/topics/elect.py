@@ -2,6 +2,7 @@
 
 import argparse
 import sys
+from collections.abc import Collection
 
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
@@ -12,7 +13,7 @@ from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import print_json
 from kstore.cli.terminal.places import Key, by_topic, parse_topic
 from kstore.errors import ElectionNotNeededError
-from kstore.protocol.messages.elect_leaders import ElectLeadersResponse
+from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 
 ELECT_VERSION = 2
 KINDS = {"preferred": 0, "unclean": 1}
@@ -54,24 +55,31 @@ def named_partitions(client: ClusterClient, words: list[str]) -> dict[Key, Parti
 
 
 def run_elect(options: argparse.Namespace) -> int:
-    from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
-
     if options.kind == "unclean" and not options.topics:
         raise UsageError("an unclean election loses records: name the partitions")
     with ClusterClient.from_options(options) as client:
-        wanted = None
-        if options.topics:
-            wanted = [
-                ElectLeadersRequest.TopicPartitions(topic=topic, partitions=partitions)
-                for topic, partitions in by_topic(named_partitions(client, options.topics)).items()
-            ]
-        request = ElectLeadersRequest(
-            election_type=KINDS[options.kind], topic_partitions=wanted, timeout_ms=client.timeout_ms
-        )
-        answer = client.send_to_controller(request, ELECT_VERSION, codes=error_codes)
+        answer = _elect(client, options.kind, named_partitions(client, options.topics) if options.topics else None)
+    return print_results(answer, as_json=options.json)
+
+
+def elect_preferred(client: ClusterClient, keys: Collection[Key]) -> None:
+    """Skips the partitions whose preferred replica is not in sync. Raises CommandError."""
+    if keys:
+        _elect(client, "preferred", keys)
+
+
+def _elect(client: ClusterClient, kind: str, keys: Collection[Key] | None) -> ElectLeadersResponse:
+    wanted = None
+    if keys is not None:
+        wanted = [
+            ElectLeadersRequest.TopicPartitions(topic=topic, partitions=partitions)
+            for topic, partitions in by_topic(keys).items()
+        ]
+    request = ElectLeadersRequest(election_type=KINDS[kind], topic_partitions=wanted, timeout_ms=client.timeout_ms)
+    answer = client.send_to_controller(request, ELECT_VERSION, codes=error_codes)
     if answer.error_code:
         raise CommandError(reason(answer.error_code, None))
-    return print_results(answer, as_json=options.json)
+    return answer
 
 
 def error_codes(answer: ElectLeadersResponse) -> list[int]:

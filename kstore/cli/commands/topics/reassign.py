@@ -2,34 +2,34 @@
 
 import argparse
 import sys
-import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.clients.refusals import reason
+from kstore.cli.clients.refusals import raise_if_refused, reason
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.topics import log_dirs
 from kstore.cli.commands.topics.elect import named_partitions
 from kstore.cli.commands.topics.log_dirs import DirectoryMove
-from kstore.cli.commands.topics.placement import Key, Placement, spread
+from kstore.cli.commands.topics.min_isr import MIN_ISR, warn_of_min_isr
+from kstore.cli.commands.topics.placement import Placement, spread
 from kstore.cli.commands.topics.plan_file import read_file
-from kstore.cli.commands.topics.throttle import remove_throttle, set_throttle
-from kstore.cli.figures.disks import read_disks
-from kstore.cli.figures.moves import copy_progress, list_moves
+from kstore.cli.commands.topics.throttle import remove_throttle, set_throttle, throttled_topics
+from kstore.cli.commands.topics.waiting import FAILOVER_S, Deadline, wait_for_moves
+from kstore.cli.figures.configs import read_topic_configs
+from kstore.cli.figures.moves import list_moves
 from kstore.cli.terminal.errors import FAILED, CommandError
-from kstore.cli.terminal.output import Column, count_text, print_table, warn
-from kstore.cli.terminal.places import by_topic, parse_topic
-from kstore.cli.terminal.progress import Progress
+from kstore.cli.terminal.output import Column, print_table, warn
+from kstore.cli.terminal.places import Key, by_topic, parse_topic
 from kstore.errors import NoReassignmentInProgressError
 from kstore.model import JsonObject
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest as Request
 
 VERSION = 0
 NO_REASSIGNMENT = NoReassignmentInProgressError.code
-POLL_S = 0.2
-MEASURED_POLL_S = 1.0
+# The controller has to answer each request within the timeout.
+PARTITIONS_PER_REQUEST = 500
 
 PLAN_COLUMNS = (
     Column("TOPIC", "topic"),
@@ -76,6 +76,7 @@ def reassign(client: ClusterClient, options: argparse.Namespace) -> int:
         unthrottle(client, options.topics)
         return 0
     plan = plan_of_file(client, options.file) if options.file else plan_of_options(client, options)
+    check_min_isr(client, plan)
     if options.execute:
         return execute(client, options, plan)
     check_brokers(Survey(client), plan)
@@ -87,7 +88,7 @@ def reassign(client: ClusterClient, options: argparse.Namespace) -> int:
 
 def execute(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> int:
     with throttling(client, options.throttle, plan.current, plan.target):
-        refused = alter(client, plan.changes) if plan.changes else {}
+        refused = alter(client, plan.changes)
         for key, message in refused.items():
             warn(f"{plan.name_of(key)}: {message}")
         log_dirs.start_moves(client, [each for each in plan.directories if each.key not in refused])
@@ -96,6 +97,27 @@ def execute(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> i
             sys.stdout.flush()
             wait(client, options, plan)
     return FAILED if refused else 0
+
+
+def wait(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> None:
+    keys = {*plan.changes, *(each.key for each in plan.directories)}
+    keys |= {(row["topic"], row["partition"]) for row in list_moves(client)} & plan.target.keys()
+    try:
+        wait_for_moves(client, {key: plan.target[key] for key in keys}, Deadline.after(options.wait), plan.directories)
+    except KeyboardInterrupt as interrupt:
+        interrupt.args = ("interrupted, but the moves go on: --list shows them, and --cancel ends them",)
+        raise
+
+
+def check_min_isr(client: ClusterClient, plan: Plan) -> None:
+    """Warns of the topics that lose replicas."""
+    fewest: dict[str, int] = {}
+    for key, replicas in plan.changes.items():
+        if len(replicas) < len(plan.current[key]):
+            fewest[key[0]] = min(len(replicas), fewest.get(key[0], len(replicas)))
+    for topic, rows in (read_topic_configs(Survey(client, []), list(fewest), [MIN_ISR]) if fewest else {}).items():
+        for row in rows:
+            warn_of_min_isr(topic, int(row["value"]), fewest[topic])
 
 
 def print_plan(plan: Plan, options: argparse.Namespace, refused: Collection[Key] = ()) -> None:
@@ -125,27 +147,43 @@ def moving_topics(client: ClusterClient) -> set[str]:
 
 @contextmanager
 def throttling(
-    client: ClusterClient, rate: int | None, current: Mapping[Key, Sequence[int]], target: Placement
+    client: ClusterClient,
+    rate: int | None,
+    current: Mapping[Key, Sequence[int]],
+    target: Placement,
+    *,
+    covers_all_topics: bool = False,
 ) -> Iterator[None]:
     """Afterwards the throttle stays only on topics that are still being moved, and a notice says so."""
     if rate is None:
         yield
         return
     topics = {topic for topic, _ in target}
-    sources = {key: replicas for key, replicas in current.items() if list(replicas) != target[key]}
+    sources = {key: current[key] for key, replicas in target.items() if list(current[key]) != replicas}
     targets = {key: target[key] for key in sources}
     for row in list_reassignments(client, None):
         if (key := (row["topic"], row["partition"]))[0] in topics:
             sources[key] = [each for each in row["replicas"] if each not in row["adding"]]
             targets[key] = target.get(key) or row["replicas"]
+
+    def end_throttle() -> None:
+        moving = moving_topics(client)
+        # An earlier run that was interrupted has left its throttle on the topics that have finished since.
+        throttled = throttled_topics(client) if covers_all_topics else topics
+        remove_throttle(client, throttled - moving, is_last=not moving)
+        if moving:
+            warn("the throttle stays until `kstore topics reassign --unthrottle`")
+
     try:
         set_throttle(client, rate, sources, targets)
         yield
-    finally:
-        moving = moving_topics(client)
-        remove_throttle(client, topics - moving, is_last=not moving)
-        if moving:
-            warn("the throttle stays until `kstore topics reassign --unthrottle`")
+    except BaseException:
+        try:
+            end_throttle()
+        except CommandError as error:
+            warn(f"the throttle may stay until `kstore topics reassign --unthrottle`: {error}")
+        raise
+    Deadline.after(FAILOVER_S).wait_until(end_throttle)
 
 
 def unthrottle(client: ClusterClient, words: Sequence[str]) -> None:
@@ -203,8 +241,15 @@ def plan_of_options(client: ClusterClient, options: argparse.Namespace) -> Plan:
 
 def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, tolerated: int = 0) -> dict[Key, str]:
     """Starts reassignments, or cancels those whose target is None. Returns the reason of each refusal."""
+    items, refused = sorted(target.items()), dict[Key, str]()
+    for first in range(0, len(items), PARTITIONS_PER_REQUEST):
+        refused |= _alter_some(client, dict(items[first : first + PARTITIONS_PER_REQUEST]), tolerated)
+    return refused
+
+
+def _alter_some(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], tolerated: int) -> dict[Key, str]:
     topics: dict[str, list[Request.ReassignablePartition]] = {}
-    for (topic, number), replicas in sorted(target.items()):
+    for (topic, number), replicas in target.items():
         part = Request.ReassignablePartition(
             partition_index=number, replicas=None if replicas is None else list(replicas)
         )
@@ -214,8 +259,7 @@ def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, 
         topics=[Request.ReassignableTopic(name=name, partitions=parts) for name, parts in topics.items()],
     )
     answer = client.send_to_controller(request, VERSION, codes=lambda answer: [answer.error_code])
-    if answer.error_code:
-        raise CommandError(reason(answer.error_code, answer.error_message))
+    raise_if_refused(answer)
     return {
         (result.name, each.partition_index): reason(each.error_code, each.error_message)
         for result in answer.responses
@@ -247,48 +291,3 @@ def list_reassignments(client: ClusterClient, keys: Collection[Key] | None) -> l
     chosen = sorted(moves if keys is None else moves.keys() & keys)
     partitions = named_partitions(client, list(by_topic(chosen))) if chosen else {}
     return [moves[key] | {"isr": partitions[key].isr if key in partitions else None} for key in chosen]
-
-
-def _laggards(rows: Sequence[JsonObject]) -> str:
-    found = {each for row in rows for each in row["replicas"] if each not in (*row["removing"], *(row["isr"] or ()))}
-    return f". Brokers that are not in sync: {', '.join(map(str, sorted(found)))}" if found else ""
-
-
-def wait(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> None:
-    """Waits until the reassignments are complete. Raises CommandError after --wait."""
-    deadline = time.monotonic() + options.wait
-    progress, sizes, most = Progress("copying", 0), dict[Key, int](), 0
-    try:
-        while True:
-            rows = list_reassignments(client, plan.target)
-            left = {(row["topic"], row["partition"]) for row in rows}
-            left |= {each.key for each in log_dirs.unfinished_moves(client, plan.directories)}
-            if not left:
-                return
-            if time.monotonic() > deadline:
-                moving = count_text(len(left), "partition")
-                raise CommandError(f"{moving} still being moved after {options.wait:g} s; see --list{_laggards(rows)}")
-            most = max(most, len(left))
-            if progress.is_enabled:
-                with suppress(CommandError):  # missing sizes must not end the wait
-                    measure(client, rows, sizes, progress)
-                progress.advance(0, f"{most - len(left)} of {count_text(most, 'partition')} moved")
-            time.sleep(MEASURED_POLL_S if progress.is_enabled else POLL_S)
-    except KeyboardInterrupt as interrupt:
-        interrupt.args = ("interrupted, but the moves go on: --list shows them, and --cancel ends them",)
-        raise
-    finally:
-        progress.clear()
-
-
-def measure(client: ClusterClient, rows: Sequence[JsonObject], sizes: dict[Key, int], progress: Progress) -> None:
-    """Sets the bytes of `progress`. `sizes` remembers the bytes to copy, also those of completed moves."""
-    disks = read_disks(Survey(client, []))
-    missing = 0
-    for row in rows:
-        key = (row["topic"], row["partition"])
-        found = copy_progress(key, row["adding"], disks)
-        sizes[key] = found["total"]
-        missing += found["total"] - found["copied"]
-    progress.total = sum(sizes.values())
-    progress.done = progress.total - missing

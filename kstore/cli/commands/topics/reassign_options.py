@@ -44,19 +44,27 @@ def add_reassign(group: Commands) -> None:
     how.add_argument("--cancel", action="store_true", help="cancel reassignments of these TOPICs, or all")
     how.add_argument("--unthrottle", action="store_true", help="remove the throttles of these TOPICs, or of all")
     reassign.add_argument(
-        "--throttle", type=parse_rate, metavar="RATE", help="bytes per second and broker for the copies, such as 10MB"
-    )
-    reassign.add_argument(
         "--copies", type=integer(1, 2**15 - 1), metavar="N", help="with --brokers: replicas per partition"
     )
-    reassign.add_argument(
-        "--execute", action="store_true", help="move the partitions; without it the plan is only shown"
-    )
-    reassign.add_argument(
+    add_execution(reassign)
+
+
+def add_execution(parser: argparse.ArgumentParser) -> None:
+    """The options of all commands that move replicas."""
+    parser.add_argument("--execute", action="store_true", help="move the partitions; without it the plan is only shown")
+    parser.add_argument(
         "--wait", type=float, metavar="S", help="with --execute: wait up to S seconds until all are moved"
     )
-    add_json(reassign)
-    add_connection(reassign, client_options=False)
+    parser.add_argument(
+        "--throttle", type=parse_rate, metavar="RATE", help="bytes per second and broker for the copies, such as 10MB"
+    )
+    add_json(parser)
+    add_connection(parser, client_options=False)
+
+
+def check_execution(options: argparse.Namespace) -> None:
+    if options.wait is not None and not options.execute:
+        raise UsageError("--wait goes with --execute")
 
 
 def broker_ids(text: str) -> list[int]:
@@ -79,8 +87,7 @@ def check(options: argparse.Namespace) -> None:
         raise UsageError(
             f"{'--execute' if options.execute else '--throttle'} goes with --brokers, --replicas or --file"
         )
-    if options.wait is not None and not options.execute:
-        raise UsageError("--wait goes with --execute")
+    check_execution(options)
 
 
 def run_reassign(options: argparse.Namespace) -> int:

@@ -1,7 +1,7 @@
 // One broker with its configuration.
 
 import { Configuration } from "./configuration.js";
-import { number, size } from "./format.js";
+import { count, number, size } from "./format.js";
 import { html } from "./lib.js";
 import { Tile } from "./widgets.js";
 
@@ -9,8 +9,8 @@ export const Broker = ({ data }) => html`
   <h1><a href="#/overview">Overview</a> / Broker ${data.broker}</h1>
   <dl class="tiles">
     <${Tile} label="State" value=${data.alive ? "up" : "down or hung"} tone=${data.alive ? "good" : "bad"} detail=${data.address} />
-    <${Tile} label="Leads" value=${number(data.leads)} detail="preferred for ${number(data.preferred)}" />
-    <${Tile} label="Replicas" value=${number(data.replicas)} detail="${number(data.out_of_sync)} out of sync" />
+    <${Tile} label="Leads" value=${number(data.leads)} detail="preferred for ${count(data.preferred, "partition")}" />
+    <${Tile} label="Replicas" value=${number(data.replicas)} detail="${count(data.out_of_sync, "replica")} out of sync" />
     <${Tile} label="Logs" value=${size(data.size)} detail="${size(data.free)} free" />
   </dl>
   <${Configuration} key=${String(data.alive)} broker=${data.broker} />`;

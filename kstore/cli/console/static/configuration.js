@@ -1,13 +1,19 @@
 // The configuration of a topic or of a broker.
 
 import { ask } from "./api.js";
-import { text } from "./format.js";
+import { text, withUnit } from "./format.js";
 import { html, useEffect, useState } from "./lib.js";
 import { Badge, Card, Table, useFilter } from "./widgets.js";
 
+function Value({ row }) {
+  if (row.is_secret) return html`<i>secret</i>`;
+  const meaning = withUnit(row.key, row.value);
+  return meaning ? html`${meaning} <small>${row.value}</small>` : text(row.value);
+}
+
 const CONFIGS = [
   { title: "Key", key: "key" },
-  { title: "Value", key: "value", cell: (row) => (row.is_secret ? html`<i>secret</i>` : text(row.value)) },
+  { title: "Value", key: "value", cell: (row) => html`<${Value} row=${row} />` },
   { title: "Source", key: "source", cell: ({ source }) => (source === "default" ? source : html`<${Badge} tone="accent">${source}<//>`) },
 ];
 

@@ -1,6 +1,6 @@
 // Is the cluster well, how fast does it run, and how much do its groups lag?
 
-import { count, link, number, rate, size, text, time } from "./format.js";
+import { count, link, named, number, rate, size, text, time } from "./format.js";
 import { html } from "./lib.js";
 import { Plot } from "./plot.js";
 import { Badge, Card, Meter, Table, Tile, numeric } from "./widgets.js";
@@ -13,8 +13,8 @@ export const REPLICAS = {
   title: "Replicas",
   key: "replicas",
   cell: (row) => row.replicas.map((id) => {
-    if (!row.isr.includes(id)) return html`<${Badge} tone="bad">${id} out of sync<//>`;
-    return id === row.leader ? html`<${Badge} tone="accent">${id} leads<//>` : html`<${Badge}>${id}<//>`;
+    if (!row.isr.includes(id)) return html`<${Badge} tone="bad">broker ${id} out of sync<//>`;
+    return id === row.leader ? html`<${Badge} tone="accent">broker ${id} leads<//>` : html`<${Badge}>broker ${id}<//>`;
   }),
 };
 
@@ -51,20 +51,20 @@ const CONTROLLERS = [
 
 const FAILING = [
   TOPIC,
-  PARTITION,
   { title: "State", key: "state", cell: (row) => html`<${Badge} tone=${row.state === "under-replicated" ? "warn" : "bad"}>${row.state}<//>` },
-  REPLICAS,
+  { title: "Cause", key: "cause" },
+  { title: "Partitions", key: "summary" },
 ];
 
 const MOVES = [
   TOPIC,
   PARTITION,
-  { title: "To brokers", key: "adding", cell: (row) => row.adding.join(", ") },
-  { title: "From brokers", key: "removing", cell: (row) => row.removing.join(", ") },
+  { title: "To", key: "adding", cell: (row) => (row.adding.length ? brokerNames(row.adding) : "–") },
+  { title: "From", key: "removing", cell: (row) => (row.removing.length ? brokerNames(row.removing) : "–") },
   { title: "Copied", key: "copied", cell: (row) => html`<${Meter} value=${row.copied} max=${row.total} label="${size(row.copied)} of ${size(row.total)}" />` },
 ];
 
-const brokerNames = (ids) => `${ids.length > 1 ? "brokers" : "broker"} ${ids.join(", ")}`;
+const brokerNames = (ids) => named("broker", ids);
 
 /** Text between backticks is a command. */
 const withCode = (words) => words.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
@@ -97,6 +97,27 @@ function Problems({ rows, unknown }) {
     <//>`;
 }
 
+const sum = (rows, key) => rows.reduce((total, row) => total + row[key], 0);
+
+function AllMoves({ moves }) {
+  const [copied, total] = [sum(moves, "copied"), sum(moves, "total")];
+  const label = `${count(moves.length, "partition")}: ${size(copied)} of ${size(total)} copied`;
+  return html`<p class="all-moves"><${Meter} value=${copied} max=${total} label=${label} /></p>`;
+}
+
+function stateDetail({ offline, under_replicated, moves }) {
+  const parts = [
+    offline && `${count(offline, "partition")} offline`,
+    under_replicated && `${count(under_replicated, "partition")} out of sync`,
+    moves.length && `${count(moves.length, "move")}, ${size(sum(moves, "total") - sum(moves, "copied"))} left`,
+  ];
+  return parts.filter(Boolean).join(", ") || "all partitions in sync";
+}
+
+function controllerDetail({ controller, quorum }) {
+  return controller == null ? "no controller" : `${quorum ? "node" : "broker"} ${controller} is the controller`;
+}
+
 /** The worst fault, and its tone. */
 function verdict(data, down) {
   const worst = (tone) => data.problems.find((each) => each.tone === tone);
@@ -114,34 +135,33 @@ function verdict(data, down) {
 export function Overview({ data }) {
   const down = data.brokers.filter((each) => !each.alive).length;
   const [state, tone] = verdict(data, down);
-  const failing = html`
-    <${Card} key="failing" title="Partitions offline or out of sync">
-      <${Table} columns=${FAILING} rows=${data.partitions} id=${partitionId} empty="All partitions have a leader and are in sync." />
-    <//>`;
   return html`
     <h1>Overview <small>cluster ${data.cluster_id}</small></h1>
     <dl class="tiles">
-      <${Tile} label="State" value=${state} tone=${tone} detail="${number(data.offline)} offline, ${number(data.under_replicated)} out of sync" />
-      <${Tile} label="Brokers" value="${data.brokers.length - down} of ${data.brokers.length}" detail="controller ${text(data.controller)}" />
+      <${Tile} label="State" value=${state} tone=${tone} detail=${stateDetail(data)} />
+      <${Tile} label="Brokers" value="${data.brokers.length - down} of ${data.brokers.length}" detail=${controllerDetail(data)} />
       <${Tile} label="Topics" value=${number(data.topic_count)} detail=${count(data.partition_count, "partition")} />
       <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
       <${Tile} label="Lag" value=${number(data.lag)} detail="in ${count(data.group_count, "group")}" />
     </dl>
-    ${data.problems.length + data.problems_unknown.length > 0 && html`<${Problems} rows=${data.problems} unknown=${data.problems_unknown} />`}
-    ${data.offline > 0 && failing}
+    <${Card} title="Brokers"><${Table} columns=${BROKERS} rows=${data.brokers} id=${(row) => row.broker} /><//>
     <div class="columns">
       <${Plot} label="Records per second" history=${data.rate_history} />
       <${Plot} label="Lag of all groups" history=${data.lag_history} tone="second" />
     </div>
-    <${Card} title="Brokers"><${Table} columns=${BROKERS} rows=${data.brokers} id=${(row) => row.broker} /><//>
+    ${data.problems.length + data.problems_unknown.length > 0 && html`<${Problems} rows=${data.problems} unknown=${data.problems_unknown} />`}
+    <div class=${data.partitions.length || data.moves.length ? "" : "columns"}>
+      <${Card} title="Partitions offline or out of sync">
+        <${Table} columns=${FAILING} rows=${data.partition_groups} id=${(row) => `${row.topic} ${row.state} ${row.cause}`}
+          empty="All partitions have a leader and are in sync." />
+      <//>
+      <${Card} title="Moves in progress">
+        ${data.moves.length > 0 && html`<${AllMoves} moves=${data.moves} />`}
+        <${Table} columns=${MOVES} rows=${data.moves} id=${partitionId} empty="No partition is being moved." />
+      <//>
+    </div>
     ${data.quorum && html`
       <${Card} title="KRaft controllers">
         <${Table} columns=${CONTROLLERS} rows=${data.quorum} id=${(row) => row.controller} empty="No controller responds." />
-      <//>`}
-    <div class=${data.partitions.length || data.moves.length ? "" : "columns"}>
-      ${!data.offline && failing}
-      <${Card} title="Moves in progress">
-        <${Table} columns=${MOVES} rows=${data.moves} id=${partitionId} empty="No partition is being moved." />
-      <//>
-    </div>`;
+      <//>`}`;
 }

@@ -12,7 +12,7 @@ import { Write, numberOrNull } from "./write.js";
 
 function faults({ offline, failing }) {
   const behind = failing - offline;
-  return [offline && `${number(offline)} offline`, behind && `${number(behind)} not in sync`].filter(Boolean).join(", ");
+  return [offline && `${count(offline, "partition")} offline`, behind && `${count(behind, "partition")} not in sync`].filter(Boolean).join(", ");
 }
 
 const TOPICS = [
@@ -31,7 +31,7 @@ const TOPICS = [
 
 const PARTITIONS = [
   PARTITION,
-  { title: "Leader", key: "leader", cell: (row) => (row.leader < 0 ? html`<${Badge} tone="bad">offline<//>` : row.leader) },
+  { title: "Leader", key: "leader", cell: (row) => (row.leader < 0 ? html`<${Badge} tone="bad">offline<//>` : `broker ${row.leader}`) },
   REPLICAS,
   numeric("First offset", "first_offset"),
   numeric("End offset", "end_offset"),

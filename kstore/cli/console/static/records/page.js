@@ -1,6 +1,6 @@
 // The records of a topic: the form, the progress, the reasons for missing records, and the list.
 
-import { count, number, time } from "../format.js";
+import { count, named, number, time } from "../format.js";
 import { html, useLayoutEffect, useMemo, useState } from "../lib.js";
 import { addressOf, queryOf } from "./address.js";
 import { Latest, Single } from "./backward.js";
@@ -47,7 +47,7 @@ function Notices({ reading, openNow }) {
   const more = transactions.length - SHOWN_TRANSACTIONS;
   return html`
     ${error && html`<p class="banner bad" role="alert">${error}</p>`}
-    ${unreachable.length > 0 && html`<p class="banner warn">These partitions are offline or silent, so their records are missing: ${unreachable.join(", ")}</p>`}
+    ${unreachable.length > 0 && html`<p class="banner warn">The records of ${named("partition", unreachable)} are missing, because ${unreachable.length > 1 ? "they have" : "it has"} no leader that responds.</p>`}
     ${undecoded && html`<p class="banner warn">Matches may be missing, because some records are not decoded: ${undecoded}</p>`}
     ${query.uncommitted && html`<p class="banner">Records of open and of aborted transactions are included.</p>`}
     ${transactions.length > 0 && html`

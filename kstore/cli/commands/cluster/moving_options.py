@@ -1,0 +1,59 @@
+"""The command lines of `kstore cluster rebalance` and `kstore cluster drain`."""
+
+import argparse
+
+from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.commands.topics.reassign_options import add_execution, check_execution
+from kstore.cli.terminal.arguments import Commands, add_command, integer
+
+REBALANCE_EXAMPLES = """
+kstore cluster rebalance                          shows the plan
+kstore cluster rebalance --execute --wait 3600    after adding a broker
+kstore cluster rebalance --execute --wait 86400 --throttle 20MB
+"""
+DRAIN_EXAMPLES = """
+kstore cluster drain 2                          shows the plan
+kstore cluster drain 2 --execute --wait 3600    before removing broker 2, or after losing it
+"""
+CONTINUES = "\nAfter Ctrl-C the moves continue, and the same command picks up where it was."
+
+
+def add_moving(group: Commands) -> None:
+    rebalance = add_command(
+        group,
+        "rebalance",
+        run_rebalance,
+        summary="spread the replicas and leaders of all topics evenly over the brokers",
+        description=(
+            "Spreads replicas and leaders evenly, within each topic and in total, and across racks. It moves as few"
+            f"\nreplicas as it can, and then elects the preferred leaders.{CONTINUES}"
+        ),
+        examples=REBALANCE_EXAMPLES,
+    )
+    add_execution(rebalance)
+    drain = add_command(
+        group,
+        "drain",
+        run_drain,
+        summary="move all replicas off a broker, so that it can be removed",
+        description=f"Moves the replicas of one broker to the others. That broker may be down.{CONTINUES}",
+        examples=DRAIN_EXAMPLES,
+    )
+    drain.add_argument("broker", type=integer(0, 2**31 - 1), metavar="BROKER", help="the id of the broker")
+    add_execution(drain)
+
+
+def run_rebalance(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.cluster.moving import rebalance
+
+    check_execution(options)
+    with ClusterClient.from_options(options) as client:
+        return rebalance(client, options)
+
+
+def run_drain(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.cluster.moving import drain
+
+    check_execution(options)
+    with ClusterClient.from_options(options) as client:
+        return drain(client, options)

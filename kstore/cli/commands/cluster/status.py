@@ -1,0 +1,235 @@
+"""`kstore cluster status`: the brokers of a cluster, its problems, and the partitions that lack a leader or replicas.
+
+`figures/health.py` decides the exit status.
+"""
+
+import argparse
+import sys
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, NoReturn
+
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.options import add_connection
+from kstore.cli.clients.partition import partitions_of
+from kstore.cli.commands.cluster.problems import print_problems
+from kstore.cli.commands.topics.min_isr import min_isr_of
+from kstore.cli.figures.health import Status, as_json, partition_groups, status_of, summary, with_problems, with_quorum
+from kstore.cli.terminal.arguments import Commands, add_command, add_json
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text
+
+if TYPE_CHECKING:
+    from confluent_kafka.admin import AdminClient
+
+    from kstore.cli.figures.monitor import Figures
+    from kstore.cli.figures.quorum import Quorum
+
+POLL_S = 0.2
+RACKS_TIMEOUT_S = 2
+CLEAR_SCREEN = "\x1b[H\x1b[2J"
+# So many rows of partitions or problems fit on the screen of --watch.
+WATCHED_ROWS = 10
+
+BROKER_COLUMNS = (
+    Column("BROKER", "broker", right=True),
+    Column("ADDRESS", "address"),
+    Column("RACK", "rack"),
+    Column("CONTROLS", "controls"),
+    Column("LEADS", "leads", right=True),
+    Column("PREFERRED", "preferred", right=True),
+    Column("REPLICAS", "replicas", right=True),
+    Column("OUT OF SYNC", "out_of_sync", right=True),
+)
+SIZE_COLUMNS = (
+    Column("SIZE", "size", right=True, text=size_text),
+    Column("DISK FREE", "free", right=True, text=size_text),
+)
+EPOCH_COLUMN = Column("EPOCH", "epoch", right=True)
+GROUP_COLUMNS = (
+    Column("TOPIC", "topic"),
+    Column("STATE", "state"),
+    Column("CAUSE", "cause"),
+    Column("PARTITIONS", "summary"),
+)
+
+EXAMPLES = """
+kstore cluster status
+kstore cluster status --watch
+kstore cluster status --wait 120 && echo the next broker may be restarted
+kstore cluster status --zookeeper 127.0.0.1:2181/kafka
+kstore cluster status --json | jq '.partitions[] | select(.state == "offline")'
+"""
+
+
+def add_status(group: Commands) -> None:
+    status = add_command(
+        group,
+        "status",
+        run_status,
+        summary="brokers, partitions out of sync, and problems such as damage and full or hung disks",
+        description=(
+            "Exit status: 0 all is well; 1 no broker responds;"
+            "\n3 replicas are out of sync, or a broker is silent or lacks ZooKeeper or its controller;"
+            "\n4 partitions are offline or under min.insync.replicas, or a disk is full, hung or failed;"
+            "\n5 records cannot be read. With --wait, disks and unreadable records do not count."
+        ),
+        examples=EXAMPLES,
+    )
+    status.add_argument("--wait", type=float, metavar="S", help="wait up to S seconds until a broker may be stopped")
+    status.add_argument(
+        "--watch", action="store_true", help="repeat until Ctrl-C, with records per second, lag and disk use"
+    )
+    status.add_argument(
+        "--zookeeper", metavar="HOST:PORT[/PATH]", help="also show broker epochs, which are only in ZooKeeper"
+    )
+    add_json(status)
+    add_connection(status)
+
+
+def run_status(options: argparse.Namespace) -> int:
+    if options.watch:
+        return watch(options)
+    connection = Connection(options)
+    admin = connection.admin()
+    deadline = time.monotonic() + (options.wait or 0)
+    while True:
+        try:
+            status = look(connection, admin, options)
+            if status.wait_status == 0 or time.monotonic() >= deadline:
+                break
+        except CommandError:  # The only broker may be restarting.
+            if time.monotonic() >= deadline:
+                raise
+        time.sleep(POLL_S)
+    epochs = None if options.zookeeper is None else broker_epochs(options.zookeeper, options.timeout)
+    if epochs is not None:
+        for row in status.brokers:
+            row["epoch"] = epochs.get(row["broker"])
+    if options.json:
+        print_json(as_json(status))
+    else:
+        print_status(status, () if epochs is None else (EPOCH_COLUMN,))
+    return status.exit_status if options.wait is None else status.wait_status
+
+
+def look(connection: Connection, admin: "AdminClient", options: argparse.Namespace, *, is_first: bool = True) -> Status:
+    """Asks the brokers before it reads the ISRs. In the other order, a broker could restart in between, and the status
+    would combine its old place in the ISRs with the response of its new process."""
+    from kstore.cli.clients.pool import NoResponseError
+    from kstore.cli.clients.survey import short_survey
+    from kstore.cli.figures.problems import Problems, read_problems
+
+    try:
+        with short_survey(options, topics=[]) as survey:
+            problems, silent, failure = read_problems(survey), set(survey.silent), None
+    except CommandError as error:  # -X may have settings that only librdkafka can use
+        problems, silent, failure = Problems([]), set(), error
+    status = read_status(connection, admin, can_reach_brokers=not problems.is_unreachable)
+    if isinstance(failure, NoResponseError) and is_first:
+        # librdkafka waits for a broker that is starting, so the brokers may respond by now.
+        return look(connection, admin, options, is_first=False)
+    if failure is not None:
+        problems = Problems([], {row["broker"]: str(failure) for row in status.brokers if row["alive"]})
+    return with_problems(with_quorum(status, quorum_of(options)), problems, silent)
+
+
+def quorum_of(options: argparse.Namespace) -> "Quorum | None":
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.figures.quorum import read_quorum
+
+    try:
+        with Pool.from_options(options) as pool:
+            return read_quorum(pool)
+    except CommandError:
+        return None  # -X may have settings that only librdkafka can use
+
+
+def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
+    """Only ZooKeeper has them, because no response to a client contains them. Raises CommandError."""
+    from kstore.cli.clients.zookeeper import in_session
+    from kstore.cluster.zk.store import ClusterStore
+
+    brokers = in_session(lambda session: ClusterStore(session).brokers(), connect, timeout)
+    return {broker.id: broker.epoch for broker in brokers.values()}
+
+
+def read_status(connection: Connection, admin: "AdminClient", *, can_reach_brokers: bool) -> Status:
+    metadata = connection.metadata(admin)
+    partitions = [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
+    # Fetch min.insync.replicas only for topics that lack replicas, because it matters for no others.
+    lacking = sorted({partition.topic for partition in partitions if partition.lacks_replicas})
+    racks = racks_of(connection, admin) if can_reach_brokers else {}
+    min_isr = min_isr_of(connection, admin, lacking) if can_reach_brokers else {}
+    nodes = {node.id: (f"{node.host}:{node.port}", racks.get(node.id)) for node in metadata.brokers.values()}
+    return status_of(metadata.cluster_id, nodes, metadata.controller_id, partitions, min_isr)
+
+
+def racks_of(connection: Connection, admin: "AdminClient") -> dict[int, str | None]:
+    """librdkafka asks the controller. The status goes without racks while that one is dead."""
+    try:
+        described = admin.describe_cluster(request_timeout=min(RACKS_TIMEOUT_S, connection.timeout)).result()
+    except connection.kafka.KafkaException:
+        return {}
+    return {node.id: node.rack for node in described.nodes}
+
+
+def print_status(status: Status, more_columns: Sequence[Column], most: int | None = None) -> None:
+    node = "broker" if status.quorum is None else "node"
+    controller = "no controller" if status.controller is None else f"{node} {status.controller} controls"
+    print(f"{heading(f'cluster {status.cluster_id}', sys.stdout)}: {controller}")
+    if status.quorum is not None and status.quorum.voters:
+        from kstore.cli.figures.quorum import COLUMNS
+
+        print_table(COLUMNS, status.quorum.voters)
+    rows = [
+        row
+        | {"address": row["address"] if row["alive"] else "not there", "controls": "yes" if row["controls"] else None}
+        for row in status.brokers
+    ]
+    print_table((*BROKER_COLUMNS, *more_columns), rows)
+    found = summary(status)
+    state = (
+        f"{found['offline']} offline, {found['under_min_isr']} under min.insync.replicas,"
+        f" {found['under_replicated']} under-replicated, {found['not_preferred']} not led by the preferred replica"
+    )
+    print(f"{count_text(status.partition_count, 'partition')}: {state}")
+    if groups := partition_groups(status):
+        print_table(GROUP_COLUMNS, groups[:most])
+    if most is not None and len(groups) > most:
+        print(f"and {len(groups) - most} more")
+    if status.problems is not None:
+        print_problems(status.problems, most)
+
+
+def watch(options: argparse.Namespace) -> NoReturn:
+    """Goes on while no broker answers. A terminal is redrawn, and a pipe gets one status after the other."""
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.figures.monitor import Monitor
+
+    if options.wait or options.zookeeper:
+        raise UsageError("--watch cannot be used with --wait or --zookeeper")
+    with Pool.from_options(options) as pool:
+        monitor = Monitor(pool)
+        while True:
+            pause_s = monitor.refresh()
+            figures = None if monitor.error else monitor.figures
+            if options.json:
+                print_json({"error": monitor.error} if figures is None else figures.overview())
+            else:
+                print(CLEAR_SCREEN if sys.stdout.isatty() else "", end=time.strftime("%X\n"))
+                if figures is None:
+                    print(one_line(monitor.error or ""))
+                else:
+                    print_figures(figures)
+            sys.stdout.flush()
+            time.sleep(pause_s)
+
+
+def print_figures(figures: "Figures") -> None:
+    print_status(figures.status, SIZE_COLUMNS, WATCHED_ROWS)
+    rate, lag = ("-" if value is None else f"{value:,.0f}" for value in (figures.rate, figures.lag))
+    groups, moves = count_text(len(figures.groups or ()), "group"), count_text(len(figures.moves), "move")
+    print(f"{rate} records/s, lag {lag} in {groups}, {moves} in progress")
+    for notice in figures.notices:
+        print(one_line(notice))

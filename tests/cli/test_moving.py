@@ -1,0 +1,142 @@
+"""`kstore cluster rebalance` and `drain` on brokers in this process. tests/chaos/test_moving.py has load and faults."""
+
+from collections import Counter
+
+import pytest
+
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.cluster import moving
+from kstore.cli.commands.topics import waiting
+from kstore.cli.commands.topics.throttle import throttled_topics
+from kstore.server.backends.zookeeper.cluster_member import ClusterMember
+from kstore.testing import EphemeralCluster
+from tests.cli.run import commit
+from tests.zk.zk_brokers import eventually
+
+EXECUTE = ("--execute", "--wait", 60)
+
+
+@pytest.fixture
+def cluster(kstore, monkeypatch):
+    """Four brokers. Broker 4 has no replicas yet, like one that was just added."""
+    monkeypatch.setattr(moving, "METADATA_DELAY_S", 0)
+    with EphemeralCluster(4) as started:
+        started.faults.stop_broker(4)
+        started.create_topic("orders", partitions=8, replicas=3)
+        started.create_topic("single", partitions=4, replicas=1, min_insync_replicas=1)
+        started.fill("orders", [b"x" * 1000] * 80)
+        commit(started.bootstrap_servers, "billing", "orders", {0: 1})
+        started.faults.start_broker(4)
+        yield started
+
+
+@pytest.fixture
+def ask(kstore, cluster):
+    return lambda *arguments: kstore(*arguments, "-b", cluster.bootstrap_servers)
+
+
+def survey_of(cluster) -> Survey:
+    with Pool(cluster.bootstrap_servers, 30) as pool:
+        return Survey(pool)
+
+
+def replicas_of(cluster, topic: str) -> Counter:
+    return Counter(broker for each in survey_of(cluster).topics[topic] for broker in each.replicas)
+
+
+def test_rebalance_shows_its_plan_carries_it_out_and_then_has_nothing_to_do(ask, cluster):
+    shown = ask("cluster", "rebalance")
+    assert (shown.status, "TO COPY" in shown.out, "add --execute" in shown.err) == (0, True, True)
+    rows = ask("cluster", "rebalance", "--json").rows
+    assert sum(row["bytes"] for row in rows if row["topic"] == "orders") > 6 * 5000
+    assert replicas_of(cluster, "orders")[4] == 0
+
+    done = ask("cluster", "rebalance", *EXECUTE)
+    assert (done.status, done.out.splitlines()[-1]) == (0, "replicas and leaders are spread evenly"), done.err
+    assert ("done: " in done.err, "\r" in done.err) == (True, False)
+    survey = survey_of(cluster)
+    assert replicas_of(cluster, "orders") == dict.fromkeys((1, 2, 3, 4), 6)
+    assert Counter(each.leader for each in survey.topics["orders"]) == dict.fromkeys((1, 2, 3, 4), 2)
+    assert all(each.leader == each.replicas[0] for each in survey.partitions.values())
+    assert ask("cluster", "rebalance", *EXECUTE).out.startswith("nothing to do")
+
+
+def test_drain_moves_the_internal_topics_too(ask, cluster):
+    assert "can be stopped" not in ask("cluster", "drain", 2).out
+    done = ask("cluster", "drain", 2, *EXECUTE)
+    assert (done.status, done.out.splitlines()[-1]) == (0, "broker 2 has no replicas, and can be stopped"), done.err
+    assert "__consumer_offsets" in done.out
+    cluster.faults.stop_broker(2)
+    assert ask("cluster", "status", "--wait", 30).status == 0
+    assert (len(cluster.read("orders")), cluster.committed_offsets("billing")) == (80, {("orders", 0): 1})
+
+    refused = ask("cluster", "drain", 3, *EXECUTE)
+    assert (refused.status, refused.out) == (1, "")
+    assert "too few brokers would remain (brokers 1, 4) for __consumer_offsets (3 replicas), orders (3" in refused.err
+    assert ask("topics", "reassign", "--list", "--json").rows == []
+
+
+def test_lost_broker_is_drained_once_no_partition_depends_on_it(ask, cluster):
+    lost = next(broker for broker in (2, 3) if broker != cluster.controller)
+    cluster.faults.stop_broker(lost)
+    assert f"run `kstore cluster drain {lost}` if it is lost" in ask("cluster", "rebalance", *EXECUTE).err
+    refused = ask("cluster", "drain", lost, *EXECUTE)
+    assert (refused.status, "without a leader cannot be copied: single-" in refused.err) == (1, True)
+    assert replicas_of(cluster, "orders")[4] == 0
+
+    assert ask("topics", "delete", "single").status == 0
+    done = ask("cluster", "drain", lost, *EXECUTE)
+    assert (done.status, "It is not live" in done.out) == (0, True), done.err
+    assert replicas_of(cluster, "orders") == dict.fromkeys({1, 2, 3, 4} - {lost}, 8)
+
+    # The deletion still waits for the lost broker.
+    words = f"its deletion waits for broker {lost}"
+    status = ask("cluster", "status")
+    assert (status.status, "Deletion waits: single" in status.out, words in status.out) == (0, True, True)
+    assert words in ask("topics", "create", "single").err
+    cluster.faults.start_broker(lost)
+    eventually(lambda: ask("topics", "create", "single").status, wanted=lambda status: status == 0)
+
+
+@pytest.mark.parametrize("command", [("rebalance",), ("drain", 2)], ids=lambda each: each[0])
+def test_same_command_continues_after_ctrl_c_and_removes_its_throttle(ask, cluster, monkeypatch, command):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    def fetch_all_but_orders(member, key, leader_id):
+        if (member._context.node_id, key.topic) != (4, "orders"):
+            start_fetching(member, key, leader_id)
+
+    start_fetching = ClusterMember.start_fetching
+    monkeypatch.setattr(ClusterMember, "start_fetching", fetch_all_but_orders)
+    with monkeypatch.context() as patch:
+        patch.setattr(waiting._Meter, "show", interrupt)
+        assert "Run the same command again" in ask("cluster", *command, *EXECUTE, "--throttle", "10MB").err
+    eventually(
+        lambda: {row["topic"] for row in ask("topics", "reassign", "--list", "--json").rows},
+        wanted=lambda topics: topics == {"orders"},
+    )
+    late = ask("cluster", *command, "--execute", "--wait", 0, "--json")
+    assert (late.status, late.rows, "moves in progress" in late.err) == (1, [], True)
+    assert "Brokers that are not in sync: 4" in late.err
+
+    monkeypatch.setattr(ClusterMember, "start_fetching", start_fetching)
+    cluster.faults.stop_broker(4)
+    cluster.faults.start_broker(4)
+    assert ask("cluster", *command, *EXECUTE, "--throttle", "10MB").status == 0
+    assert replicas_of(cluster, "orders").total() == 24
+    with Pool(cluster.bootstrap_servers, 30) as pool:
+        assert throttled_topics(pool) == set()
+    assert "throttled" not in ask("cluster", "config").out
+
+
+def test_topic_that_is_created_during_a_drain_is_moved_too(ask, cluster, monkeypatch):
+    def create_and_wait(*arguments):
+        if "late" not in survey_of(cluster).topics:
+            cluster.create_topic("late", partitions=4, replicas=3)
+        waiting.wait_for_moves(*arguments)
+
+    monkeypatch.setattr(moving, "wait_for_moves", create_and_wait)
+    assert ask("cluster", "drain", 2, *EXECUTE).status == 0
+    assert replicas_of(cluster, "late") == dict.fromkeys((1, 3, 4), 4)
