@@ -35,10 +35,5 @@
             name: kstore
             tasks_from: rebalance
 
-        - name: Let the broker lead its partitions
-          ansible.builtin.include_role:
-            name: kstore
-            tasks_from: elect
-
 - name: Set up monitoring
   ansible.builtin.import_playbook: monitoring.yml

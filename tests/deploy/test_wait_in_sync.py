@@ -25,6 +25,9 @@ def row(broker: int, **changes: object) -> dict[str, object]:
         ("others", [row(1), row(2, out_of_sync=5)], 3, "two: 5 replicas are out of sync"),
         ("others", [row(1), row(2), row(7, alive=False)], 3, "broker 7: the broker is not in the cluster"),
         ("others", None, 1, "two: the broker is not in the cluster"),
+        ("others", [row(1), row(2, problem="silent-broker")], 3, "two: silent-broker"),
+        ("others", [row(1, problem="silent-broker"), row(2, problem="full-disk")], 3, ""),
+        ("own", [row(1, problem="no-zookeeper"), row(2)], 3, "one: no-zookeeper"),
         ("own", [row(1), row(2, out_of_sync=5)], 3, ""),
         ("own", [row(1, out_of_sync=5), row(2)], 3, "one: 5 replicas are out of sync"),
     ],
@@ -32,7 +35,9 @@ def row(broker: int, **changes: object) -> dict[str, object]:
 def test_only_brokers_in_the_scope_count(tmp_path: Path, scope: str, brokers: list, status: int, fault: str) -> None:
     fake = tmp_path / "kstore"
     controller = next((each["broker"] for each in brokers or () if each["controls"]), None)
-    output = json.dumps({"brokers": brokers, "controller": controller}) if brokers else ""
+    troubled = [each for each in brokers or () if "problem" in each]
+    problems = [{"kind": each["problem"], "title": each["problem"], "brokers": [each["broker"]]} for each in troubled]
+    output = json.dumps({"brokers": brokers, "controller": controller, "problems": problems}) if brokers else ""
     fake.write_text(f"#!/bin/sh\nprintf '{output}'\nexit {status}\n")
     fake.chmod(0o755)
     command = [sys.executable, SCRIPT, fake, "unused", "0", scope, "1", "one=1", "two=2"]

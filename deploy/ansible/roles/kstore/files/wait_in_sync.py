@@ -13,16 +13,22 @@ from typing import Any
 
 MISSING_BROKER_S = 60
 MISSING = "the broker is not in the cluster"
+OUT_OF_TOUCH = ("silent-broker", "no-zookeeper", "no-controller", "unreachable-addresses")
 
 
-def find_faults(brokers: list[dict[str, Any]], expected: set[int], scope: str, own_id: int) -> dict[int, str]:
-    """The fault of each broker in the scope. `brokers` are the rows of `kstore cluster status`."""
+def find_faults(status: dict[str, Any], expected: set[int], scope: str, own_id: int) -> dict[int, str]:
+    """The fault of each broker in the scope. `status` is the output of `kstore cluster status`."""
+    brokers = status["brokers"]
     faults = dict.fromkeys(expected - {row["broker"] for row in brokers}, MISSING)
     for row in brokers:
         if not row["alive"]:
             faults[row["broker"]] = MISSING
         elif row["out_of_sync"]:
             faults[row["broker"]] = f"{row['out_of_sync']} replicas are out of sync"
+    # Such a broker stays in the ISRs until its session expires, or for as long as ZooKeeper is down.
+    for problem in status.get("problems", ()):
+        if problem["kind"] in OUT_OF_TOUCH:
+            faults = dict.fromkeys(problem["brokers"], problem["title"]) | faults
     return {key: fault for key, fault in faults.items() if scope in ("all", "own" if key == own_id else "others")}
 
 
@@ -39,9 +45,9 @@ def main() -> None:
     status = [options.command, "cluster", "status", "-b", options.bootstrap]
     started = last_complete = time.monotonic()
     while True:
-        done = subprocess.run([*status, "--json"], capture_output=True, text=True)
+        done = subprocess.run([*status, "--wait", "0", "--json"], capture_output=True, text=True)
         found = json.loads(done.stdout) if done.stdout else {"brokers": [], "controller": None}
-        faults = find_faults(found["brokers"], set(names), options.scope, options.own_id)
+        faults = find_faults(found, set(names), options.scope, options.own_id)
         has_controller = found["controller"] is not None
         if not faults and has_controller and (options.scope != "all" or done.returncode == 0):
             return
