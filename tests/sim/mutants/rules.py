@@ -373,9 +373,9 @@ MUTANTS = (
     Mutant(
         "acks-all/3",
         "acks=all is answered by the high watermark of a later epoch",
-        "_native.requests.produce:ProduceCore.commit_error",
-        "if partition.leader is None or partition.leader.since_epoch != batch.since_epoch:",
-        "if partition.leader is None:",
+        "_native.replica.partition:PartitionCore.has_committed",
+        "if self.leader is not None and self.leader.since_epoch == since_epoch:",
+        "if self.leader is not None:",
         ("tests/server/handlers/test_produce.py",),
     ),
     Mutant(
