@@ -5,15 +5,17 @@ Nothing changes before the cluster has answered for every partition. A run that 
 
 import os
 import shutil
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from enum import Enum
+from functools import cached_property
 from typing import NamedTuple
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import reason
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.configs import read_topic_configs
+from kstore.cli.figures.moves import list_moves
 from kstore.cli.logs.files import directory_names
 from kstore.cli.logs.repair.stored import StoredLog, stored_logs
 from kstore.cli.terminal.errors import CommandError, UsageError
@@ -23,6 +25,7 @@ from kstore.errors import UnknownTopicOrPartitionError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
+from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.producers.producer_snapshots import CorruptSnapshotError, decode_snapshot
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
@@ -37,9 +40,12 @@ from kstore.log.storage.directory import (
 )
 from kstore.model import METADATA_TOPIC, TopicPartition
 from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 
 # These versions have topic ids.
 METADATA_VERSIONS = range(10, 13)
+# These versions accept a client that is not a broker.
+EPOCH_VERSIONS = range(3, 5)
 
 
 class Action(Enum):
@@ -56,8 +62,11 @@ class Step(NamedTuple):
     reason: str = ""
 
 
-def prepare(log_dirs: Sequence[str], pool: Pool, *, keeps_leaderless: bool, executes: bool) -> None:
+def prepare(
+    log_dirs: Sequence[str], pool: Pool, *, empty_dirs: Collection[str], keeps_leaderless: bool, executes: bool
+) -> None:
     """Raises CommandError, ConfigError, DirectoryInUseError, OSError."""
+    _check_restored(log_dirs, empty_dirs)
     roots = [each for each in log_dirs if os.path.isdir(each)]
     with ExitStack() as locks:
         for root in roots:
@@ -67,11 +76,22 @@ def prepare(log_dirs: Sequence[str], pool: Pool, *, keeps_leaderless: bool, exec
         logs = {log: key for log, key in logs.items() if key.topic != METADATA_TOPIC}
         planner = Planner(pool, owner, {key.topic for key in logs.values()}, keeps_leaderless=keeps_leaderless)
         steps = [planner.plan(log, key) for log, key in logs.items()]
-        steps += [step for root in roots for step in _unfinished_moves(root)]
+        steps += [step for root in roots for step in _unfinished_moves(root, set(logs.values()))]
         _show(steps)
         if executes:
             _carry_out(roots, steps)
     print("start the broker now" if executes else "nothing was changed; --execute does this")
+
+
+def _check_restored(log_dirs: Sequence[str], empty_dirs: Collection[str]) -> None:
+    """The broker would continue the old logs of a disk that is mounted after this command."""
+    empty = set(map(os.path.realpath, empty_dirs))
+    for path in log_dirs:
+        if not os.path.exists(os.path.join(path, META_PROPERTIES)) and os.path.realpath(path) not in empty:
+            raise UsageError(
+                f"{path} has no {META_PROPERTIES}; mount or restore it first. If the broker is meant to start with this"
+                f" directory empty, add --empty-dir {path}"
+            )
 
 
 def _owner_of(roots: Sequence[str]) -> MetaProperties:
@@ -101,6 +121,8 @@ class Planner:
         if owner.node_id in survey.brokers:
             raise CommandError(f"broker {owner.node_id} is registered; stop it, and wait until its session has expired")
         self._topic_ids = _topic_ids(pool, topics)
+        if doubtful := sorted(name for name in topics if name in survey.topics and name not in self._topic_ids):
+            raise CommandError(f"the brokers disagree on whether the topic {doubtful[0]} exists; repeat the command")
         configs = read_topic_configs(survey, sorted(self._topic_ids), ["cleanup.policy"])
         if unread := [name for name in self._topic_ids if not configs.get(name) or name not in survey.topics]:
             raise CommandError(f"{unread[0]}: cleanup.policy cannot be read; that needs DescribeConfigs on the topic")
@@ -117,19 +139,41 @@ class Planner:
             return Action.SET_ASIDE, "its topic was deleted and created again"
         if partition is None or self._broker_id not in partition.replicas:
             return Action.SET_ASIDE, "it is no longer a replica of this broker"
-        if len(partition.replicas) == 1:
+        others = [each for each in partition.replicas if each != self._broker_id]
+        if others and partition.leader is None:
+            others = [each for each in others if each in partition.isr or each not in self._adding.get(key, ())]
+        if not others:
             return Action.KEEP, "it is the sole copy, so all changes since the snapshot are lost"
         if (kind := self._kind_of(log, key)) is None:
             return Action.CONTINUE, ""
         if partition.leader is not None:
+            if not self._has_all_records(partition.leader, log, key):
+                return Action.SET_ASIDE, f"it is {kind}, and has records that its leader {partition.leader} lacks"
             return Action.REMOVE, f"it is {kind}, and is fetched again from broker {partition.leader}"
         if self._keeps_leaderless:
             return Action.KEEP, "it has no leader; deleted keys and aborted records may return"
-        others = [each for each in partition.replicas if each != self._broker_id]
         raise CommandError(
-            f"{key} is {kind} and has no leader, so this may be its best copy. Start brokers {others}, and elect one of"
-            " them if necessary. If their logs are lost too, use --keep-leaderless"
+            f"{key} is {kind} and has no leader, so this may be its best copy. Start brokers {others}. Their logs may"
+            " be older than the snapshot, so check them before an unclean election. If they are older or lost, use"
+            " --keep-leaderless"
         )
+
+    @cached_property
+    def _adding(self) -> dict[tuple[str, int], list[int]]:
+        """The replicas that moves are adding. They may have no records yet."""
+        return {(row["topic"], row["partition"]): row["adding"] for row in list_moves(self._survey.pool)}
+
+    def _has_all_records(self, leader: int, log: StoredLog, key: TopicPartition) -> bool:
+        """Asks as a follower does, because new records may have the offsets of lost ones (KIP-101)."""
+        if (end := _end_of(log)) is None:
+            return True
+        asked = OffsetForLeaderEpochRequest.OffsetForLeaderPartition(partition=key.partition, leader_epoch=end.epoch)
+        topic = OffsetForLeaderEpochRequest.OffsetForLeaderTopic(topic=key.topic, partitions=[asked])
+        request = OffsetForLeaderEpochRequest(replica_id=-1, topics=[topic])
+        found = self._survey.pool.ask(self._survey.brokers[leader], request, EPOCH_VERSIONS).topics[0].partitions[0]
+        if found.error_code:
+            raise CommandError(f"{key}: broker {leader} does not report its log: {reason(found.error_code, None)}")
+        return found.leader_epoch == end.epoch and found.end_offset >= end.end_offset
 
     def _kind_of(self, log: StoredLog, key: TopicPartition) -> str | None:
         """None if the log may be continued."""
@@ -151,6 +195,17 @@ def _topic_ids(pool: Pool, names: Collection[str]) -> dict[str, bytes]:
     return {topic.name or "": topic.topic_id for topic in found if not topic.error_code}
 
 
+def _end_of(log: StoredLog) -> EpochEndOffset | None:
+    """The leader epoch and the end of the last batch. None for an empty log."""
+    end = None
+    for segment in reversed(log.segments):
+        for batch in log.batches(segment.base_offset, segment.base_offset):
+            end = EpochEndOffset(batch.partition_leader_epoch, batch.next_offset)
+        if end is not None:
+            break
+    return end
+
+
 def _has_transactions(log: StoredLog) -> bool:
     """Reads only the records behind the last producer snapshot, which knows the open transactions before it."""
     directory, offset = log.directory, 0
@@ -166,13 +221,15 @@ def _has_transactions(log: StoredLog) -> bool:
     return any(batch.is_transactional for batch in log.batches(offset))
 
 
-def _unfinished_moves(root: str) -> list[Step]:
+def _unfinished_moves(root: str, sources: Collection[TopicPartition]) -> Iterator[Step]:
     """Such a copy is as old as its source, and would replace the log that is fetched again."""
-    return [
-        Step(os.path.join(root, name), _key_of(name), Action.REMOVE, "it is an unfinished move between directories")
-        for name in directory_names(root)
-        if name.endswith(FUTURE_DIR_SUFFIX)
-    ]
+    for name in directory_names(root):
+        if name.endswith(FUTURE_DIR_SUFFIX):
+            path, key, text = os.path.join(root, name), _key_of(name), "it is an unfinished move between directories"
+            if key in sources:
+                yield Step(path, key, Action.REMOVE, text)
+            else:
+                yield Step(path, key, Action.SET_ASIDE, f"{text}, whose source is missing")
 
 
 def _show(steps: Sequence[Step]) -> None:

@@ -13,7 +13,8 @@ from kstore.cli.terminal.errors import UsageError
 DESCRIPTION = """\
 Run it on a broker of a cluster whose directories were restored from a snapshot or another copy, before that broker
 starts. The other brokers must run. It removes the compacted, transactional and internal partitions that another broker
-leads, because their old logs would bring deleted keys and aborted records back. It never removes a sole copy.
+leads, because their old logs would bring deleted keys and aborted records back. It never removes a sole copy, or a
+log with records that its leader lacks.
 """
 
 EXAMPLES = """
@@ -37,6 +38,13 @@ def add_after_snapshot(group: Commands) -> None:
         action="store_true",
         help="treat partitions without a leader as sole copies, although deleted keys may return",
     )
+    parser.add_argument(
+        "--empty-dir",
+        action="append",
+        default=[],
+        metavar="DIR",
+        help="a directory of log.dirs that is not restored, and with which the broker starts empty (repeatable)",
+    )
     parser.add_argument("--execute", action="store_true", help="change the files")
     add_connection(parser, client_options=False)
 
@@ -52,7 +60,13 @@ def run(options: argparse.Namespace) -> int:
         raise UsageError(f"{options.server_config} is that of a standalone broker, which needs no such step")
     try:
         with Pool.from_options(options) as pool:
-            prepare(config.log_dirs, pool, keeps_leaderless=options.keep_leaderless, executes=options.execute)
+            prepare(
+                config.log_dirs,
+                pool,
+                empty_dirs=options.empty_dir,
+                keeps_leaderless=options.keep_leaderless,
+                executes=options.execute,
+            )
     except DirectoryInUseError as error:
         raise UsageError(f"{error}; stop the broker first") from None
     except BrokenPipeError:
