@@ -5,7 +5,6 @@ A change takes the lock of the queue like a worker, and only reads the log. So t
 
 import os
 from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from kstore._native.storage.new_files import check_link
@@ -13,7 +12,7 @@ from kstore._native.system_clock import SystemClock
 from kstore.cli.logs.queues import find_queues, look_at, name_of
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line
-from kstore.embedded.queues.counting import Counter, awaits_retry, missing_ranges
+from kstore.embedded.queues.counting import Counter, awaits_retry, find_transaction, missing_ranges
 from kstore.embedded.queues.damaged_jobs import is_damaged
 from kstore.embedded.queues.queue import Queue
 from kstore.embedded.queues.resetting import plan_reset
@@ -21,9 +20,8 @@ from kstore.embedded.queues.stored_queue import DamagedHeaderError, StoredQueue,
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED
 from kstore.embedded.reading.places import place_at, stored_at
-from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
+from kstore.errors import OffsetOutOfRangeError
 
 # The number of offsets that a plan names.
 NAMED = 10
@@ -100,7 +98,7 @@ class QueueChange:
 
         jobs = self._choose(queue, named, selected, objection)
         last = max(jobs, default=-1)
-        if (offset := self._find_transaction(queue.deliveries.end_offset, last)) is not None:
+        if (offset := find_transaction(self._log, queue.deliveries.end_offset, last)) is not None:
             raise CommandError(
                 f"no worker has read the transaction at offset {offset} yet: discard the job {last} afterwards, or a"
                 f" delayed one with queue.discard({last})"
@@ -126,18 +124,6 @@ class QueueChange:
             jobs.update(range(max(offsets.start, queue.needed_offset), min(offsets.stop, end_offset)))
         return [offset for offset in sorted(jobs) if objection(offset) is None]
 
-    def _find_transaction(self, offset: int, last_offset: int) -> int | None:
-        """The records up to an unread job are listed as jobs, and the isolation of the workers is not known here."""
-        with suppress(CorruptRecordError, OffsetOutOfRangeError):  # The change itself reports these.
-            while offset <= last_offset and (batch := batch_from(self._log._fetch, offset)) is not None:
-                if not batch.is_crc_valid():
-                    offset += 1
-                elif batch.is_transactional:
-                    return batch.base_offset
-                else:
-                    offset = batch.next_offset
-        return None
-
     def discard_deleted(self) -> None:
         queue = self._read()
         ranges = missing_ranges(queue, self._log, look_at(queue).running)
@@ -157,9 +143,7 @@ class QueueChange:
             queue.check_log()
         except OffsetOutOfRangeError:
             lost_offset = queue.last_known_offset()
-        plan = plan_reset(queue, self._log, offset, look_at(queue).running, lost_offset, READ_UNCOMMITTED)
-        if plan.running and (found := self._find_transaction(offset, plan.running[-1])) is not None:
-            raise CommandError(f"a job is running after the transaction at offset {found}: stop the workers first")
+        plan = plan_reset(queue, self._log, offset, look_at(queue).running, lost_offset)
         if offset < (read_offset := queue.deliveries.end_offset):
             text += f". The queue has read up to offset {read_offset}, so finished jobs may run again"
         if plan.running:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from kstore._native.batches.record import Record
 from kstore._native.library.encoder import NOT_BEFORE
-from kstore._native.queues.deliveries import ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
+from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
 from kstore._native.queues.workers import Worker
 from kstore.embedded.queues.stored_queue import StoredQueue
 from kstore.embedded.reading.cursor_file import Place, place_after
@@ -16,8 +16,12 @@ from kstore.embedded.reading.places import check_place, readable_at, stored_at
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
-from kstore.errors import OffsetOutOfRangeError
+from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
 from kstore.model import LONG_MAX
+
+# The mark of a job that the file lists only because of a later one, so that a reset may skip it. Earlier releases
+# ignore it. A count of 0 would not do, because a job that was put back has that too.
+READ_AHEAD = ACCEPT
 
 
 class QueueCounts(NamedTuple):
@@ -73,7 +77,21 @@ def not_before_ms(record: Record) -> int:
 
 def undelivered(record: Record) -> Change:
     """The entry that lists a record as a job without a delivery."""
-    return Change(record.offset, record.offset, AVAILABLE, until_ms=not_before_ms(record))
+    until_ms = not_before_ms(record)
+    return Change(record.offset, record.offset, AVAILABLE, cause=0 if until_ms else READ_AHEAD, until_ms=until_ms)
+
+
+def find_transaction(log: Source, offset: int, last_offset: int) -> int | None:
+    """Only workers may list the records of a transaction as jobs, because their isolation is not stored."""
+    with suppress(CorruptRecordError, OffsetOutOfRangeError):  # The read of the records reports these.
+        while offset <= last_offset and (batch := batch_from(log._fetch, offset)) is not None:
+            if not batch.is_crc_valid():
+                offset += 1
+            elif batch.is_transactional:
+                return batch.base_offset
+            else:
+                offset = batch.next_offset
+    return None
 
 
 class Counter:

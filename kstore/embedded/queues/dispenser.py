@@ -26,7 +26,7 @@ from kstore.embedded.queues.damaged_jobs import damaged_range, is_damaged, name_
 from kstore.embedded.queues.job_reader import JobReader
 from kstore.embedded.queues.poison_jobs import crashed, is_poison, poison_jobs_of
 from kstore.embedded.queues.queue_file import QueueFile, RecoveryPendingError
-from kstore.embedded.queues.resetting import LONGEST_READ_AHEAD, PUT_BACK, plan_reset
+from kstore.embedded.queues.resetting import LONGEST_READ_AHEAD, plan_reset
 from kstore.embedded.queues.settings import Settings
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.seams import check_seam
@@ -60,7 +60,6 @@ class Dispenser:
         self._now_ms = clock.now_ms
         self._reader = JobReader(log, file, settings)
         self._skips_gaps = settings.skip_gaps
-        self._isolation = settings.isolation
         self._max_deliveries = settings.max_deliveries
         self._poison_jobs = poison_jobs_of(file.path, file.worker)
         self._next_sweep_s = 0.0
@@ -163,7 +162,7 @@ class Dispenser:
     def take_back(self, offset: int, count: int, owner: int) -> None:
         """Undoes a delivery that no worker has seen, or that a shutdown has interrupted."""
         if self.acknowledge(offset, RENEW, owner, 0, None):
-            change, poison = Change(offset, offset, AVAILABLE, count - 1, PUT_BACK), self._poison_jobs.running
+            change, poison = Change(offset, offset, AVAILABLE, count - 1), self._poison_jobs.running
             self._file.apply([crashed(change) if poison is not None and poison.owner == owner else change])
 
     def _sweep(self, now_ms: int) -> bool:
@@ -218,7 +217,7 @@ class Dispenser:
                 raise ValueError(f"{self._file.name} has no failed job at offset {offset}")
             if stored_at(self._log, offset) is None:
                 raise ValueError(f"the record of the failed job at offset {offset} was deleted: discard the job")
-        self._set_state(offsets, AVAILABLE, PUT_BACK)
+        self._set_state(offsets, AVAILABLE)
 
     def hurry(self, offsets: Collection[int]) -> None:
         """Ends the delay of the jobs among these that wait for a retry."""
@@ -267,8 +266,8 @@ class Dispenser:
             elif file.deliveries.end_offset <= last:
                 raise ValueError(f"{file.name} is {distance} offsets before the job {last}: discard it later")
 
-    def _set_state(self, offsets: Collection[int], state: int, cause: int = 0) -> None:
-        self._file.apply(merged(Change(offset, offset, state, 0, cause) for offset in sorted(offsets)))
+    def _set_state(self, offsets: Collection[int], state: int) -> None:
+        self._file.apply(merged(Change(offset, offset, state) for offset in sorted(offsets)))
         self._file.errors.add(offsets if state == AVAILABLE else (), None, self._needs_error)
 
     # --- a log that has lost records ---
@@ -334,6 +333,6 @@ class Dispenser:
             self._file.check_log()
         except OffsetOutOfRangeError as error:
             lost_offset = self._known_offset(error)
-        plan = plan_reset(self._file, self._log, offset, self._running(), lost_offset, self._isolation)
+        plan = plan_reset(self._file, self._log, offset, self._running(), lost_offset)
         self._file.rewrite(plan.changes, plan.place, is_reset=True)
         self._reader.forget()

@@ -271,8 +271,8 @@ class Queue(Closable):
         """Makes all records from `offset`, or from the start of the log, new jobs. Raises OffsetOutOfRangeError.
 
         Running jobs stay with their workers, and earlier jobs that were delivered or have failed stay as they are.
-        Earlier records that were never delivered are skipped, but a reset that goes back keeps the delayed ones.
-        Raises ValueError if a job is running more than 100,000 offsets after `offset`.
+        So do the delayed jobs that the queue has read. Other earlier records are skipped. Raises ValueError if a job is
+        running more than 100,000 offsets after `offset`, or after a transaction from `offset` on.
         """
         self._log._check_intact()
         self._file.run(self._dispenser.reset, offset)

@@ -31,6 +31,8 @@ class Model(ExitStack):
         self.log = self.enter_context(self.open(cleanup_policy="compact" if self.is_compacted else "delete"))
         self.workers = [self.new_worker() for _ in range(3)]
         self.states, self.first_states, self.held = {}, {}, {}
+        # The queue has seen the records below this offset.
+        self.seen_offset = 0
 
     def open(self, **options):
         return kstore.Log.open(self.path, shared=True, background=False, **options)
@@ -60,6 +62,7 @@ class Model(ExitStack):
     def take(self):
         job = (worker := self.chance.choice(self.workers)).take(timeout_s=0)
         assert (job and job.offset) == min(self.among(NEW, RETURNED), default=None)
+        self.seen_offset = max(self.seen_offset, self.log.end_offset if job is None else job.offset + 1)
         if job is not None:
             self.states[job.offset], self.held[job.offset] = RUNNING, (job, worker)
 
@@ -99,6 +102,7 @@ class Model(ExitStack):
         is_possible = self.states.get(offset) not in (None, RUNNING)
         assert self.run("discard", offset).status == (0 if is_possible else 1)
         self.states[offset] = None if is_possible else self.states.get(offset)
+        self.seen_offset = max(self.seen_offset, offset + 1 if is_possible else 0)
 
     def discard_all(self):
         flag = self.chance.choice(sorted(SELECTIONS))
@@ -106,13 +110,15 @@ class Model(ExitStack):
         assert [row["offset"] for row in listed] == self.among(*SELECTIONS[flag])
         assert self.run("discard", flag).status == 0
         self.states |= dict.fromkeys(row["offset"] for row in listed)
+        self.seen_offset = max([self.seen_offset, *(row["offset"] + 1 for row in listed)])
 
     def reset(self):
         offset = self.chance.randint(self.log.start_offset, self.log.end_offset)
-        read_offset = self.workers[0]._run(self.workers[0]._dispenser.state).end_offset
-        assert self.run("reset", "--to", offset).status == 0
-        skipped = (NEW,) if offset < read_offset else (NEW, SCHEDULED)
-        self.states |= {each: None for each in self.among(*skipped) if each < offset}
+        for _ in range(self.chance.randint(1, 2)):
+            assert self.run("reset", "--to", offset).status == 0
+        skipped = self.among(NEW) + [each for each in self.among(SCHEDULED) if each >= self.seen_offset]
+        self.states |= {each: None for each in skipped if each < offset}
+        self.seen_offset = max([offset, *(each + 1 for each in self.held)])
         self.states |= {at: state for at, state in self.first_states.items() if at >= offset and at not in self.held}
 
     def check(self):

@@ -5,9 +5,11 @@ from datetime import timedelta
 import pytest
 
 import kstore
+from kstore._native.queues.deliveries import AVAILABLE, Change
 from kstore.embedded.queues import resetting
 from tests.embedded.logs import fill, first_segment, flip
 from tests.embedded.queues.jobs import drain
+from tests.embedded.reading.test_isolation import Transactions
 
 HOUR = timedelta(hours=1)
 
@@ -44,15 +46,35 @@ def test_reset_skips_the_jobs_that_a_discard_has_listed(writer, offset):
     assert drain(queue) == [0, *range(offset, 4)]
 
 
-def test_reset_after_a_truncation_skips_no_listed_job(writer):
+@pytest.mark.parametrize("resets", [1, 2])
+def test_reset_after_a_truncation_skips_no_listed_job(writer, resets):
     fill(writer, 2)
     for _ in range(2):
         writer.append("later", not_before=HOUR)
     (queue := writer.queue("jobs")).discard(3)
     writer.truncate_to(3)
-    queue.reset(3)
+    for _ in range(resets):
+        queue.reset(3)
     writer._clock().advance(hours=1)
     assert drain(queue) == [0, 1, 2]
+
+
+def test_reset_keeps_a_job_that_an_earlier_release_has_put_back(writer):
+    fill(writer, 2)
+    (queue := writer.queue("jobs")).take().reject()
+    queue._run(queue._file.apply, [Change(0, 0, AVAILABLE)])
+    queue.reset(2)
+    assert drain(queue) == [0]
+
+
+def test_reset_of_a_script_makes_no_job_of_an_aborted_record(writer):
+    (transactions := Transactions(writer)).write(7, 2)
+    transactions.end(7, commit=False)
+    fill(writer, 1)
+    with (queue := writer.queue("jobs", isolation="read_committed")).take():
+        with pytest.raises(ValueError, match="transaction at offset 0: stop the workers"):
+            writer.queue("jobs").reset()
+        assert drain(queue) == []
 
 
 @pytest.mark.parametrize("skip", [kstore.Queue.skip_deleted, kstore.Queue._skip_missing, kstore.Queue.reset])
