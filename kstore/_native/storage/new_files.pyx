@@ -23,12 +23,13 @@ cdef extern from * nogil:
     #include <sys/syscall.h>
     #include <unistd.h>
     #ifdef SYS_renameat2
-    #define rename_no_replace(old, new) syscall(SYS_renameat2, AT_FDCWD, old, AT_FDCWD, new, 1)
+    #define rename_no_replace(at, old, new) syscall(SYS_renameat2, at, old, at, new, 1)
     #else
-    #define rename_no_replace(old, new) (-1)
+    #define rename_no_replace(at, old, new) (-1)
     #endif
     """
-    long rename_no_replace(const char *old, const char *new)
+    int AT_FDCWD
+    long rename_no_replace(int directory, const char *old, const char *new)
 
 LOCK_FILE = ".lock"
 PARTITION = re.compile(r".+-\d+(\.\w+-\w+)?")
@@ -127,7 +128,10 @@ cdef bint link_new_file(path, parent, int mode, rights) except -1:
         return False  # The caller's own attempt reports the error with the right name.
     try:
         set_rights(descriptor, rights)
-        os.link(temporary, path, src_dir_fd=parent, dst_dir_fd=parent, follow_symlinks=False)
+        # A rename is better than a link, after which a kill would leave a second name that keeps the file's space.
+        old, new = os.fsencode(temporary), os.fsencode(path)
+        if rename_no_replace(AT_FDCWD if parent is None else parent, old, new) < 0:
+            os.link(temporary, path, src_dir_fd=parent, dst_dir_fd=parent, follow_symlinks=False)
     except OSError:
         return False
     finally:
@@ -187,7 +191,7 @@ cdef int make_adopted_directory(path, rights) except -1:
         adopt_directory(temporary, rights)
         # A plain rename would replace the empty directory that another process has just created.
         old, new = os.fsencode(temporary), os.fsencode(path)
-        if rename_no_replace(old, new) < 0:
+        if rename_no_replace(AT_FDCWD, old, new) < 0:
             if os.path.lexists(path):
                 raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
             os.rename(temporary, path)
