@@ -37,6 +37,7 @@ class Need(NamedTuple):
     path: str
     unfinished_offset: int
     failed: Sequence[int] = ()
+    has_committed: bool = True
 
     @property
     def offset(self) -> int:
@@ -62,12 +63,13 @@ class NamedReaders:
     def finished_offset(self, log: Source, *, least: int, warning_bytes: int) -> int | None:
         """An offset that no reader falls back behind, also after a power cut. None if it is below `least`.
 
-        It warns of failed jobs that keep at least `warning_bytes`.
+        It warns of failed jobs and unused cursors that keep at least `warning_bytes`.
         """
         try:
             files = self._files(log)
             needs = [_need_of(log, path) for path in files]
             _warn_of_failed_jobs(log, needs, warning_bytes)
+            _warn_of_unused_cursors(log, needs, warning_bytes)
             if (offset := min(each.offset for each in needs)) < least:
                 return None
             for directory, name in map(os.path.split, files):
@@ -139,7 +141,7 @@ def _need_of(log: Source, path: str) -> Need:
         queue.check_log()
         return Need(path, queue.deliveries.start_offset, sorted(queue.failed))
     if (commit := CursorFile(path, log._topic_partition).read()) is None:
-        return Need(path, 0)
+        return Need(path, 0, has_committed=False)
     check_place(log, place := current_place(log, commit))
     return Need(path, place.offset)
 
@@ -176,3 +178,11 @@ def _warn_of_failed_jobs(log: Source, needs: list[Need], least_bytes: int) -> No
     for need in needs:
         if need.failed and (size := kept_bytes(log, need.failed[0], unfinished_offset)) >= least_bytes:
             _rarely.log((need.path, need.failed[0]), logging.WARNING, "%s", describe_failed_jobs(log, need, size))
+
+
+def _warn_of_unused_cursors(log: Source, needs: list[Need], least_bytes: int) -> None:
+    for path in (each.path for each in needs if not each.has_committed):
+        offset = min((each.offset for each in needs if each.has_committed), default=log._bounds()[1])
+        if (size := kept_bytes(log, 0, offset)) >= least_bytes:
+            line = "%s: this cursor has never committed, and keeps %d bytes from delete_finished. Delete it if unused"
+            _rarely.log(path, logging.WARNING, line, path, size)

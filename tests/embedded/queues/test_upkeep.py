@@ -119,6 +119,18 @@ def test_failed_job_that_keeps_a_segment_is_named_with_its_command(tmp_path, sha
     assert f"`kstore log discard {log.path} mailer --failed --execute`" in line
 
 
+def test_cursor_without_a_commit_that_keeps_a_segment_is_named(tmp_path, caplog):
+    with open_log(tmp_path, delete_finished="mailer", segment_bytes=1000) as log:
+        queue, cursor = log.queue("mailer"), log.cursor("typo")
+        fill(log, 30)
+        log.tend()
+        assert not caplog.messages
+        drain(queue)
+        log.tend()
+    [line] = caplog.messages
+    assert line.startswith(f"{cursor.path}: this cursor has never committed")
+
+
 def test_traps_are_named(tmp_path, caplog):
     with open_log(tmp_path, retention_ms=1000) as log:
         queue = log.queue("mailer", max_deliveries=1)
