@@ -282,6 +282,9 @@ class Log(WritableLog):
         if is_replaced_directory(root := self._partition.log.log_dir.path):
             raise KafkaStorageError(f"{root} was deleted or replaced while the log was open: open the log again")
 
+    def _has_own_root(self) -> bool:
+        return self._partition.log.log_dir.has_single_log
+
     def _clock(self) -> Clock:
         return self._host.clock
 
@@ -327,6 +330,9 @@ class Log(WritableLog):
             return VisibleRange(until, log.collect_aborted_transactions(offset, until))
 
         return lambda offset, until: self._host.search(lambda: find_committed(offset, until))
+
+    def _truncation_count(self) -> int:
+        return len(self._host.truncations.get(self._topic_partition, ()))
 
     def _truncation_watch(self, offset: int) -> TruncationWatch:
         ends = self._host.truncations[self._topic_partition]

@@ -6,10 +6,13 @@ The file is open only during the call, and is closed however the call ends.
 from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from kstore._native.batches.record cimport Record
+from kstore._native.libkstore cimport ks_file_preallocate
 from kstore._native.storage.file cimport FileHandle, open_handle, read_bytes
 
+import errno
 import os
 
+from kstore._native.storage.new_files import check_link, open_file
 from kstore._native.system import calls
 from zlib import crc32
 
@@ -21,6 +24,7 @@ cdef enum:
 cdef const char *HEX = b"0123456789abcdef"
 cdef const char *BLANKS = b" \t"
 cdef int FLAGS = os.O_RDWR | os.O_CLOEXEC
+cdef int NO_FOLLOW = os.O_NOFOLLOW
 
 
 def checksum_of(Record record not None):
@@ -51,6 +55,25 @@ cdef inline void write_digits(char *target, uint64_t number, int count, int bits
         target[i] = digits[(number >> ((count - 1 - i) * bits)) & ((1 << bits) - 1)]
 
 
+def reserve_block(str path not None):
+    """Creates the file if it is missing, and gives it a block without changing its content. Raises OSError."""
+    cdef int descriptor = open_file(path, os.O_WRONLY | os.O_CREAT | os.O_NONBLOCK)
+    with nogil:
+        ks_file_preallocate(descriptor, 1)  # The first commit reports a full disk.
+    os.close(descriptor)
+
+
+cdef FileHandle open_checked(str path, bint wait):
+    """Another user may replace the file by a link at any moment."""
+    try:
+        return open_handle(path, FLAGS | NO_FOLLOW, wait)
+    except OSError as error:
+        if error.errno != errno.ELOOP:
+            raise
+    check_link(path)
+    return open_handle(path, FLAGS, wait)
+
+
 def overwrite(str path not None, bytes expected, bytes content not None, bint flush, bint wait):
     """Writes `content` with one system call, unless the file is missing or does not begin with `expected`.
 
@@ -58,7 +81,7 @@ def overwrite(str path not None, bytes expected, bytes content not None, bint fl
     """
     cdef FileHandle handle
     try:
-        handle = open_handle(path, FLAGS, wait)
+        handle = open_checked(path, wait)
     except FileNotFoundError:
         return False
     if expected is not None and read_bytes(handle, path, 0, len(expected), wait) != expected:

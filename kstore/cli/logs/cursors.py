@@ -77,7 +77,8 @@ def _find_cursors(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
         name = os.fsdecode(first_words(file)[-1])
         if name not in logs and len(logs) == 1:
             [name] = logs  # Its line may be damaged. Reading it refuses the cursor of another log.
-        if name not in logs or not _is_cursor(file):
+        is_uncommitted = not os.path.getsize(file) and not file.endswith(".queue")
+        if name not in logs or not (_is_cursor(file) or is_uncommitted):
             raise UsageError(f"{file} is not a cursor of a log in {path}")
         cursors[os.path.realpath(file)] = logs[name]
     return cursors

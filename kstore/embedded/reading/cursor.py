@@ -62,20 +62,17 @@ class Cursor:
         self._progress: Callable[[], Progress | None] = lambda: None
         # The last recovery of the log that the next commit is known to follow. None before the first read or commit.
         self._recovery_id: int | None = None
-        # True if a read-only log has been read since then. Its writer may have crashed and recovered it meanwhile.
+        # True if the log may have been truncated since then, or have been recovered by the writer of a read-only log.
         self._may_be_recovered = False
+        self._truncations = log._truncation_count()
         # True while a read-only log is as a power cut has left it, and ends before the committed place.
         self._is_ahead = False
 
     def _open(self) -> "Cursor":
         with suppress(KstoreError):  # A read reports the error.
-            self._file.reserve(self._start_of_intact_log)
+            self._log._check_intact()
+            self._file.reserve()
         return self
-
-    def _start_of_intact_log(self) -> int:
-        self._log._check_intact()
-        self._log._check_in_place()
-        return self._log._bounds()[0]
 
     def __repr__(self) -> str:
         return f"<Cursor of {self._log._topic_partition} in {self.path!r}>"
@@ -133,11 +130,16 @@ class Cursor:
         progress = self._progress()
         if progress is None or not progress.has_record_at(place.offset) or not self._log._is_intact():
             place = self._pass_markers(place, wait)
-            self._may_be_recovered = self._log._may_be_kafkas
+            self._note_possible_recovery()
         if (recovery_id := self._recovery_id) is None or self._may_be_recovered:
             recovery_id = self._recovery_id_for(place, wait)
         self._file.write(place, recovery_id, flush, wait)
         self._missed.on_commit(place.offset, wait)
+
+    def _note_possible_recovery(self) -> None:
+        truncations = self._log._truncation_count()
+        if self._log._may_be_kafkas or truncations != self._truncations:
+            self._may_be_recovered, self._truncations = True, truncations
 
     def _recovery_id_for(self, place: Place, wait: bool) -> int:
         """An outdated id would make the cursor repeat the records since that recovery. A new one must not hide that the
@@ -201,7 +203,7 @@ class Cursor:
     def _on_read(self, offset: int, wait: bool) -> None:
         if self._is_ahead and (self._resume().offset != offset or self._is_ahead):
             raise OffsetOutOfRangeError(f"the log was recovered, but not at offset {offset}, where this read had begun")
-        self._may_be_recovered = self._log._may_be_kafkas
+        self._note_possible_recovery()
         self._missed.check(offset, wait)
 
     def _check_place(self) -> None:

@@ -4,12 +4,12 @@
     format          log      next offset          last record: offset, checksum  CRC-32 of the line
     [ mark: 60 bits | the same CRC-32: 32 bits ]
 
-The mark is the id of the log's last recovery (`log/recoveries.py`), or UNCOMMITTED. Releases up to 0.4.0 accept only
+The mark is the id of the log's last recovery (`log/recoveries.py`). Releases up to 0.4.0 accept only
 white space after the first line, so the second one has a space for each 0 and a tab for each 1. Their commits
 overwrite only the first line. The second CRC then shows that the mark no longer applies.
 
 The file is shorter than a sector and is overwritten in place, so a crash leaves the old or the new content. If the file
-was growing, a crash may also leave zeros at its end.
+was growing, a crash may also leave zeros at its end. Before the first commit the file is empty.
 """
 
 import os
@@ -20,8 +20,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from kstore._native.batches.record import Record
-from kstore._native.library.cursor_commit import checksum_of, cursor_lines, overwrite
-from kstore._native.storage.new_files import open_file
+from kstore._native.library.cursor_commit import checksum_of, cursor_lines, overwrite, reserve_block
 from kstore.errors import CursorError, NotCachedError
 from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
@@ -31,8 +30,6 @@ from kstore.model import TopicPartition
 LINES = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})(?:\n([ \t]{92}))?[\s\0]*"
 BITS = bytes.maketrans(b" \t", b"01")
 MAX_BYTES = 512
-# The cursor has only been opened. Its file holds the block that the first commit needs on a full disk.
-UNCOMMITTED = 2**60 - 1
 
 
 class DamagedCursorError(CursorError):
@@ -69,7 +66,7 @@ def parse_commit(content: bytes, path: str, name: str) -> Commit | None:
     mark, crc = divmod(int((line[7] or b" ").translate(BITS), 2), 2**32)
     if crc != int(line[6], 16):
         mark = NO_RECOVERY
-    return None if mark == UNCOMMITTED else Commit(Place(int(line[3]), int(line[4]), int(line[5], 16)), mark)
+    return Commit(Place(int(line[3]), int(line[4]), int(line[5], 16)), mark)
 
 
 class CursorFile:
@@ -78,7 +75,7 @@ class CursorFile:
     def __init__(
         self, path: str, topic_partition: TopicPartition, check_log: Callable[[], object] = lambda: None
     ) -> None:
-        """`check_log` is called before a file with unexpected content is changed."""
+        """`check_log` is called before a file with unexpected content is used."""
         self._path = path
         self._check_log = check_log
         self._name = str(topic_partition)
@@ -97,17 +94,16 @@ class CursorFile:
         if content and not any(content) and os.path.getsize(self._path) >= MAX_BYTES:
             content = b"?"  # No cursor is that long.
         if (commit := parse_commit(content, self._path, self._name)) is not None:
+            self._check_log()
             self._known = content, *commit
         return commit
 
-    def reserve(self, find_start: Callable[[], int]) -> None:
-        """Fills a missing or empty file. The first commit reports any error."""
+    def reserve(self) -> None:
+        """Holds the block that the first commit needs on a full disk. That commit reports any error."""
         with suppress(OSError):
             if not os.path.exists(self._path) or not os.path.getsize(self._path):
-                content = cursor_lines(self._name, *Place(find_start()), UNCOMMITTED)
-                os.close(open_file(self._path, os.O_WRONLY | os.O_CREAT | os.O_NONBLOCK))
-                if not os.path.getsize(self._path):
-                    overwrite(self._path, None, content, False, True)
+                self._check_log()
+                reserve_block(self._path)
 
     def write(self, place: Place, recovery_id: int, flush: bool, wait: bool) -> None:
         """Raises CursorError instead of overwriting another file, OSError, and without `wait` NotCachedError."""

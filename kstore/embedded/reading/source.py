@@ -72,6 +72,10 @@ class Source(ABC):
     def _check_in_place(self) -> None:  # noqa: B027  A read-only log follows its path.
         """Raises KafkaStorageError if the path of a writable log now leads to the files of another log."""
 
+    def _truncation_count(self) -> int:
+        """Grows with each `truncate_to` of this process."""
+        return 0
+
     @abstractmethod
     def _bounds(self) -> tuple[int, int]:
         """(start offset, end offset) of the readable records."""

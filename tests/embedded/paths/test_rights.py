@@ -148,6 +148,17 @@ def test_root_writes_through_no_link(home, tmp_path, shared):  # noqa: F811
         assert state() == before, name
 
 
+def test_root_commits_through_no_link_that_is_placed_later(home, tmp_path):  # noqa: F811
+    (outside := tmp_path / "outside").touch()
+    with open_log(home) as log:
+        cursor = log.cursor("reader")
+        os.unlink(cursor.path)
+        os.symlink(outside, cursor.path)
+        with pytest.raises(PermissionError, match="symbolic link"):
+            cursor.commit(log[log.append("value")])
+    assert outside.read_bytes() == b""
+
+
 # Before each change of an owner or a mode, it prints the files that the service can see and cannot use.
 WATCH = """
 import os, sys, kstore
@@ -169,3 +180,16 @@ def test_files_and_log_directories_of_root_have_their_owner_before_their_name(ho
     done = run_program(WATCH, home)
     assert (done.returncode, done.stdout, list(home.rglob("*.tmp"))) == (0, "", [])
     assert {user for user, _, _ in rights_in(home)} == {SERVICE}
+
+
+KILL_BEFORE_UNLINK = """
+import os, sys, kstore
+sys.addaudithook(lambda event, arguments: event == "os.remove" and ".kstore_new." in str(arguments[0]) and os._exit(0))
+kstore.Log.open(sys.argv[1], background=False).close()
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs renameat2")
+def test_kill_leaves_no_second_name_of_a_new_file(home):  # noqa: F811
+    assert run_program(KILL_BEFORE_UNLINK, home).returncode == 0
+    assert [path for path in home.rglob("*.tmp") if path.stat().st_nlink > 1] == []

@@ -4,6 +4,8 @@ import asyncio
 import os
 import random
 import re
+import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -117,7 +119,7 @@ def test_commit_of_an_earlier_release_is_not_taken_for_one_before_a_recovery(tmp
 def test_earlier_releases_accept_the_file(writer):
     fill(writer, 2)
     cursor = writer.cursor("reader")
-    assert int(re.fullmatch(EARLIER_FORMAT, Path(cursor.path).read_bytes())[3]) == 0
+    assert Path(cursor.path).read_bytes() == b""  # They would take any line for a commit.
     forward(cursor)
     assert int(re.fullmatch(EARLIER_FORMAT, Path(cursor.path).read_bytes())[3]) == 2
 
@@ -150,3 +152,32 @@ def test_power_cut_takes_unflushed_records_below_the_start_of_the_log(machine):
     first = machine.log.end_offset
     fill(machine.log, 8)
     assert forward(machine.cursor()) == list(range(first, first + 8))
+
+
+def test_follower_that_outlives_a_truncation_continues_after_a_power_cut(tmp_path):
+    with Machine(tmp_path, "owned") as machine:
+        fill(machine.log, 2)
+        following = (cursor := machine.cursor()).follow(timeout_s=0)
+        next(following), next(following), cursor.commit()
+        fill(machine.log, 2)
+        machine.log.truncate_to(3)
+        fill(machine.log, 7)
+        assert [(record.offset, cursor.commit())[0] for record in following] == list(range(2, 10))
+        machine.crash(6)
+        assert (forward(machine.cursor()), machine.cursor().offset) == ([], 6)
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_cursor_does_not_adopt_the_file_of_a_replaced_directory(tmp_path, shared):
+    with open_log(tmp_path / "new") as new:
+        fill(new, 3)
+        new.cursor("reader").reset(1)
+    with suppress(kstore.KafkaStorageError), open_log(tmp_path / "log", shared=shared) as log:
+        fill(log, 3)
+        forward(cursor := log.cursor("reader"))
+        (tmp_path / "log").rename(tmp_path / "old")
+        shutil.copytree(tmp_path / "new", tmp_path / "log")
+        for call in (lambda: cursor.offset, cursor.commit):
+            with pytest.raises(kstore.KafkaStorageError, match="replaced"):
+                call()
+    assert Path(cursor.path).read_bytes() == (tmp_path / "new/log-0/reader.cursor").read_bytes()
