@@ -20,7 +20,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from confluent_kafka import KafkaError, Message, Producer
+from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 import kstore
 
@@ -58,8 +58,13 @@ def forward(cursor: kstore.Cursor, producer: Producer) -> int:
     def on_delivery(error: KafkaError | None, _message: Message) -> None:
         errors.append(error)
 
-    for record in cursor.read(limit=READINGS_AT_ONCE):
-        producer.produce(TOPIC, record.value, timestamp=record.timestamp, on_delivery=on_delivery)
+    try:
+        for record in cursor.read(limit=READINGS_AT_ONCE):
+            producer.produce(TOPIC, record.value, timestamp=record.timestamp, on_delivery=on_delivery)
+    except KafkaException as refusal:  # for example, while the topic does not exist
+        if refusal.args[0].fatal():
+            raise  # Only a new producer could continue, so let the service manager restart the program.
+        errors.append(refusal.args[0])
     producer.flush()
     if any(errors):
         return 0

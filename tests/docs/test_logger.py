@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from itertools import count
 
 import pytest
+from confluent_kafka import KafkaError, KafkaException
 
 import kstore
 from examples import logger
@@ -16,7 +17,9 @@ from tests.marks import slow
 
 def cut_power(log, lost):
     """The cursor's file has reached the disk, but the last records have not, unless they were just flushed."""
-    end_offset = max(log.flushed_offset, log.end_offset - lost)
+    if (thread := log._host._maintenance) is not None:
+        thread.stop()  # It flushes and deletes records.
+    end_offset = max(log.flushed_offset, log.start_offset, log.end_offset - lost)
     tail = log._fetch(end_offset, 1)
     log._host.abandon()
     if not isinstance(tail, bytes):
@@ -58,3 +61,16 @@ def test_logger_forwards_each_stored_reading_without_help(tmp_path, caplog, fill
                     cut_power(log, lost)
         assert [record.json()[0] for record in broker.log(logger.TOPIC)] == stored
     assert fills_disk or kstore.Log.open(path, readonly=True).start_offset == log._partition.log.log_end_offset
+
+
+def test_reading_that_the_producer_refuses_stays_stored(tmp_path):
+    class RefusingProducer:
+        def produce(self, *_arguments, **_options):
+            raise KafkaException(KafkaError(KafkaError._UNKNOWN_TOPIC))
+
+        def flush(self):
+            pass
+
+    with logger.open_log(tmp_path) as (log, cursor):
+        logger.store(log, "reading")
+        assert (logger.forward(cursor, RefusingProducer()), cursor.offset) == (0, 0)
