@@ -1,11 +1,12 @@
 """Worker tasks while they are idle, and when they are shut down."""
 
 import asyncio
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import pytest
 
 import kstore
+from kstore.embedded.aio import waiting
 from kstore.embedded.readonly import changes
 from tests.embedded.logs import fill, open_log
 from tests.embedded.programs import run_program
@@ -73,11 +74,20 @@ def test_only_one_idle_task_watches_the_log(writer):
 
 
 @pytest.mark.parametrize("is_watched", [True, False])
-def test_wait_in_a_quiet_log_skips_the_short_pauses_if_inotify_works(tmp_path, is_watched):
+def test_wait_in_a_quiet_log_skips_the_short_pauses_if_inotify_works(tmp_path, monkeypatch, is_watched):
+    async def pause(_signal, timeout_s):
+        """Takes no time. A record arrives after the pauses of one idle wait of a worker."""
+        pauses_s.append(timeout_s)
+        if sum(pauses_s) >= changes.LONGEST_PAUSE_S:
+            log.append("job")
+
+    pauses_s = []
+    monkeypatch.setattr(waiting.Signal, "wait", pause)
+    monkeypatch.setattr(waiting.changes, "waking", lambda *_: nullcontext(is_watched))
     with open_log(tmp_path, shared=True) as log:
         log._news_s -= 1
-        expected_s = changes.LONGEST_PAUSE_S if is_watched else changes.SHORTEST_PAUSE_S
-        assert log._pause_s(changes.pauses_s(), is_watched) == expected_s
+        asyncio.run(kstore.AsyncLog(log).wait(0))
+    assert len(pauses_s) == (1 if is_watched else 7)
 
 
 OUTLIVING_THREAD = """
