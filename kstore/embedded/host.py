@@ -153,7 +153,7 @@ def has_too_many_rolled(partition: Partition) -> bool:
 class LocalHost(HostCore, Tending):
     """The partitions of one directory, with one lock for all. `HostCore` appends and reads."""
 
-    def __init__(self, name: str, logs: LogManager, clock: Clock, *, background: bool) -> None:
+    def __init__(self, name: str, logs: LogManager, clock: Clock, *, background: bool, is_store: bool = False) -> None:
         self.truncations: defaultdict[TopicPartition, list[int]] = defaultdict(list)
         self.warnings_given: set[str] = set()
         self.partitions: dict[tuple[str, int], Partition] = {}
@@ -174,7 +174,7 @@ class LocalHost(HostCore, Tending):
         # Called at the end of `close`.
         self.on_closed: Callable[[], object] = lambda: None
         for log_dir in logs.dirs:
-            log_dir.is_of_library = True
+            log_dir.is_of_library, log_dir.has_single_log = True, not is_store
         Tending.__init__(self, name, logs, clock)
         if logs.has_cleaner:
             import_cleaner()

@@ -87,12 +87,14 @@ class StoreHost(LocalHost):
             broker_id=logs.node_id,
         )
         self.topics.change_now(self.topics.first_records, starting=True)
-        super().__init__(name, logs, clock, background=background)
+        super().__init__(name, logs, clock, background=background, is_store=True)
         undo.callback(self.abandon)
         self.partitions = self.replicas.partitions
         self.check_space()
         self.run_due_work()  # starts the intervals of the background work
         self.watch_time_limits()
+        for topic, config in {key.topic: log.config for key, log in logs.logs.items()}.items():
+            warn_of_large_segments(f"topic {topic}", config)
 
     def change(self, decide: Decision) -> None:
         """Changes the metadata, and wakes the threads that wait for records of deleted partitions."""
@@ -271,7 +273,7 @@ class LogStore(Closable):
         self._check_retention(topic, options)
 
     def _check_retention(self, topic: str, options: "LogOptions") -> None:
-        if any(name.startswith("retention") for name in options):
+        if any(name.startswith(("retention", "segment", "cleanup")) for name in options):
             with suppress(KstoreError):  # The change has been made, even if the partition is offline.
                 warn_of_large_segments(f"topic {topic}", self.log(topic)._config)
 

@@ -26,8 +26,8 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
 from kstore.late_imports import load
 from kstore.log.config import LogConfig
-from kstore.log.recoveries import sync_readers
 from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
+from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, milliseconds_of
@@ -91,6 +91,10 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     @abstractmethod
     def _first_segment_end(self) -> int:
         """LONG_MAX if the first segment is the active one."""
+
+    def _has_own_root(self) -> bool:
+        """False if the directory above the partition belongs to a store or a broker."""
+        return True
 
     def _is_compacted(self) -> bool:
         return self._config.compact
@@ -179,7 +183,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         self._check_intact()
         try:
             if offset > self.start_offset:
-                sync_readers(self.path)
+                sync_readers(find_readers(self.path, has_own_root=self._has_own_root()))
         except OSError as error:
             if error.errno is None:
                 raise  # It comes from a signal handler, like TimeoutError.

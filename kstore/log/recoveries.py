@@ -15,7 +15,6 @@ import logging
 import os
 import re
 from collections.abc import Sequence
-from contextlib import suppress
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -24,7 +23,6 @@ from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
 from kstore.log.file_table import RECOVERIES_FILE
 from kstore.log.storage.checkpoint_file import fsync_directory, read_file, replace_file
-from kstore.log.storage.directory import DiskDirectory, is_reader_file
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 
@@ -35,9 +33,6 @@ LINE = re.compile(rb"^(\d{1,18}) (begin|crash|loss) (\d+) (\d+);$", re.MULTILINE
 MAX_LINES = 1000
 NO_RECOVERY = 0
 FLUSHED, FLUSHED_BYTES = b"%020d", 20
-
-# The files that this process has named with `path=`, by the directory of their partition.
-_other_readers: dict[str, set[str]] = {}
 
 
 class Kind(StrEnum):
@@ -81,25 +76,6 @@ def losses_since(recoveries: Sequence[Recovery], known_id: int, end_offset: int)
             later = recoveries[number + 1 :]
             return [each for each in later if each.kind != Kind.BEGIN and each.end_offset < end_offset]
     return []
-
-
-def note_reader(directory: str, path: str) -> None:
-    """Remembers a file that `sync_readers` might not find by its name."""
-    _other_readers.setdefault(directory, set()).add(path)
-
-
-def sync_readers(directory: str) -> None:
-    """Makes the queues and cursors of a partition durable before records are deleted. Raises OSError.
-
-    Otherwise a power cut could set a reader back to records that it had finished, and that no longer exist.
-    """
-    others = _other_readers.get(directory, set())
-    others -= {path for path in others.copy() if not os.path.exists(path)}
-    places = (directory, os.path.dirname(directory))
-    for path in {f"{place}/{name}" for place in places for name in os.listdir(place) if is_reader_file(name)} | others:
-        place, name = os.path.split(path)
-        with suppress(PermissionError):
-            DiskDirectory(place).sync_file(name)
 
 
 def begin_recoveries(directory: str, leader_epoch: int) -> None:

@@ -19,7 +19,7 @@ from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.table import Table
 from kstore.errors import NoSuchRecordError, OffsetOutOfRangeError
 from kstore.late_imports import load
-from kstore.log.recoveries import note_reader
+from kstore.log.storage.reader_files import other_readers
 from kstore.model import LONG_MAX
 from kstore.times import Duration, Time, seconds_of, timestamp_ms_of
 
@@ -161,7 +161,7 @@ class ReadableLog(Source):
             file = os.path.abspath(expand_home(path, os.path.isfile))
             if os.path.realpath(os.path.dirname(file)) in (self.path, os.path.dirname(self.path)):
                 check_link(file)
-            note_reader(self.path, file)
+            other_readers.note(self.path, file)
             return file
         if name is None:
             raise TypeError(

@@ -128,7 +128,7 @@ class SyncWork:
 
 
 class RetentionWork:
-    """Retention of a log whose segment timestamps are not in the page cache."""
+    """Retention of a log whose segment timestamps are not in the page cache, or whose readers have to be flushed."""
 
     __slots__ = ("log", "may_delete", "warmup")
 
@@ -139,6 +139,7 @@ class RetentionWork:
 
     def run(self) -> None:
         warm_page_cache(self.warmup)
+        self.log.sync_readers()
 
     def complete(self, now_ms: int) -> None:
         if not self.may_delete(self.log):

@@ -34,7 +34,6 @@ from kstore.log.partition.loading import load
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
-from kstore.log.recoveries import sync_readers
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.log.segment.swaps import withdraw_swaps
@@ -45,6 +44,7 @@ from kstore.log.storage.directory import DELETED_SUFFIX, SWAP_SUFFIX, DiskDirect
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
+from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.model import NO_LEADER, TopicPartition, uuid_to_text
 
 logger = logging.getLogger(__name__)
@@ -313,7 +313,8 @@ class PartitionLog(LogState):
     def delete_old_segments(self, now_ms: int, *, wait: bool = True) -> int:
         """Deletes segments beyond the retention limits, and returns how many.
 
-        Without `wait`, NotCachedError is raised and nothing is deleted if a timestamp must be read from disk.
+        Without `wait`, NotCachedError is raised and nothing is deleted if a timestamp must be read from disk, or if
+        queues or cursors must be flushed. `RetentionWork` then does both without the lock, and repeats the call.
         """
         self.log_dir.check()
         config = self.config
@@ -348,6 +349,10 @@ class PartitionLog(LogState):
         self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
         if not verdict.segments or self.log_dir.keeps_segments:
             return 0
+        if not wait and verdict.segments > verdict.by_log_start and self._find_readers():
+            if not self.log_dir.space.is_full:
+                raise NotCachedError(f"the queues and cursors of {self.topic_partition} have to be flushed")
+            self.sync_readers()  # On a full disk the caller goes on to unlink the files at once.
         logger.info(
             "%s: deleting %d segments up to offset %d: %d below log start, %d by retention.bytes, %d by retention.ms",
             self.topic_partition,
@@ -357,9 +362,6 @@ class PartitionLog(LogState):
             verdict.by_size,
             verdict.by_time,
         )
-        if self.log_dir.is_of_library and verdict.segments > verdict.by_log_start:
-            with suppress(OSError):  # Retention has to free the space in any case.
-                sync_readers(self.directory.path)
         sealed = min(verdict.segments, len(segments) - 1)
         if sealed:
             self.maybe_increment_log_start_offset(ends[sealed - 1])
@@ -373,6 +375,18 @@ class PartitionLog(LogState):
             self.maybe_increment_log_start_offset(ends[sealed])
             self._remove_segments(segments[sealed:], now_ms)
         return verdict.segments
+
+    def sync_readers(self) -> None:
+        """Any thread may call it. It ignores errors, because retention has to free the space in any case."""
+        with suppress(OSError):
+            sync_readers(self._find_readers())
+
+    def _find_readers(self) -> set[str]:
+        """A broker looks for none, so its event loop never waits for them."""
+        if self.log_dir.is_of_library:
+            with suppress(OSError):
+                return find_readers(self.directory.path, has_own_root=self.log_dir.has_single_log)
+        return set()
 
     def _note_future_segments(self, found: list[SegmentFacts], now_ms: int) -> None:
         """Warns once of each segment. None is deleted early, because the wrong clock may be the broker's."""

@@ -107,6 +107,7 @@ class LogDir(LogDirCore):
         "files_to_unlink",
         "has_flush_interval",
         "has_lost_batches",
+        "has_single_log",
         "is_in_cluster",
         "is_of_library",
         "keeps_segments",
@@ -131,6 +132,8 @@ class LogDir(LogDirCore):
         self.is_in_cluster = False
         # True if a log or a store of the library owns it. All its logs may then get zeros (rule zeros-ahead).
         self.is_of_library = False
+        # True if that owner is not a store. The files of queues and cursors may then lie in this directory too.
+        self.has_single_log = False
         # The segments that a broker has to check, by partition and base offset.
         self.to_check: dict[tuple[TopicPartition, int], None] = {}
         self.unsynced_partitions: dict[TopicPartition, None] = {}
