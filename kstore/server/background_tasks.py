@@ -126,6 +126,7 @@ class Tasks:
         """Runs the flushes, checkpoints, retention and deletions that are due, and takes the partitions of failed
         directories offline."""
         replicas, clock = self._context.replicas, self._context.clock
+        self._check_settings()
         due = replicas.logs.tick(clock.now_ms(), clock.monotonic_ms())
         slices = TimeSlices()
         # Flushes and syncs run at the same time. Other work keeps its order, because the checkpoints have one.
@@ -136,6 +137,7 @@ class Tasks:
             self._flushing = self._context.loop.create_task(self._flush_rest())
         while replicas.logs.has_pending_retention and not self._stopping:
             await slices.give_way()
+            self._check_settings()
             due += replicas.logs.continue_retention(clock.now_ms())
         self._retentions.update((work.log, work) for work in due if isinstance(work, RetentionWork))
         if self._retentions and self._retaining is None:
@@ -156,6 +158,10 @@ class Tasks:
         self._context.effects.end_turn()
         if not replicas.logs.live_dirs:
             self._stop("every log directory has failed")
+
+    def _check_settings(self) -> None:
+        """To be called right before each step that applies retention, because the process may have been paused."""
+        self._context.replicas.logs.hold_retention(not self._context.backend.has_current_settings)
 
     async def check_space(self) -> None:
         """Finds disks that are full or have space again. It is a task of its own, because flushes may take long."""
@@ -279,6 +285,7 @@ class Tasks:
         try:
             while not work.done:
                 await self._context.loop.run_in_executor(self._cleaners, work.run)
+                self._check_settings()
                 work.complete(self._context.clock.now_ms(), self._context.clock.monotonic_ms())
                 if work.pause_ms and not work.done:
                     with contextlib.suppress(asyncio.TimeoutError):

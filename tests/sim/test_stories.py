@@ -1,7 +1,10 @@
 """Fault sequences that replication must survive, each with as few faults as possible and with fixed seeds."""
 
+import asyncio
+
 import pytest
 
+from kstore.log.dirs.manager import LogManager
 from tests.marks import slow
 from tests.sim.faults import Faults
 from tests.sim.plan import Event, Plan, plan_of
@@ -74,6 +77,26 @@ def test_a_follower_keeps_fetching_after_its_clock_is_set_back(seed: int) -> Non
         Event(20.05, "set clock", "b3", 0.0, "b1", -3_600_000.0),
         seed=seed,
     )
+
+
+@pytest.mark.parametrize("fault", ["pause", "cut from zookeeper"])
+def test_broker_that_was_away_does_not_apply_an_old_retention(monkeypatch: pytest.MonkeyPatch, fault: str) -> None:
+    """The monitor keeps raising the retention, so a smaller value is an older one (rule current-retention)."""
+    delete, applied = LogManager._delete_old_segments, []
+
+    def note_retention(manager, logs, now_ms):
+        logs, now_s = list(logs), asyncio.get_running_loop().time()
+        applied.extend((now_s, log.config.retention_ms) for log in logs if log.config.retention_ms > 0)
+        return delete(manager, logs, now_ms)
+
+    monkeypatch.setattr(LogManager, "_delete_old_segments", note_retention)
+    plan = plan_with(Event(20.0, fault, "follower", 40.0), seed=1)._replace(is_monitored=True)
+    often = {"log.retention.check.interval.ms": "1000", "log.initial.task.delay.ms": "0"}
+    outcome = simulate(plan, overrides=often)
+    assert outcome.violation is None, "\n".join(outcome.story)
+    assert len({value for _, value in applied}) > 3
+    for now_s, value in applied:
+        assert all(value >= earlier for then_s, earlier in applied if then_s < now_s - 12), now_s
 
 
 POWER_CUTS = [Event(at_s, "power", broker, 1.0) for at_s in (20.0, 50.0) for broker in ("b1", "b2", "b3")]

@@ -133,6 +133,8 @@ class LogCleaner:
         # Logs with known damage. The broker's repair keeps this set.
         self.in_repair: set[PartitionLog] = set()
         self.holds = Holds()
+        # Set by `LogManager.hold_retention`.
+        self.holds_retention = False
         self._schedules: dict[PartitionLog, LogSchedule] = {}
         self._turns = Turns()
         # Logs with an unfinished copy in another directory are not cleaned. The copy could miss a tombstone that is
@@ -306,8 +308,8 @@ class LogCleaner:
         if error is None:
             if cleaning.stats is not None:  # otherwise it was cancelled for a reason that has passed
                 self._on_cleaned(work, cleaning.stats._replace(elapsed_ms=work.elapsed_ms))
-            if cleaning.task.only_trims:
-                return  # trims are too rare to starve retention
+            if cleaning.task.only_trims or self.holds_retention:
+                return  # Both are too rare to starve retention.
             try:
                 # Apply retention now, because it has skipped this log during the cleaning.
                 log.delete_old_segments(now_ms, wait=False)

@@ -139,6 +139,7 @@ class LogManager(LogTable):
         self.flushing: set[PartitionLog] = set()
         self._to_flush = FlushQueue(self.flushing)
         self._to_retain: deque[PartitionLog] = deque()
+        self._holds_retention = False
         self._retention_rolls = False
         self._flush_delays: Delays[PartitionLog] = Delays()
         self._idle_segments = IdleSegments()
@@ -222,8 +223,13 @@ class LogManager(LogTable):
 
     @property
     def has_pending_retention(self) -> bool:
-        """True while `continue_retention` has logs left and no backup holds them. Later ticks would do them too."""
-        return bool(self._to_retain) and not any(log_dir.keeps_segments for log_dir in self.dirs)
+        """True while `continue_retention` has logs left and nothing holds them. Later ticks would do them too."""
+        is_held = self._holds_retention or any(log_dir.keeps_segments for log_dir in self.dirs)
+        return bool(self._to_retain) and not is_held
+
+    def hold_retention(self, is_held: bool) -> None:
+        """Delays retention while the settings may be old, except on a full disk (rule current-retention)."""
+        self._holds_retention = self.cleaner.holds_retention = is_held
 
     def continue_retention(self, now_ms: int) -> list[Work]:
         """Applies retention to the next logs of this round."""

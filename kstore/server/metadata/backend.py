@@ -177,6 +177,11 @@ class MetadataBackend(ABC):
         """False if this broker's view of the cluster may be out of date."""
         return self.has_metadata
 
+    @property
+    def has_current_settings(self) -> bool:
+        """False if a change of a topic's settings, made more than a few seconds ago, may not have arrived yet."""
+        return True
+
     def waiting_deletions(self) -> Mapping[str, str]:
         """The topics whose deletion waits for a broker that is down, each with that reason. The controller knows."""
         return {}

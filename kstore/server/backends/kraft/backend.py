@@ -340,6 +340,10 @@ class KraftBackend(ClusterBackend):
     def hears_controller(self) -> bool:
         return self.member.lifecycle.has_controller
 
+    @property
+    def has_current_settings(self) -> bool:
+        return self.member.observer.is_current
+
     def has_controller(self) -> bool:
         return self.member.lifecycle.has_controller and self.member.observer.is_current
 

@@ -173,6 +173,10 @@ class ZooKeeperBackend(ClusterBackend):
     def has_metadata(self) -> bool:
         return self.member.first_metadata.has_arrived and self.member.is_registered
 
+    @property
+    def has_current_settings(self) -> bool:
+        return self.member.config_listener.is_current
+
     def waiting_deletions(self) -> Mapping[str, str]:
         awaited = self.member.controller.api.awaited_by_deletions()
         return {

@@ -29,11 +29,15 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+# Retention waits if the settings have not been confirmed for this long (rule current-retention).
+CURRENT_S = 10
 SAFE_CONFIGS = {TOPIC_RESOURCE: KEEP_EVERYTHING, GROUP_RESOURCE: {OFFSET_RESET: "earliest"}}
 
 
 class ConfigListener(ChangeListener[Resource]):
     """Keeps the configurations in the image up to date. `on_change` is called after each change."""
+
+    _interval_s = CURRENT_S / 2
 
     def __init__(self, context: "CoreContext", broker: ClusterBroker, on_change: Callable[[], None]) -> None:
         super().__init__(broker.session, [znodes.CONFIG_CHANGES], context.clock, context.start_task)
@@ -86,6 +90,11 @@ class ConfigListener(ChangeListener[Resource]):
         await self._reload(resources)
         if not self._missing.isdisjoint(resources):
             raise SessionLostError("a configuration was not read")
+
+    @property
+    def is_current(self) -> bool:
+        """True if all changes that were notified `CURRENT_S` ago have taken effect."""
+        return not self._missing and asyncio.get_running_loop().time() < self._updated_s + CURRENT_S
 
     @property
     def _is_stopped(self) -> bool:

@@ -8,6 +8,7 @@ connection the last copy stays in force, as in Kafka.
 
 import asyncio
 import logging
+import math
 from abc import ABC, abstractmethod
 from asyncio.tasks import sleep
 from collections.abc import Callable, Collection, Coroutine, Iterable
@@ -37,6 +38,9 @@ def pause_after_listing_s(notifications: int) -> float:
 
 
 class ChangeListener(ABC, Generic[Key]):
+    # How often it looks for notifications without a reason.
+    _interval_s: float = REREAD_INTERVAL_S
+
     def __init__(self, session: Session, directories: Iterable[str], clock: Clock, start_task: StartTask) -> None:
         """Creates the listener without reading anything. `directories` contain the notifications."""
         self._session = session
@@ -45,6 +49,9 @@ class ChangeListener(ABC, Generic[Key]):
         self._start_task = start_task
         self._updating = asyncio.Lock()
         self._is_update_due = self._is_reread_due = False
+        self._since_reread_s = 0.0
+        # The time of the loop at which the last successful update began.
+        self._updated_s = -math.inf
         self._task: asyncio.Task[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
         # The keys that the current round of rereading has not reached yet.
@@ -67,10 +74,12 @@ class ChangeListener(ABC, Generic[Key]):
     async def update(self) -> None:
         """Applies all changes so far, and watches for more. Raises SessionLostError, CorruptMetadataError."""
         async with self._updating:
+            began_s = asyncio.get_running_loop().time()
             unread = [await each.read() for each in self._directories]
             is_complete = all(each.is_complete for each in unread)
             await self._reload(dict.fromkeys(self._changed_keys(unread) if is_complete else await self._all_keys()))
             self._mark_read(unread)
+            self._updated_s = began_s
         if self._timer is None:
             self._set_timer()
 
@@ -121,12 +130,13 @@ class ChangeListener(ABC, Generic[Key]):
             self._task = None
 
     def _set_timer(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(REREAD_INTERVAL_S, self._on_timer)
+        self._timer = asyncio.get_running_loop().call_later(self._interval_s, self._on_timer)
 
     def _on_timer(self) -> None:
         if not self._is_stopped:
             self._set_timer()
-            self._is_reread_due = True
+            self._since_reread_s = (self._since_reread_s + self._interval_s) % REREAD_INTERVAL_S
+            self._is_reread_due |= not self._since_reread_s
             self.update_soon()
 
     async def _reread_some(self) -> None:
