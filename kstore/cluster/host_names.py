@@ -3,7 +3,7 @@
 Each look-up has a thread, so it waits neither for a disk nor for another name. It goes on when its caller gives up,
 and the next caller gets its answer. The last answer stands in while the name server is slow, and after any error.
 No error proves that a name is gone: with `hosts: files dns myhostname`, a dead name server gives "unknown name". An
-outdated address does no harm, because each connection checks its peer.
+outdated address loses no data, because each connection checks its peer.
 """
 
 import logging
@@ -22,10 +22,16 @@ SLOW_S = 2
 
 _running: dict[str, Future[list[str]]] = {}
 _last_answers: dict[str, list[str]] = {}
+_failed: set[str] = set()
 
 
 def last_addresses(host: str) -> list[str]:
     return _last_answers.get(host, [])
+
+
+def may_be_outdated(host: str) -> bool:
+    """True if the last look-up has failed, so that the addresses are those of an earlier one."""
+    return host in _failed
 
 
 def look_up(host: str) -> Future[list[str]]:
@@ -71,7 +77,9 @@ def _ask_resolver(host: str) -> list[str]:
         if not last_addresses(host):
             raise
         rarely.log(host, logging.WARNING, "a look-up failed, so the last addresses are used, host=%s: %s", host, error)
+        _failed.add(host)
         return last_addresses(host)
+    _failed.discard(host)
     if (took_s := time.monotonic() - began_s) > SLOW_S:
         rarely.log(None, logging.WARNING, "the name server is slow, host=%s look_up_ms=%d", host, 1000 * took_s)
     return list(dict.fromkeys(str(address[0]) for *_, address in found))

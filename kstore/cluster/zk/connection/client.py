@@ -135,10 +135,14 @@ class Connection(ConnectionHandler):  # type: ignore[misc]
     _last_server: tuple[str, str, int] | None = None
 
     def _expand_client_hosts(self) -> list[tuple[str, str, int]]:
-        """The server of the last connection is tried last, because it has just failed, and the session is expiring."""
-        servers = [(address, address, port) for address, port in self.client.hosts]
+        """The server of the last connection is tried late, because it has just failed, and the session is expiring.
+
+        Outdated addresses come last, because a server of another ensemble would declare the session expired.
+        """
+        members = self.client.hosts
+        servers = [(address, address, port) for address, port in members]
         random.shuffle(servers)
-        return sorted(servers, key=lambda server: server == self._last_server)
+        return sorted(servers, key=lambda server: (members.may_be_outdated(server[1:]), server == self._last_server))
 
     def _connect_attempt(self, *arguments: object) -> object:
         try:

@@ -29,6 +29,9 @@ class Members:
     def name_of(self, address: tuple[str, int]) -> str:
         return self._names.get(address, address[0])
 
+    def may_be_outdated(self, address: tuple[str, int]) -> bool:
+        return host_names.may_be_outdated(self.name_of(address))
+
     def look_up(self) -> None:
         """Waits for slow answers only while no address is known."""
         answers = {host: host_names.look_up(host) for host, _ in self._configured}

@@ -11,6 +11,7 @@ from kazoo.exceptions import ConnectionLoss, SessionExpiredError
 from kazoo.protocol.connection import ConnectionHandler
 from kazoo.protocol.states import KazooState, KeeperState
 
+from kstore.cluster import host_names
 from kstore.cluster.zk.connection.client import Client
 from kstore.cluster.zk.security import NO_SECURITY, Login, Security, Tls
 from tests.cluster.zk.connection.scripted_server import SESSION_ID, Peer, ScriptedServer, response, serve, stay_silent
@@ -115,6 +116,13 @@ def test_server_of_the_last_connection_is_tried_last() -> None:
     client._connection._last_server = last = ("127.0.0.1", "127.0.0.1", 2)
     orders = {tuple(client._connection._expand_client_hosts()) for _ in range(100)}
     assert [order[-1] for order in orders] == [last, last]
+
+
+def test_outdated_address_is_tried_after_all_others(monkeypatch) -> None:
+    monkeypatch.setattr(host_names, "_failed", {"127.0.0.2"})
+    client = Watched("127.0.0.1:1,127.0.0.2:1")
+    client._connection._last_server = last = ("127.0.0.1", "127.0.0.1", 1)
+    assert client._connection._expand_client_hosts()[0] == last
 
 
 def test_call_during_the_expiry_of_its_session_gets_a_result() -> None:
