@@ -49,13 +49,11 @@ class AsyncJob(JobRecord):
         await self._threads.run(self._job.renew)
 
     async def __aenter__(self) -> Self:
-        self._queue._tasks[self._job] = asyncio.current_task()
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._queue._tasks.pop(self._job, None)
         if isinstance(error, asyncio.CancelledError) and self._queue._queue._is_stopped:
             await self._threads.run_to_end(self._job._take_back)
         else:
@@ -91,8 +89,9 @@ class AsyncQueue:
         self._taker, self._threads = Threads(Pool("take", 1)), Threads(Pool("queue", CALLING_THREADS))
         # The idle tasks of each loop wait in a line. Only the first one watches the log and polls the queue.
         self._lines: WeakValueDictionary[asyncio.AbstractEventLoop, asyncio.Lock] = WeakValueDictionary()
-        # The task of each job that is in an `async with` block.
-        self._tasks: dict[Job, asyncio.Task[object] | None] = {}
+        # The jobs that the program holds, by offset. `stop` keeps them for `close`, also if their tasks end first.
+        self._jobs: WeakValueDictionary[int, Job] = WeakValueDictionary()
+        self._jobs_at_stop: list[Job] = []
 
     def __repr__(self) -> str:
         return f"<AsyncQueue of {self._queue!r}>"
@@ -107,7 +106,10 @@ class AsyncQueue:
         end_offset, job = await self._look_in_thread()
         if job is None and not self._is_over(deadline):
             job = await self._wait_in_line(end_offset, deadline)
-        return None if job is None else AsyncJob(job, self)
+        if job is None:
+            return None
+        self._jobs[job.offset] = job
+        return AsyncJob(job, self)
 
     def _is_over(self, deadline: float) -> bool:
         return monotonic() >= deadline or self._queue._is_stopped
@@ -148,6 +150,11 @@ class AsyncQueue:
     def stop(self) -> None:
         """Ends the loops over this object after their running jobs, like `Queue.stop`."""
         self._queue.stop()
+        self._jobs_at_stop += self._running_jobs()
+
+    def _running_jobs(self) -> list[Job]:
+        held = (each() for each in self._jobs.valuerefs())  # This list is safe in any thread.
+        return [job for job in held if job is not None and not job._lease.has_ended]
 
     async def counts(self) -> QueueCounts:
         """The numbers of waiting, running, delayed and failed jobs."""
@@ -182,11 +189,9 @@ class AsyncQueue:
         await self._threads.run(self._queue.flush)
 
     async def close(self) -> None:
-        """The jobs that have not ended return to the queue."""
-        tasks = self._tasks.copy() if self._queue._is_stopped else {}
-        # A program may cancel its workers and close the queue without waiting for them.
-        cancelled = [job._take_back for job, task in tasks.items() if task is not None and task.cancelling()]
-        await self._threads.close_after(partial(close_all, [*cancelled, self._queue.close]))
+        """The jobs that have not ended return to the queue. After `stop`, that does not use up a delivery."""
+        jobs = {*self._jobs_at_stop, *self._running_jobs()} if self._queue._is_stopped else set()
+        await self._threads.close_after(partial(close_all, [*(job._take_back for job in jobs), self._queue.close]))
 
     async def __aenter__(self) -> Self:
         await self._threads.run_to_end(self._queue._open)

@@ -83,7 +83,7 @@ class Job(JobRecord):
     Any thread may call its methods. They raise JobLostError if the job has ended or has returned to the queue.
     """
 
-    __slots__ = ("_dispenser", "_file", "_flushes", "_lease")
+    __slots__ = ("__weakref__", "_dispenser", "_file", "_flushes", "_lease")
 
     def __init__(self, queue: "Queue", delivery: Delivery) -> None:
         # A queue may get new parts in a forked child. Its jobs stay the parent's.

@@ -18,15 +18,29 @@ async def hang(queue, has_job):
         await asyncio.Event().wait()
 
 
-@pytest.mark.parametrize("awaits_task", [True, False])
-def test_job_that_is_cancelled_after_stop_keeps_its_delivery(writer, awaits_task):
+async def hang_without_block(queue, has_job):
+    job = await queue.take()
+    has_job.set()
+    await asyncio.Event().wait()
+    await job.accept()
+
+
+async def hang_in_child_task(queue, has_job):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(hang(queue, has_job))
+
+
+@pytest.mark.parametrize("worker", [hang, hang_without_block, hang_in_child_task])
+@pytest.mark.parametrize("way", ["cancel and wait", "cancel", "leave it to asyncio.run"])
+def test_job_that_is_cancelled_after_stop_keeps_its_delivery(writer, worker, way):
     async def deploy():
         async with kstore.AsyncLog(writer).queue("jobs", max_deliveries=1, retry_delay_s=60) as queue:
-            task = asyncio.create_task(hang(queue, has_job := asyncio.Event()))
+            task = asyncio.create_task(worker(queue, has_job := asyncio.Event()))
             await has_job.wait()
             queue.stop()
-            task.cancel()
-            if awaits_task:
+            if way.startswith("cancel"):
+                task.cancel()
+            if way.endswith("wait"):
                 await asyncio.wait([task])
 
     fill(writer, 1)
