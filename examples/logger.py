@@ -8,10 +8,12 @@ It needs no help after a power cut, a full disk or a long time offline:
   its time, so the receiver can drop repeated ones. Offsets would not do, because they are reused after a power cut.
 - Forwarded readings are deleted. While the disk is full, new readings are dropped and the stored ones are kept.
 
-`kstore log cursors readings` shows the backlog.
+`kstore log cursors readings` shows the backlog. If the disk damages a stored reading, the logger ends with an error.
+`kstore log repair readings --give-up --execute` then removes that reading.
 """
 
 import json
+import logging
 import os
 import signal
 import sys
@@ -46,7 +48,7 @@ def store(log: kstore.Log, reading: object) -> bool:
     try:
         log.append(json.dumps(reading))
     except kstore.KafkaStorageError as error:
-        print(f"a reading is dropped: {error}", file=sys.stderr)
+        logging.warning("a reading is dropped: %s", error)  # `print` would fail if stderr is on the full disk
         return False
     return True
 
@@ -82,9 +84,10 @@ def main(path: str, bootstrap_servers: str) -> None:
     with open_log(path) as (log, cursor):
         (sensor := threading.Thread(target=measure)).start()
         try:
-            while True:
+            while sensor.is_alive():
                 if forward(cursor, producer) < READINGS_AT_ONCE:
                     time.sleep(1)
+            sys.exit("the sensor has failed")
         except KeyboardInterrupt:
             pass
         finally:
