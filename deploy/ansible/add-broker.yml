@@ -17,6 +17,13 @@
         name: kstore
         tasks_from: check
 
+    - name: Check that the version can rebalance
+      ansible.builtin.assert:
+        that: kstore_chosen_version is not match('0[.]([1-3][.]|4[.]0$)')
+        fail_msg: "kstore {{ kstore_chosen_version }} has no `kstore cluster rebalance`: run upgrade.yml first"
+        quiet: true
+      when: inventory_hostname == broker
+
     - name: Set up the broker
       when: inventory_hostname == broker
       block:

@@ -43,6 +43,7 @@ def move_through_a_kill(story: Story, *words: str) -> str:
         timeout=120,
         what="a move has begun",
     )
+    assert command.poll() is None, command.communicate()[0]
     with happening(Kill(controller(broker(1))), cluster):
         cluster.network.heal()
         story.wait_for_progress(timeout=120)
@@ -61,8 +62,6 @@ def test_broker_is_added_and_another_removed_under_load(tmp_path: Path, kind: ty
             story.wait_for_progress(1000, timeout=120)
             assert "spread evenly" in move_through_a_kill(story, "rebalance", "--throttle", "10MB")
             assert count_replicas() == dict.fromkeys((1, 2, 3, 4), 3)
-            finish(start(cluster, "status", "--wait", "120"))
-            finish(start(cluster, "rebalance", *EXECUTE))  # The killed broker may not lead its share yet.
             assert finish(start(cluster, "rebalance", *EXECUTE)).startswith("nothing to do")
 
             assert "broker 2 has no replicas" in move_through_a_kill(story, "drain", "2")

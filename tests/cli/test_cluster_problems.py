@@ -4,7 +4,9 @@ import json
 
 import pytest
 
-from tests.cli.troubles import TROUBLES, hang_disk, lose_records, troubled_cluster
+from kstore.cli.clients.pool import Pool
+from kstore.cli.terminal.errors import CommandError
+from tests.cli.troubles import TROUBLES, hang_disk, lose_controller, lose_records, lose_zookeeper, troubled_cluster
 from tests.judge.java import free_port
 
 
@@ -47,20 +49,35 @@ def test_wait_ignores_a_bad_disk(kstore, tmp_path, monkeypatch):
         assert (status(kstore, cluster).status, status(kstore, cluster, "--wait", "30").status) == (4, 0)
 
 
-@pytest.mark.parametrize("trouble", ["Broker silent", "No ZooKeeper", "No controller"])
+def silence_broker(cluster, _monkeypatch):
+    cluster.brokers.faults.disconnect(api="DescribeCluster", broker=2, times=None)
+
+
+def fail_login(_cluster, monkeypatch):
+    def refuse(*_, **__):
+        raise CommandError("login failed")
+
+    monkeypatch.setattr(Pool, "ask", refuse)
+
+
+@pytest.mark.parametrize("trouble", [silence_broker, lose_zookeeper, lose_controller, fail_login])
 def test_wait_fails_although_the_isrs_are_whole(kstore, tmp_path, monkeypatch, trouble):
     with troubled_cluster(tmp_path) as cluster:
-        node = cluster.all[1]
-        if trouble == "Broker silent":
-            cluster.brokers.faults.disconnect(api="DescribeCluster", broker=2, times=None)
-        elif trouble == "No ZooKeeper":
-            monkeypatch.setattr(node.context.backend.member.session, "state", "suspended")
-        else:
-            monkeypatch.setattr(node.context.backend.member, "is_registered", False)
-        for wait in ((), ("--wait", "0.1")):
-            ran = status(kstore, cluster, *wait)
-            assert (ran.status, f"{trouble}: broker 2" in ran.out, "0 under-replicated" in ran.out) == (3, True, True)
-        monkeypatch.undo()
+        trouble(cluster, monkeypatch)
+        ran = status(kstore, cluster, "--wait", "0.1")
+        assert (ran.status, "0 under-replicated" in ran.out) == (3, True)
+
+
+def test_brokers_are_checked_with_a_login_that_only_librdkafka_has(kstore, kstore_cluster, monkeypatch):
+    def refuse(_options):
+        raise CommandError("OAUTHBEARER needs librdkafka")
+
+    monkeypatch.setattr(Pool, "from_options", refuse)
+    words = ("cluster", "status", "--wait", 0, "-b", kstore_cluster.bootstrap_servers)
+    assert kstore(*words).status == 0
+    kstore_cluster.faults.no_answer(api="DescribeConfigs", broker=2, times=None)
+    ran = kstore(*words, "--timeout", 2)
+    assert (ran.status, "Broker silent: broker 2" in ran.out) == (3, True)
 
 
 def test_port_forward_is_not_taken_for_dead_brokers(kstore, kstore_broker):

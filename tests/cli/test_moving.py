@@ -6,12 +6,14 @@ import pytest
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.cluster import moving
+from kstore.cli.commands.cluster import cluster_state, moving
 from kstore.cli.commands.topics import waiting
 from kstore.cli.commands.topics.throttle import throttled_topics
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.testing import EphemeralCluster
 from tests.cli.run import commit
+from tests.judge.java import free_port
+from tests.server.access.scene import acl, create_acls, settings
 from tests.zk.zk_brokers import eventually
 
 EXECUTE = ("--execute", "--wait", 60)
@@ -20,7 +22,7 @@ EXECUTE = ("--execute", "--wait", 60)
 @pytest.fixture
 def cluster(kstore, monkeypatch):
     """Four brokers. Broker 4 has no replicas yet, like one that was just added."""
-    monkeypatch.setattr(moving, "METADATA_DELAY_S", 0)
+    monkeypatch.setattr(cluster_state, "DELAY_WHILE_MOVING_S", cluster_state.METADATA_DELAY_S)
     with EphemeralCluster(4) as started:
         started.faults.stop_broker(4)
         started.create_topic("orders", partitions=8, replicas=3)
@@ -87,7 +89,7 @@ def test_lost_broker_is_drained_once_no_partition_depends_on_it(ask, cluster):
 
     assert ask("topics", "delete", "single").status == 0
     done = ask("cluster", "drain", lost, *EXECUTE)
-    assert (done.status, "It is not live" in done.out) == (0, True), done.err
+    assert (done.status, "is not live" in done.out, "topic single: its deletion waits" in done.err) == (0, True, True)
     assert replicas_of(cluster, "orders") == dict.fromkeys({1, 2, 3, 4} - {lost}, 8)
 
     # The deletion still waits for the lost broker.
@@ -124,6 +126,8 @@ def test_same_command_continues_after_ctrl_c_and_removes_its_throttle(ask, clust
     monkeypatch.setattr(ClusterMember, "start_fetching", start_fetching)
     cluster.faults.stop_broker(4)
     cluster.faults.start_broker(4)
+    if command[0] == "drain":  # Its next run then finds no replica on the broker.
+        eventually(lambda: ask("topics", "reassign", "--list", "--json").rows, wanted=lambda rows: not rows)
     assert ask("cluster", *command, *EXECUTE, "--throttle", "10MB").status == 0
     assert replicas_of(cluster, "orders").total() == 24
     with Pool(cluster.bootstrap_servers, 30) as pool:
@@ -140,3 +144,39 @@ def test_topic_that_is_created_during_a_drain_is_moved_too(ask, cluster, monkeyp
     monkeypatch.setattr(moving, "wait_for_moves", create_and_wait)
     assert ask("cluster", "drain", 2, *EXECUTE).status == 0
     assert replicas_of(cluster, "late") == dict.fromkeys((1, 3, 4), 4)
+
+
+def test_forgotten_rack_is_refused(ask, monkeypatch):
+    def init(survey, *arguments):
+        read(survey, *arguments)
+        survey.racks |= {1: "a", 2: "b", 3: "c"}
+
+    read = Survey.__init__
+    monkeypatch.setattr(Survey, "__init__", init)
+    for command in (("rebalance",), ("drain", 2)):
+        assert "broker.rack is set on some brokers but not on broker 4" in ask("cluster", *command, *EXECUTE).err
+
+
+def test_controller_refuses_a_plan_from_metadata_that_still_shows_a_finished_move(ask, cluster, monkeypatch):
+    def init(state, client):
+        read(state, client)
+        state.placement["single", 0] = [1, 2]
+
+    read = cluster_state.State.__init__
+    monkeypatch.setattr(cluster_state.State, "__init__", init)
+    monkeypatch.setattr(moving, "spread", lambda current, *_: {**current, ("single", 0): [1, 4]})
+    refused = ask("cluster", "rebalance", *EXECUTE)
+    assert (refused.status, "would have 2" in refused.err, replicas_of(cluster, "single").total()) == (1, True, 4)
+
+
+def test_topic_that_is_hidden_from_the_user_is_refused(kstore, start_broker, tmp_path):
+    port = free_port()
+    client = start_broker(overrides=settings(free_port(), port, ["operator"])).connect()
+    client.create_topic("secret")
+    assert not any(create_acls(client, [acl("operator", "Alter Cluster kafka-cluster")]))
+    (login := tmp_path / "client.properties").write_text(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config="
+        'org.apache.kafka.common.security.plain.PlainLoginModule required username="operator" password="password";\n'
+    )
+    refused = kstore("cluster", "drain", 1, "-b", f"127.0.0.1:{port}", "--config", login)
+    assert (refused.status, "lacks Describe on secret" in refused.err) == (1, True), refused

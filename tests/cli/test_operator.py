@@ -32,6 +32,7 @@ def test_min_isr_above_the_number_of_replicas_gives_a_warning(ask):
 
     key = "min.insync.replicas"
     assert warned("topics", "create", "a", "-r", 3, "-c", f"{key}=5") == [f"a: {key}=5 is above its 3 replicas"]
+    assert ask("topics", "create", "c", "-c", f"{key}=abc").status == 1
     assert warned("topics", "create", "b", "-r", 3) == warned("topics", "alter", "a", "-c", f"{key}=3") == []
     assert warned("topics", "reassign", "a", "--replicas", "1,2") == [f"a: {key}=3 is above its 2 replicas"]
     assert warned("cluster", "config", "--set", f"{key}=4") == [f"b: {key}=4 is above its 3 replicas"]
@@ -78,9 +79,11 @@ def stopped(kstore_cluster) -> int:
     return broker
 
 
-@pytest.mark.parametrize("place", [(), ("--from", "-5"), ("--group", "readers")])
+@pytest.mark.parametrize(
+    "place", [(), ("--from", "-5"), ("--group", "readers"), ("--group", "readers", "--until", "end")]
+)
 def test_consume_prints_the_other_partitions_and_names_the_offline_one(ask, kstore_cluster, stopped, place):
-    ran = ask("consume", "single", "-e", "--timeout", 2, *place)
+    ran = ask("consume", "single", "-e", "--timeout", 4, *place)
     assert (ran.status, sorted(ran.out.splitlines())) == (1, ["in 0", "in 2"])
     assert "records are missing, because single-1 is offline" in ran.err
 

@@ -118,7 +118,7 @@ def test_throttled_moves_go_on_after_an_interrupt(kstore, kstore_cluster):
     with terminal(
         kstore_cluster, f"topics reassign t --replicas {target} --execute --throttle 1kB --wait 600"
     ) as shown:
-        shown.wait_for(r"copying: \d+ % of 4.8 MiB.* 0 of 1 partition moved")
+        shown.wait_for(r"copying: \[[#.]+\] \d+ % of 4.8 MiB.* 0 of 1 partition moved")
         assert shown.interrupt() == 130
         shown.wait_for(r"the throttle stays[^\0]*the moves go on")
     assert throttles()["follower.replication.throttled.replicas"] == f"0:{target}"

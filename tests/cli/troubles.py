@@ -4,6 +4,7 @@ import random
 from collections.abc import Callable
 
 from kstore.clock import ManualClock
+from kstore.cluster.controller.controller_decisions import ControllerDecisions
 from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.stalls import DiskState, LoopState
 from kstore.server.access.actions import DESCRIBE_CLUSTER
@@ -73,6 +74,18 @@ def stop_broker(cluster, _monkeypatch):
     cluster.nodes.stop(next(node for node in cluster.all if node is not cluster.leader))
 
 
+def lose_controller(cluster, monkeypatch):
+    monkeypatch.setattr(cluster.all[1].context.backend.member, "is_registered", False)
+
+
+def lose_zookeeper(cluster, monkeypatch):
+    monkeypatch.setattr(cluster.all[1].context.backend.member.session, "state", "suspended")
+
+
+def hold_deletion(cluster, monkeypatch):
+    monkeypatch.setattr(ControllerDecisions, "awaited_by_deletions", lambda _: {"scratch": [9]})
+
+
 def deny_describe(_cluster, monkeypatch):
     monkeypatch.setattr("kstore.server.access.authorizer.Authorizer.allows", _allows_all_but_the_cluster)
 
@@ -92,6 +105,9 @@ TROUBLES: dict[Callable, tuple[int, str, tuple[str, ...]]] = {
     delay_deletion: (0, "Deletion late", ("Deletion late", "orders-0 on brokers 1, 2, 3", "retention")),
     set_clock_ahead: (0, "Clocks differ", ("Clocks differ", "broker 2", "20 min ahead of broker", "NTP")),
     stop_broker: (3, "1 broker down or hung", ("down, or its disk hangs", "Before a restart")),
+    lose_controller: (3, "No controller", ("No controller", "broker 2", "does not hear from its controller")),
+    lose_zookeeper: (3, "No ZooKeeper", ("No ZooKeeper", "broker 2", "No leader can be elected")),
+    hold_deletion: (0, "Deletion waits", ("scratch", "its deletion waits for broker 9", "an empty log directory")),
     deny_describe: (0, "In sync, rest unknown", ("nknown", "lacks Describe on the cluster")),
 }
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.terminal.output import warn
+from kstore.cli.terminal.output import some_of, warn
 from kstore.cli.terminal.places import Key
 
 if TYPE_CHECKING:
@@ -17,13 +17,11 @@ if TYPE_CHECKING:
 # How often a command asks while it makes no progress, and while it knows of an offline partition.
 IDLE_INTERVAL_S = 5.0
 OFFLINE_INTERVAL_S = 0.5
-MAX_NAMED = 10
 
 
 def offline_text(keys: Collection[Key]) -> str:
     names = [f"{topic}-{number}" for topic, number in sorted(keys)]
-    more = f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else ""
-    return f"{', '.join(names[:MAX_NAMED])}{more} {'are' if names[1:] else 'is'} offline (no leader)"
+    return f"{some_of(names)} {'are' if names[1:] else 'is'} offline (no leader)"
 
 
 class OfflinePartitions:
@@ -48,6 +46,8 @@ class OfflinePartitions:
     def check(self, keys: Collection[Key]) -> None:
         """Asks again if that is due. Without a response the last state stays."""
         if time.monotonic() - self._asked_s >= (OFFLINE_INTERVAL_S if self.since_s else IDLE_INTERVAL_S):
-            self._asked_s = time.monotonic()
+            began_s = time.monotonic()
             with suppress(self._connection.kafka.KafkaException):
-                self.note(self._client.list_topics(timeout=min(1, self._connection.timeout)), keys)
+                self.note(self._client.list_topics(timeout=min(IDLE_INTERVAL_S, self._connection.timeout)), keys)
+            # The metadata of a large cluster takes long, and reading must not wait for it most of the time.
+            self._asked_s = time.monotonic() + 4 * (time.monotonic() - began_s)

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from kstore.cli.clients.broker_connection import Address, UnsupportedRequestError
 from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.partition import Partition
-from kstore.cli.clients.pool import NoResponseError, Pool
+from kstore.cli.clients.pool import NoResponseError, Pool, SilenceError
 from kstore.cli.clients.refusals import NO_SUCH_TOPIC
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
@@ -32,6 +32,8 @@ class Survey:
         self.brokers = {each.node_id: Address(each.host, each.port) for each in metadata.brokers}
         self.racks = {each.node_id: each.rack for each in metadata.brokers}
         self.silent: dict[int, str] = {}
+        # The silent brokers to which no connection was made.
+        self.unreachable: set[int] = set()
         self.notices: set[str] = set()
         self.has_all_groups = True
         self.topics: dict[str, list[Partition]] = {}
@@ -65,6 +67,8 @@ class Survey:
                 return self.pool.ask(self.brokers[broker], requests[broker], versions)
             except NoResponseError as error:
                 self.silent[broker] = str(error)
+                if not isinstance(error, SilenceError):
+                    self.unreachable.add(broker)
                 self.notices.add(f"broker {broker} is in the cluster, but sends no figures: {error}")
             except UnsupportedRequestError:
                 pass  # an old broker has no such figure

@@ -27,6 +27,8 @@ class Status(NamedTuple):
     # Rows of the partitions with a problem.
     failing: list[JsonObject]
     not_preferred: int
+    # `min.insync.replicas` of the topics with a problem, as far as it could be read.
+    min_isr: Mapping[str, int]
     quorum: "Quorum | None" = None
     problems: "Problems | None" = None
 
@@ -50,8 +52,7 @@ class Status(NamedTuple):
         The ISRs alone are not enough: they stay as they are until the session of a dead broker has expired, and for as
         long as ZooKeeper is down.
         """
-        problems = self.problems
-        is_in_doubt = problems is not None and (problems.has_broker_out_of_touch or problems.is_unreachable)
+        is_in_doubt = self.problems is not None and self.problems.leaves_brokers_in_doubt
         return self._sync_status or (UNDER_REPLICATED if is_in_doubt or self.controller is None else 0)
 
     @property
@@ -73,6 +74,7 @@ def status_of(
         len(partitions),
         [row_of(partition, min_isr) for partition in partitions if partition.lacks_replicas],
         sum(bool(each.replicas) and each.leader not in (None, each.replicas[0]) for each in partitions),
+        min_isr,
     )
 
 

@@ -119,6 +119,8 @@ class Problems(NamedTuple):
     rows: list[JsonObject]
     # The reason for each broker whose state is unknown.
     unknown: Mapping[int, str] = {}
+    # True if a broker could not be asked, for example because the login has failed there.
+    has_failed_check: bool = False
 
     @property
     def has_unreadable_records(self) -> bool:
@@ -135,6 +137,10 @@ class Problems(NamedTuple):
     @property
     def is_unreachable(self) -> bool:
         return self._has(UNREACHABLE)
+
+    @property
+    def leaves_brokers_in_doubt(self) -> bool:
+        return self.has_broker_out_of_touch or self.is_unreachable or self.has_failed_check
 
     def _has(self, *kinds: str) -> bool:
         return any(row["kind"] in kinds for row in self.rows)
@@ -171,13 +177,15 @@ def read_problems(survey: Survey) -> Problems:
             is_denied = responses[broker].problems_status == ClusterAuthorizationError.code
             unknown[broker] = DENIED if is_denied else NOT_REPORTED
     rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
-    return Problems(_merged(rows + clocks), unknown)
+    return Problems(
+        _merged(rows + clocks), unknown, has_failed_check=bool({*unknown.values()} - {DENIED, NOT_REPORTED})
+    )
 
 
 def _is_behind_forwarding(survey: Survey) -> bool:
-    """True if no advertised address responds, although the metadata has just come from another address."""
-    is_silent = bool(survey.brokers) and survey.silent.keys() == survey.brokers.keys()
-    return is_silent and survey.pool.last_responder not in survey.brokers.values()
+    """True if no advertised address can be reached, although the metadata has just come from another address."""
+    is_unreachable = bool(survey.brokers) and survey.unreachable == survey.brokers.keys()
+    return is_unreachable and survey.pool.last_responder not in survey.brokers.values()
 
 
 def _wrong_clocks(times_ms: Mapping[int, int], tolerance_s: float) -> Iterator[JsonObject]:
@@ -203,7 +211,8 @@ def _row(problem: "DescribeClusterResponse.BrokerProblem", broker: int) -> JsonO
         "kind": str(problem.kind),
         "title": wording.title,
         "tone": "bad" if problem.is_unreadable else wording.tone,
-        "brokers": [broker],
+        # The controller reports a waiting deletion, but the problem is not on that broker.
+        "brokers": [] if problem.kind == ProblemKind.WAITING_DELETION else [broker],
         "place": place,
         "log_dir": problem.log_dir or None,
         "topic": problem.topic or None,

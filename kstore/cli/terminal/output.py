@@ -75,6 +75,10 @@ def count_text(count: int, noun: str) -> str:
     return f"{count} {noun if count == 1 else plural}"
 
 
+def some_of(names: Sequence[str], most: int = 10) -> str:
+    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
+
+
 def brokers_text(ids: Sequence[int]) -> str:
     """Such as `broker 2` or `brokers 1, 3`, so that an id cannot be read as a count. Empty without ids."""
     return f"broker{'s' if ids[1:] else ''} {', '.join(map(str, ids))}" if ids else ""

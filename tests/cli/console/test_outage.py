@@ -7,6 +7,7 @@ import pytest
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from tests.cli.run import commit
 from tests.judge.browser import running_console
+from tests.judge.java import free_port
 
 pytestmark = [pytest.mark.browser, pytest.mark.slow]
 
@@ -52,3 +53,12 @@ def test_running_moves_show_their_progress(page, kstore, kstore_cluster, monkeyp
     assert kstore(*words).status == 0
     page("overview", ".all-moves", "3 partitions: 0 B of", "KiB copied")
     page("overview", ".tile", "3 moves", "KiB left")
+
+
+def test_port_forward_does_not_show_the_brokers_as_down(browser, kstore_broker):
+    bootstrap = kstore_broker.bootstrap_servers
+    kstore_broker.advertise("127.0.0.1", free_port())
+    with running_console(bootstrap) as console:
+        browser.get(console.url)
+        browser.find(".tile", "Addresses unreachable")
+        browser.find(".tile", "1 of 1")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import FAILED
-from kstore.cli.terminal.output import Column, print_table, size_text, warn
+from kstore.cli.terminal.output import Column, brokers_text, print_table, size_text, warn
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -47,7 +47,9 @@ def run_disks(options: argparse.Namespace) -> int:
     from kstore.cli.figures.disks import read_disks
 
     with Pool.from_options(options) as pool:
-        disks = read_disks(survey := Survey(pool, []))
+        disks = read_disks(survey := Survey(pool))
+    if absent := {each for partition in survey.partitions.values() for each in partition.replicas} - {*survey.brokers}:
+        survey.notices.add(f"the sizes lack the replicas that are down, on {brokers_text(sorted(absent))}")
     directories = [row for broker, own in sorted(disks.items()) for row in _directory_rows(broker, own)]
     print_table(DIRECTORY_COLUMNS, directories, as_json=options.json)
     topics = _topic_rows(disks)

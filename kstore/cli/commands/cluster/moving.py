@@ -6,187 +6,196 @@ after an interruption, and finds nothing to do after a complete run.
 
 import argparse
 import sys
-import time
-from collections.abc import Callable, Iterable
+from collections import Counter
+from collections.abc import Collection, Iterable
+from functools import partial
 
 from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.cluster.cluster_state import State
 from kstore.cli.commands.topics.elect import elect_preferred
 from kstore.cli.commands.topics.placement import Placement, evacuate, spread
 from kstore.cli.commands.topics.reassign import PLAN_COLUMNS, Plan, alter, throttling
-from kstore.cli.commands.topics.waiting import FAILOVER_S, Deadline, wait_for_moves
-from kstore.cli.figures.disks import partition_sizes, read_disks
-from kstore.cli.figures.moves import list_moves
+from kstore.cli.commands.topics.throttle import throttled_topics
+from kstore.cli.commands.topics.waiting import Deadline, through_failover, wait_for_moves
+from kstore.cli.figures.problems import read_problems
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import Column, brokers_text, count_text, one_line, print_table, size_text
+from kstore.cli.terminal.output import Column, brokers_text, count_text, one_line, print_table, size_text, some_of, warn
 from kstore.cli.terminal.places import Key
+from kstore.protocol.problem_kinds import ProblemKind
 
-# A broker shows the union of the old and the new replicas for a moment after the controller has finished a move. A plan
-# from that would add a replica for good.
-METADATA_DELAY_S = 0.5
-MAX_NAMED = 10
 COLUMNS = (*PLAN_COLUMNS, Column("TO COPY", "bytes", right=True, text=size_text))
 
 
-class State:
-    """`placement` has the replicas that each partition will have. `running` has those of the moves in progress."""
-
-    def __init__(self, client: ClusterClient) -> None:
-        self.running = _read_targets(client)
-        time.sleep(METADATA_DELAY_S)
-        self.survey = Survey(client)
-        self.running |= _read_targets(client)
-        partitions = self.survey.partitions
-        self.placement = {key: self.running.get(key, each.replicas) for key, each in partitions.items()}
-        self.brokers = sorted(self.survey.brokers)
-
-    def check_leaders(self, keys: Iterable[Key]) -> None:
-        if offline := [f"{key[0]}-{key[1]}" for key in keys if self.survey.partitions[key].leader is None]:
-            raise CommandError(
-                f"nothing was moved, because a partition without a leader cannot be copied: {_some(offline)}. Start a"
-                " broker that has its records, or see `kstore topics elect unclean`"
-            )
-
-
-def _read_targets(client: ClusterClient) -> Placement:
-    return {
-        (row["topic"], row["partition"]): [each for each in row["replicas"] if each not in row["removing"]]
-        for row in list_moves(client)
-    }
-
-
-def _some(names: list[str]) -> str:
-    return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")
-
-
-# --- the two commands ---
-
-
 def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
-    def plan(state: State) -> Placement:
-        if absent := sorted({each for replicas in state.placement.values() for each in replicas} - set(state.brokers)):
-            raise CommandError(
-                f"nothing was moved, because replicas lie on {brokers_text(absent)}, which the cluster does not list as"
-                f" live. Start it, or run `kstore cluster drain {absent[0]}` if it is lost"
-            )
-        return spread(state.placement, state.brokers, state.survey.racks)
-
-    if _run(client, options, plan, Deadline.after(options.wait or 0), lambda state: state.placement):
+    state = State(client)
+    if absent := state.absent_in(state.placement):
+        raise CommandError(
+            f"nothing was moved, because replicas lie on {brokers_text(absent)}, which the cluster does not list as"
+            f" live. Start it, or run `kstore cluster drain {absent[0]}` if it is lost"
+        )
+    state.check_racks(state.brokers)
+    target = spread(state.placement, state.brokers, state.survey.racks)
+    totals = Counter(dict.fromkeys(state.brokers, 0))
+    totals.update(broker for replicas in target.values() for broker in replicas)
+    (fullest, most), (emptiest, fewest) = totals.most_common()[0], totals.most_common()[-1]
+    if most - fewest > 1:
+        warn(f"because of the racks, broker {fullest} gets {most} replicas, and broker {emptiest} only {fewest}")
+    if Round(client, options, state, target, target.keys()).run(Deadline.after(options.wait or 0)):
         _say(options, "replicas and leaders are spread evenly")
     return 0
 
 
 def drain(client: ClusterClient, options: argparse.Namespace) -> int:
-    broker, deadline = options.broker, Deadline.after(options.wait or 0)
-
-    def held_in(survey: Survey) -> list[Key]:
-        return [key for key, each in survey.partitions.items() if broker in each.replicas]
-
-    def plan(state: State) -> Placement:
-        others = [each for each in state.brokers if each != broker]
-        stuck = {
-            f"{topic} ({count_text(len(replicas), 'replica')})": None
-            for (topic, _), replicas in state.placement.items()
-            if broker in replicas and set(replicas).issuperset(others)
-        }
-        if stuck:
-            raise CommandError(
-                f"nothing was moved, because too few brokers would remain ({brokers_text(others) or 'none'}) for"
-                f" {_some(list(stuck))}. Add a broker, or lower the number of replicas with `kstore topics reassign"
-                " TOPIC --brokers IDS --copies N`"
-            )
-        return evacuate(state.placement, broker, others, state.survey.racks) if others else state.placement
-
+    broker, deadline, state = options.broker, Deadline.after(options.wait or 0), State(client)
+    if not _partitions_on(state, broker):  # The moves of an interrupted run have ended, and left their throttle.
+        Round(client, options, state, state.placement, ()).run(deadline)
     # A topic that is created meanwhile may get replicas on the broker, and needs another round.
-    while _run(client, options, plan, deadline, lambda state: held_in(state.survey)):
-        if not held_in(survey := Survey(client)):
-            ending = ", and can be stopped" if broker in survey.brokers else ". It is not live, and can stay off"
-            _say(options, f"broker {broker} has no replicas{ending}")
-            break
+    while held := _partitions_on(state, broker):
+        if not Round(client, options, state, _plan_drain(state, broker), held).run(deadline):
+            return 0
+        state = through_failover(partial(State, client))
+    for row in read_problems(state.survey).rows:
+        if row["kind"] == ProblemKind.WAITING_DELETION:
+            warn(f"topic {row['topic']}: {row['detail']}; see `kstore cluster status`")
+    if broker in state.brokers:
+        _say(options, f"broker {broker} has no replicas, and can be stopped")
+    else:
+        _say(
+            options, f"broker {broker} has no replicas, and is not live; the cluster has {brokers_text(state.brokers)}"
+        )
     return 0
+
+
+def _partitions_on(state: State, broker: int) -> list[Key]:
+    return [key for key, each in state.survey.partitions.items() if broker in each.replicas]
+
+
+def _plan_drain(state: State, broker: int) -> Placement:
+    others = [each for each in state.brokers if each != broker]
+    stuck = {
+        f"{topic} ({count_text(len(replicas), 'replica')})": None
+        for (topic, _), replicas in state.placement.items()
+        if broker in replicas and set(replicas).issuperset(others)
+    }
+    if stuck:
+        raise CommandError(
+            f"nothing was moved, because too few brokers would remain ({brokers_text(others) or 'none'}) for"
+            f" {some_of(list(stuck))}. Add a broker, or lower the number of replicas with `kstore topics reassign"
+            " TOPIC --brokers IDS --copies N`"
+        )
+    state.check_racks(others)
+    return evacuate(state.placement, broker, others, state.survey.racks) if others else state.placement
 
 
 def _say(options: argparse.Namespace, text: str) -> None:
     print(one_line(text), file=sys.stderr if options.json else sys.stdout, flush=True)
 
 
-# --- one round of moves and elections ---
+def _names(partitions: Iterable[Partition]) -> str:
+    return some_of([f"{each.topic}-{each.number}" for each in partitions])
 
 
-def _run(
-    client: ClusterClient,
-    options: argparse.Namespace,
-    make_plan: Callable[[State], Placement],
-    deadline: Deadline,
-    scope: Callable[[State], Iterable[Key]],
-) -> bool:
-    """Shows a plan, and carries it out with --execute. True if nothing is left to do for the partitions in `scope`."""
-    state = State(client)
-    plan, keys = Plan(state.placement, make_plan(state)), set(scope(state))
-    changes, partitions = plan.changes, state.survey.partitions
-    state.check_leaders(key for key in changes if set(changes[key]) != set(plan.current[key]))
-    moves = {key: plan.target[key] for key in {*changes, *(keys & state.running.keys())}}
-    elections = {key for key in keys if partitions[key].leader != plan.target[key][0]}
-    _print_plan(state, plan, options, running=len(moves) - len(changes), elections=len(elections))
-    if not options.execute:
-        if moves or elections:
-            print("nothing was changed: add --execute to do so", file=sys.stderr)
-        return not moves and not elections
-    try:
-        with throttling(client, options.throttle, plan.current, moves, covers_all_topics=True):
-            # It is safe to repeat the requests if the controller fails meanwhile.
-            refused: dict[Key, str] = {}
-            Deadline.after(FAILOVER_S).wait_until(lambda: refused.update(alter(client, changes)))
+class Round:
+    """The moves and elections that bring the partitions in `scope` to their `target`."""
+
+    def __init__(
+        self,
+        client: ClusterClient,
+        options: argparse.Namespace,
+        state: State,
+        target: Placement,
+        scope: Collection[Key],
+    ) -> None:
+        self._client = client
+        self._options = options
+        self._state = state
+        self._plan = Plan(state.placement, target)
+        self._changes = self._plan.changes
+        self._moves = {key: target[key] for key in {*self._changes, *(state.running.keys() & scope)}}
+        # A broker that was down from the start leads again when it returns, or when it is drained too.
+        self._to_lead = {key for key in {*scope, *self._moves} if target[key][0] in state.brokers}
+        self._elections = {key for key in self._to_lead if state.survey.partitions[key].leader != target[key][0]}
+
+    def run(self, deadline: Deadline) -> bool:
+        """Shows the plan, and carries it out with --execute. True if nothing is left to do."""
+        self._state.check_leaders(key for key in self._changes if self._copies(key))
+        if absent := self._state.absent_in(self._moves):
+            warn(f"Kafka's controllers do not finish a move while a replica that stays is down: {brokers_text(absent)}")
+        is_done = not self._moves and not self._elections
+        if not self._options.execute:
+            self._print_plan(refused=())
+            if not is_done:
+                print("nothing was changed: add --execute to do so", file=sys.stderr)
+            return is_done
+        try:
+            self._execute(deadline)
+        except KeyboardInterrupt as interrupt:
+            interrupt.args = ("interrupted, but the moves continue. Run the same command again to finish",)
+            raise
+        except BrokenPipeError:
+            raise CommandError("the output was closed, but the moves continue. Run the same command again") from None
+        if self._options.wait is None and not is_done:
+            _say(
+                self._options, "started: run the same command with --wait to follow the moves and to elect the leaders"
+            )
+        return is_done or self._options.wait is not None
+
+    def _execute(self, deadline: Deadline) -> None:
+        client, options = self._client, self._options
+        with throttling(client, options.throttle, self._plan.current, self._moves, covers_all_topics=True):
+            refused = through_failover(partial(alter, client, self._changes, keeps_counts=True))
+            self._print_plan(refused)
             if refused:
-                raise CommandError(_some([f"{plan.name_of(key)}: {reason}" for key, reason in refused.items()]))
+                reasons = some_of([f"{self._plan.name_of(key)}: {reason}" for key, reason in refused.items()])
+                raise CommandError(f"{reasons}. The other moves have begun; run the same command again")
             if options.wait is not None:
-                wait_for_moves(client, moves, deadline)
-        if options.wait is not None:
-            targets = {key: plan.target[key] for key in {*moves, *elections}}
-            Deadline.after(FAILOVER_S).wait_until(lambda: _elect(client, targets))
-            return True
-    except KeyboardInterrupt as interrupt:
-        interrupt.args = ("interrupted, but the moves continue. Run the same command again to finish",)
-        raise
-    if elections:
-        elect_preferred(client, elections - moves.keys())
-    if moves or elections:
-        _say(options, "started: run the same command with --wait to follow the moves and to elect the leaders")
-    return not moves and not elections
+                wait_for_moves(client, self._moves, deadline)
+        if options.wait is None:
+            elect_preferred(client, self._elections - self._moves.keys())
+            return
+        through_failover(self._check_replicas)
+        deadline.with_failover().wait_until(self._elect)
+        if options.throttle is None and through_failover(partial(throttled_topics, client)):
+            warn("an earlier throttle stays until `kstore topics reassign --unthrottle`")
 
+    def _check_replicas(self) -> None:
+        """Raises CommandError until the metadata shows the result of the moves."""
+        found = Survey(self._client).partitions
+        if other := [found[key] for key, new in self._moves.items() if key in found and found[key].replicas != new]:
+            raise CommandError(f"another command has cancelled or replaced the moves of {_names(other)}")
 
-def _elect(client: ClusterClient, targets: Placement) -> str | None:
-    """Elects the preferred leaders. Returns what is still missing, or None."""
-    partitions = Survey(client).partitions
-    found = [partitions[key] for key in sorted(targets) if key in partitions]
-    if other := [f"{each.topic}-{each.number}" for each in found if each.replicas != targets[each.topic, each.number]]:
-        return f"another command has cancelled or replaced the moves of {_some(other)}"
-    # A broker that is down leads again when it returns, or when it is drained too.
-    wrong = [each for each in found if each.leader != each.replicas[0] and each.replicas[0] in each.isr]
-    if not wrong:
-        return None
-    elect_preferred(client, [(each.topic, each.number) for each in wrong])
-    return f"the preferred replica does not lead {_some([f'{each.topic}-{each.number}' for each in wrong])}"
+    def _elect(self) -> str | None:
+        """Elects the preferred leaders. Returns what is still missing, or None."""
+        found = Survey(self._client).partitions
+        wrong = [each for key, each in found.items() if key in self._to_lead and each.leader != each.replicas[0]]
+        elect_preferred(self._client, [(each.topic, each.number) for each in wrong if each.replicas[0] in each.isr])
+        return f"the preferred replica does not lead {_names(wrong)}" if wrong else None
 
+    def _copies(self, key: Key) -> int:
+        return len(set(self._plan.target[key]) - set(self._plan.current[key]))
 
-def _print_plan(state: State, plan: Plan, options: argparse.Namespace, *, running: int, elections: int) -> None:
-    changes = plan.changes
-    sizes = partition_sizes(read_disks(state.survey)) if changes else {}
-    rows = []
-    for key, new in changes.items():
-        copies = len(set(new) - set(plan.current[key]))
-        size = copies * sizes[key] if key in sizes else None if copies else 0
-        row = {"topic": key[0], "partition": key[1], "replicas": plan.current[key], "new": new, "bytes": size}
-        rows.append(row | {"executed": options.execute})
-    if rows:
-        print_table(COLUMNS, rows, as_json=options.json)
-    copies = sum(len(set(new) - set(plan.current[key])) for key, new in changes.items())
-    known = [row["bytes"] for row in rows if isinstance(row["bytes"], int)]
-    amount = size_text(sum(known)) if len(known) == len(rows) else "size unknown"
-    parts = [
-        rows and f"{count_text(len(rows), 'partition')} to change",
-        copies and f"{count_text(copies, 'replica')} to copy ({amount})",
-        running and f"{count_text(running, 'move')} in progress",
-        elections and f"{count_text(elections, 'leader')} to elect",
-    ]
-    _say(options, ", ".join(str(part) for part in parts if part) or "nothing to do")
+    def _bytes(self, key: Key) -> int | None:
+        """None if the size of the partition is unknown."""
+        size = self._state.sizes.get(key) if self._copies(key) else 0
+        return None if size is None else size * self._copies(key)
+
+    def _print_plan(self, refused: Collection[Key]) -> None:
+        options, sizes = self._options, {key: self._bytes(key) for key in self._changes}
+        rows = [
+            {"topic": key[0], "partition": key[1], "replicas": self._plan.current[key], "new": new, "bytes": sizes[key]}
+            | {"executed": options.execute and key not in refused}
+            for key, new in self._changes.items()
+        ]
+        if rows:
+            print_table(COLUMNS, rows, as_json=options.json)
+        copies, running = sum(map(self._copies, self._changes)), len(self._moves) - len(self._changes)
+        amount = "size unknown" if None in sizes.values() else size_text(sum(filter(None, sizes.values())))
+        parts = [
+            rows and f"{count_text(len(rows), 'partition')} to change",
+            copies and f"{count_text(copies, 'replica')} to copy ({amount})",
+            running and f"{count_text(running, 'move')} in progress",
+            self._elections and f"{count_text(len(self._elections), 'leader')} to elect",
+        ]
+        _say(options, ", ".join(str(part) for part in parts if part) or "nothing to do")

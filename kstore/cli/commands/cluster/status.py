@@ -6,24 +6,23 @@
 import argparse
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NoReturn
 
 from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.clients.options import add_connection
+from kstore.cli.clients.options import DEFAULT_TIMEOUT, add_connection
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.commands.cluster.problems import print_problems
-from kstore.cli.commands.topics.min_isr import min_isr_of
+from kstore.cli.commands.topics.min_isr import MIN_ISR, min_isr_of
 from kstore.cli.figures.health import Status, as_json, partition_groups, status_of, summary, with_problems, with_quorum
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text
+from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
 
 if TYPE_CHECKING:
     from confluent_kafka.admin import AdminClient
 
     from kstore.cli.figures.monitor import Figures
-    from kstore.cli.figures.quorum import Quorum
 
 POLL_S = 0.2
 RACKS_TIMEOUT_S = 2
@@ -92,16 +91,21 @@ def run_status(options: argparse.Namespace) -> int:
         return watch(options)
     connection = Connection(options)
     admin = connection.admin()
-    deadline = time.monotonic() + (options.wait or 0)
+    deadline, has_warned = time.monotonic() + (options.wait or 0), False
     while True:
         try:
             status = look(connection, admin, options)
             if status.wait_status == 0 or time.monotonic() >= deadline:
                 break
-        except CommandError:  # The only broker may be restarting.
+        except CommandError as error:  # The only broker may be restarting.
             if time.monotonic() >= deadline:
                 raise
+            if not has_warned:
+                warn(f"still waiting: {error}")
+                has_warned = True
         time.sleep(POLL_S)
+    if unknown := sorted({row["topic"] for row in status.failing} - status.min_isr.keys()):
+        warn(f"{MIN_ISR} of {count_text(len(unknown), 'topic')} cannot be read, so it is taken as 1")
     epochs = None if options.zookeeper is None else broker_epochs(options.zookeeper, options.timeout)
     if epochs is not None:
         for row in status.brokers:
@@ -113,36 +117,45 @@ def run_status(options: argparse.Namespace) -> int:
     return status.exit_status if options.wait is None else status.wait_status
 
 
-def look(connection: Connection, admin: "AdminClient", options: argparse.Namespace, *, is_first: bool = True) -> Status:
+def look(connection: Connection, admin: "AdminClient", options: argparse.Namespace) -> Status:
     """Asks the brokers before it reads the ISRs. In the other order, a broker could restart in between, and the status
     would combine its old place in the ISRs with the response of its new process."""
-    from kstore.cli.clients.pool import NoResponseError
-    from kstore.cli.clients.survey import short_survey
-    from kstore.cli.figures.problems import Problems, read_problems
-
-    try:
-        with short_survey(options, topics=[]) as survey:
-            problems, silent, failure = read_problems(survey), set(survey.silent), None
-    except CommandError as error:  # -X may have settings that only librdkafka can use
-        problems, silent, failure = Problems([]), set(), error
-    status = read_status(connection, admin, can_reach_brokers=not problems.is_unreachable)
-    if isinstance(failure, NoResponseError) and is_first:
-        # librdkafka waits for a broker that is starting, so the brokers may respond by now.
-        return look(connection, admin, options, is_first=False)
-    if failure is not None:
-        problems = Problems([], {row["broker"]: str(failure) for row in status.brokers if row["alive"]})
-    return with_problems(with_quorum(status, quorum_of(options)), problems, silent)
-
-
-def quorum_of(options: argparse.Namespace) -> "Quorum | None":
+    from kstore.cli.clients.broker_connection import Address
     from kstore.cli.clients.pool import Pool
+    from kstore.cli.clients.survey import OPTIONAL_TIMEOUT_S, Survey
+    from kstore.cli.figures.problems import Problems, read_problems
     from kstore.cli.figures.quorum import read_quorum
 
+    brokers = connection.metadata(admin).brokers
     try:
-        with Pool.from_options(options) as pool:
-            return read_quorum(pool)
-    except CommandError:
-        return None  # -X may have settings that only librdkafka can use
+        pool = Pool.from_options(options)
+    except CommandError as error:  # Only librdkafka can use this login.
+        problems, silent = Problems([], dict.fromkeys(brokers, str(error))), silent_brokers(connection, admin, brokers)
+        return with_problems(read_status(connection, admin, can_reach_brokers=True), problems, silent)
+    with pool:
+        # The bootstrap address may have died since librdkafka has learned the others.
+        pool.known |= {id: Address(each.host, each.port) for id, each in brokers.items()}
+        timeout, pool.timeout = pool.timeout, OPTIONAL_TIMEOUT_S if pool.timeout is DEFAULT_TIMEOUT else pool.timeout
+        try:
+            problems, silent = read_problems(survey := Survey(pool, [])), set(survey.silent)
+        except CommandError as error:
+            problems, silent = Problems([], dict.fromkeys(brokers, str(error)), has_failed_check=True), set()
+        pool.timeout = timeout
+        status = read_status(connection, admin, can_reach_brokers=not problems.is_unreachable)
+        return with_problems(with_quorum(status, read_quorum(pool)), problems, silent)
+
+
+def silent_brokers(connection: Connection, admin: "AdminClient", brokers: Iterable[int]) -> set[int]:
+    """Sends each broker a request through librdkafka. A refusal counts as a response."""
+    kinds, silent = connection.kafka.admin, set()
+    for broker in brokers:
+        resource = kinds.ConfigResource(kinds.ConfigResource.Type.BROKER, str(broker))
+        try:
+            connection.result(admin.describe_configs([resource], request_timeout=connection.timeout)[resource])
+        except connection.kafka.KafkaException as error:
+            if error.args[0].code() < 0:  # The negative codes are the client's own.
+                silent.add(broker)
+    return silent
 
 
 def broker_epochs(connect: str, timeout: float) -> dict[int, int]:

@@ -76,7 +76,7 @@ class Reading:
         self._offline = OfflinePartitions(connection, consumer, "the other partitions are read meanwhile")
         self._offline.note(connection.metadata(consumer), self._chosen)
         # The partitions that were offline at the start, so that their offsets are still unknown.
-        self._postponed = set() if options.group else set(self._offline.since_s)
+        self._postponed = set(self._offline.since_s)
         self._place = RequestedOffset(BEGINNING)
         until: RequestedOffset | None = options.until
         self._has_end = options.exit_at_end or until is not None
@@ -104,7 +104,7 @@ class Reading:
         limits = offsets_at(self._connection, self._consumer, keys, timestamp)
         if until.kind != "offset":
             return limits
-        if until.number > (end_offset := max(limits.values())):
+        if len(keys) == len(self._chosen) and until.number > (end_offset := max(limits.values())):
             warn(f"offset {until.number} is beyond the end ({end_offset}), so reading ends there{as_time(until)}")
         return {key: min(until.number, end) for key, end in limits.items()}
 
@@ -118,11 +118,17 @@ class Reading:
             return
         place = self._place
         self._find_ends(keys)
+        if self._options.group:
+            return  # The group assigns the partitions.
         if place.counts_from_end:
             self._reader.add(self._offsets_of_last(-place.number, keys))
             return
         offsets = start_offsets(self._connection, place, keys)
-        if place.kind == "offset" and place.number > (end_offset := max(offsets.values())):
+        if (
+            place.kind == "offset"
+            and len(keys) == len(self._chosen)
+            and place.number > (end_offset := max(offsets.values()))
+        ):
             warn(f"offset {place.number} is beyond the end ({end_offset}), so reading begins there{as_time(place)}")
         # librdkafka reports no end for a position behind the start of an open transaction.
         for key, hidden in self._hidden.items():
@@ -132,7 +138,7 @@ class Reading:
         self._reader.add(offsets)
 
     def join(self) -> None:
-        self._find_ends(self._chosen)
+        self._start(set(self._chosen) - self._postponed)
         self._consumer.subscribe(self._options.topics, on_assign=self._assigned, on_revoke=self._revoked)
 
     def _assigned(self, consumer: "Consumer", partitions: "list[TopicPartition]") -> None:
@@ -157,15 +163,16 @@ class Reading:
             warn_of_hidden(self._options, hidden)
 
     def _follow_leaders(self) -> None:
-        """Starts the partitions that have got a leader. Raises CommandError if the end waits only for offline ones."""
+        """Starts the partitions that have got a leader. Raises CommandError if only offline ones are awaited."""
         left, offline = self._partitions - self._done(), self._offline
         if not left:
             return  # A member of a group has no partitions yet.
-        offline.check(left)
+        offline.check(left | self._postponed)
         if returned := self._postponed - offline.since_s.keys():
             self._postponed -= returned
             self._start(returned)
-        if self._has_end and left <= offline.since_s.keys():
+        has_nothing_to_read = len(self._postponed) == len(self._chosen)
+        if (self._has_end or has_nothing_to_read) and left <= offline.since_s.keys():
             waited_s = time.monotonic() - max(offline.since_s[key] for key in left)
             if waited_s >= self._connection.failover_timeout:
                 raise CommandError(f"records are missing, because {offline_text(left)}; see `kstore cluster status`")
@@ -188,6 +195,9 @@ class Reading:
         key = (message.topic(), message.partition())
         if key in self._finished:
             return
+        if key in self._postponed and message.error() is None:  # A member of a group has noticed the leader first.
+            self._postponed.remove(key)
+            self._start([key])
         if message.error() is None:
             self._on_record(key, message)
         elif self._reader.is_end(message):

@@ -32,6 +32,8 @@ def check_min_isr(
     connection: Connection, admin: "AdminClient", topics: Sequence[str], given: str | None, replicas: int | None = None
 ) -> None:
     """Asks for the values that the command has not given. It warns of nothing that it cannot find out."""
+    if not topics:
+        return  # The broker may have refused `given`.
     values = min_isr_of(connection, admin, topics) if given is None else dict.fromkeys(topics, int(given))
     with suppress(CommandError):
         for topic, min_isr in values.items():

@@ -68,6 +68,8 @@ class _Replicas(Balance):
         self.may_move_all = may_move_all
         self._racks = racks
         self._has_racks = len({racks.get(broker) for broker in brokers}) > 1
+        # A broker whose rack was forgotten would otherwise get a replica of every partition.
+        self._mends_racks = may_move_all and self._has_racks and all(map(racks.get, brokers))
         super().__init__(placement, brokers)
 
     def holders(self, key: Key) -> Sequence[int]:
@@ -98,7 +100,7 @@ class _Replicas(Balance):
         while len(replicas) < count:
             replicas.append(broker := self._best_place(key))
             self.count(key, broker, 1)
-        while self.may_move_all and self._has_racks and 0 < len(replicas) < len(self.brokers):
+        while self._mends_racks and 0 < len(replicas) < len(self.brokers):
             source, target = max(replicas, key=lambda each: self._crowding(key, each)), self._best_place(key)
             if self._crowding(key, source)[0] - self._crowding(key, target)[0] < 2:
                 return

@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
+from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.clients.refusals import raise_if_refused, reason
+from kstore.cli.clients.refusals import HasError, raise_if_refused, reason
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.topics import log_dirs
 from kstore.cli.commands.topics.elect import named_partitions
@@ -16,7 +17,7 @@ from kstore.cli.commands.topics.min_isr import MIN_ISR, warn_of_min_isr
 from kstore.cli.commands.topics.placement import Placement, spread
 from kstore.cli.commands.topics.plan_file import read_file
 from kstore.cli.commands.topics.throttle import remove_throttle, set_throttle, throttled_topics
-from kstore.cli.commands.topics.waiting import FAILOVER_S, Deadline, wait_for_moves
+from kstore.cli.commands.topics.waiting import Deadline, through_failover, wait_for_moves
 from kstore.cli.figures.configs import read_topic_configs
 from kstore.cli.figures.moves import list_moves
 from kstore.cli.terminal.errors import FAILED, CommandError
@@ -26,7 +27,7 @@ from kstore.errors import NoReassignmentInProgressError
 from kstore.model import JsonObject
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest as Request
 
-VERSION = 0
+KEEPS_COUNTS_FROM = 1
 NO_REASSIGNMENT = NoReassignmentInProgressError.code
 # The controller has to answer each request within the timeout.
 PARTITIONS_PER_REQUEST = 500
@@ -169,7 +170,7 @@ def throttling(
     def end_throttle() -> None:
         moving = moving_topics(client)
         # An earlier run that was interrupted has left its throttle on the topics that have finished since.
-        throttled = throttled_topics(client) if covers_all_topics else topics
+        throttled = topics | throttled_topics(client) if covers_all_topics else topics
         remove_throttle(client, throttled - moving, is_last=not moving)
         if moving:
             warn("the throttle stays until `kstore topics reassign --unthrottle`")
@@ -183,7 +184,7 @@ def throttling(
         except CommandError as error:
             warn(f"the throttle may stay until `kstore topics reassign --unthrottle`: {error}")
         raise
-    Deadline.after(FAILOVER_S).wait_until(end_throttle)
+    through_failover(end_throttle)
 
 
 def unthrottle(client: ClusterClient, words: Sequence[str]) -> None:
@@ -239,15 +240,22 @@ def plan_of_options(client: ClusterClient, options: argparse.Namespace) -> Plan:
 # --- start and cancel ---
 
 
-def alter(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, tolerated: int = 0) -> dict[Key, str]:
-    """Starts reassignments, or cancels those whose target is None. Returns the reason of each refusal."""
+def alter(
+    client: ClusterClient, target: Mapping[Key, Sequence[int] | None], *, tolerated: int = 0, keeps_counts: bool = False
+) -> dict[Key, str]:
+    """Starts reassignments, or cancels those whose target is None. Returns the reason of each refusal.
+
+    With `keeps_counts`, a controller that knows KIP-860 refuses to change the number of replicas.
+    """
     items, refused = sorted(target.items()), dict[Key, str]()
     for first in range(0, len(items), PARTITIONS_PER_REQUEST):
-        refused |= _alter_some(client, dict(items[first : first + PARTITIONS_PER_REQUEST]), tolerated)
+        refused |= _alter_some(client, dict(items[first : first + PARTITIONS_PER_REQUEST]), tolerated, keeps_counts)
     return refused
 
 
-def _alter_some(client: ClusterClient, target: Mapping[Key, Sequence[int] | None], tolerated: int) -> dict[Key, str]:
+def _alter_some(
+    client: ClusterClient, target: Mapping[Key, Sequence[int] | None], tolerated: int, keeps_counts: bool
+) -> dict[Key, str]:
     topics: dict[str, list[Request.ReassignablePartition]] = {}
     for (topic, number), replicas in target.items():
         part = Request.ReassignablePartition(
@@ -258,7 +266,12 @@ def _alter_some(client: ClusterClient, target: Mapping[Key, Sequence[int] | None
         timeout_ms=client.timeout_ms,
         topics=[Request.ReassignableTopic(name=name, partitions=parts) for name, parts in topics.items()],
     )
-    answer = client.send_to_controller(request, VERSION, codes=lambda answer: [answer.error_code])
+    try:
+        request.allow_replication_factor_change = not keeps_counts
+        answer = client.send_to_controller(request, KEEPS_COUNTS_FROM if keeps_counts else 0, codes=_codes)
+    except UnsupportedRequestError:
+        request.allow_replication_factor_change = True
+        answer = client.send_to_controller(request, 0, codes=_codes)
     raise_if_refused(answer)
     return {
         (result.name, each.partition_index): reason(each.error_code, each.error_message)
@@ -266,6 +279,10 @@ def _alter_some(client: ClusterClient, target: Mapping[Key, Sequence[int] | None
         for each in result.partitions
         if each.error_code not in (0, tolerated)
     }
+
+
+def _codes(answer: HasError) -> list[int]:
+    return [answer.error_code]
 
 
 def list_or_cancel(client: ClusterClient, options: argparse.Namespace) -> int:

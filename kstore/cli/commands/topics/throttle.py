@@ -26,7 +26,13 @@ def set_throttle(
         lists[SOURCES] += [f"{number}:{broker}" for broker in old]
         lists[TARGETS] += [f"{number}:{broker}" for broker in replicas if broker not in old]
     _alter_brokers(client, str(rate))
-    alter_topics(client, {name: {key: ",".join(each) for key, each in found.items()} for name, found in topics.items()})
+    alter_topics(client, {name: {key: _list_of(each) for key, each in found.items()} for name, found in topics.items()})
+
+
+def _list_of(replicas: Sequence[str]) -> str:
+    """A value has at most 32,767 bytes. `*` is nearly the same, because replicas in sync are never held back."""
+    text = ",".join(replicas)
+    return text if len(text) < 2**15 else "*"
 
 
 def remove_throttle(client: ClusterClient, topics: Collection[str], *, is_last: bool) -> None:

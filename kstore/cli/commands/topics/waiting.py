@@ -4,7 +4,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import DeniedError
@@ -27,6 +27,8 @@ FAILOVER_S = 60
 # The brokers spend at most this share of their time on the questions of this command.
 BUSY_SHARE = 0.2
 
+Value = TypeVar("Value")
+
 
 class Deadline(NamedTuple):
     """The limit of --wait, which all steps of a command share."""
@@ -37,6 +39,10 @@ class Deadline(NamedTuple):
     @classmethod
     def after(cls, seconds: float) -> "Deadline":
         return cls(seconds, time.monotonic() + seconds)
+
+    def with_failover(self) -> "Deadline":
+        """The same, or a later one that leaves the time for a failover."""
+        return self._replace(end_s=max(self.end_s, time.monotonic() + FAILOVER_S))
 
     def wait_until(self, find_obstacle: Callable[[], str | None]) -> None:
         """Asks until there is no obstacle. Raises CommandError with the last one when the time is over.
@@ -57,6 +63,13 @@ class Deadline(NamedTuple):
             if (left_s := self.end_s - time.monotonic()) <= 0:
                 raise CommandError(f"not finished after {self.seconds:g} s: {obstacle}")
             time.sleep(min(pause_s, left_s, PLAIN_LINE_S))
+
+
+def through_failover(step: Callable[[], Value]) -> Value:
+    """Repeats a step that fails, for example because the controller changes. Raises CommandError."""
+    results: list[Value] = []
+    Deadline.after(FAILOVER_S).wait_until(lambda: results.append(step()))
+    return results[0]
 
 
 def wait_for_moves(

@@ -28,14 +28,13 @@ export const duration = known((seconds) => {
 });
 
 const TIME_UNITS = [["day", 86400000], ["hour", 3600000], ["minute", 60000], ["second", 1000]];
-// Kafka's largest values, and -1 for these keys, mean that there is no limit.
-const LARGEST = ["9223372036854775807", "2147483647"];
+const LONG_MAX = "9223372036854775807";
 
 /** The meaning of a configured number, such as "7 days" or "1.0 GiB". Null if the number says it already. */
 export function withUnit(key, value) {
   const isTime = key.endsWith(".ms");
   if (!/^-?\d+$/.test(value ?? "")) return null;
-  if (value === LARGEST[0] || (value === LARGEST[1] && !isTime)) return "no limit";
+  if (value === LONG_MAX) return "no limit";
   if (value === "-1" && /retention\.(ms|bytes)$/.test(key)) return "no limit";
   if (key.endsWith(".bytes")) return Number(value) >= 1024 ? size(Number(value)) : null;
   const unit = isTime && TIME_UNITS.find(([, milliseconds]) => Number(value) >= milliseconds);

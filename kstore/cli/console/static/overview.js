@@ -78,7 +78,7 @@ function Problem({ row }) {
     row.left_out > 0 && `and ${number(row.left_out)} more`,
   ];
   return html`
-    <p><${Badge} tone=${row.tone}>${row.title}<//> ${place}${row.place && " on "}${brokerNames(row.brokers)}
+    <p><${Badge} tone=${row.tone}>${row.title}<//> ${place}${row.brokers.length > 0 && `${row.place && " on "}${brokerNames(row.brokers)}`}
       ${" "}<small>${facts.filter(Boolean).join(" · ")}</small></p>`;
 }
 
