@@ -75,8 +75,14 @@ cdef inline bint is_same(Status a, Status b) noexcept:
     )
 
 
+cdef inline bint is_read_ahead(Status status) noexcept:
+    """A new job that is listed only because of a later one: READ_AHEAD of embedded/queues/counting.py."""
+    return status.state == AVAILABLE and status.count == 0 and status.cause == ACCEPT
+
+
 cdef inline bint is_scheduled(Status status) noexcept:
-    return status.state == AVAILABLE and status.count == 0 and status.until_ms > 0
+    """Such jobs have not begun, and take no room in the window."""
+    return is_read_ahead(status) or (status.state == AVAILABLE and status.count == 0 and status.until_ms > 0)
 
 
 cdef int add_change(list changes, int64_t offset, Status status) except -1:
@@ -149,11 +155,13 @@ cdef class Deliveries:
         full."""
         cdef Unfinished record
         cdef int64_t due_ms = INT64_MAX
+        cdef bint has_room = self.size - self.scheduled < self.max_unfinished
         if self.due_ms <= now_ms:
             for record in self.records[: self.size]:
                 if record.status.state == AVAILABLE:
                     if record.status.until_ms <= now_ms and record.offset >= least:
-                        return record.offset
+                        if has_room or not is_read_ahead(record.status):
+                            return record.offset
                     due_ms = min(due_ms, record.status.until_ms)
             self.due_ms = due_ms
         return self.end_offset if self.room_from(self.end_offset) > 0 else -1

@@ -9,6 +9,7 @@ from kstore._native.batches.record import Record
 from kstore._native.library.encoder import NOT_BEFORE
 from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ACQUIRED, AVAILABLE, Change
 from kstore._native.queues.workers import Worker
+from kstore.embedded.queues.damaged_jobs import naming_repair
 from kstore.embedded.queues.stored_queue import StoredQueue
 from kstore.embedded.reading.cursor_file import Place, place_after
 from kstore.embedded.reading.isolation import Isolation
@@ -154,9 +155,10 @@ class Counter:
         times = {each: time_ms for each, time_ms in times.items() if each >= offset}
         progress = self._read(place.offset, end_offset)
         try:
-            for record in filter(attrgetter("headers"), progress.records()):
-                if time_ms := not_before_ms(record):
-                    times[record.offset] = time_ms
+            with naming_repair(self._log):
+                for record in filter(attrgetter("headers"), progress.records()):
+                    if time_ms := not_before_ms(record):
+                        times[record.offset] = time_ms
         except OffsetOutOfRangeError:  # The records were deleted meanwhile.
             return self._unread(offset, now_ms)
         self._known = offset, place_after(stored_at(self._log, progress.offset - 1), progress.offset), times

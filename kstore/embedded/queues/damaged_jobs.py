@@ -1,6 +1,7 @@
 """Finds the jobs whose records are damaged, so that an operator can give up exactly those."""
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from shlex import quote
 
 from kstore.embedded.queues.stored_queue import StoredQueue
@@ -36,9 +37,22 @@ def damaged_range(log: Source, offset: int) -> range:
     return range(offset, end_offset if is_alone else offset)
 
 
+def _repair_text(log: Source) -> str:
+    return f"`kstore log repair {quote(log.path)}` shows how to restore or remove damaged records"
+
+
+@contextmanager
+def naming_repair(log: Source) -> Iterator[None]:
+    try:
+        yield
+    except CorruptRecordError as error:
+        error.args = (f"{error}. {_repair_text(log)}",)
+        raise
+
+
 def name_remedies(error: CorruptRecordError, queue: StoredQueue, log: Source, offset: int) -> None:
     """Adds the commands that help to the message of the error."""
-    repair = f"`kstore log repair {quote(log.path)}` shows how to restore or remove damaged records"
+    repair = _repair_text(log)
     if not (offsets := damaged_range(log, offset)):
         error.args = (f"{error}. The queue {queue.path} cannot read on from offset {offset}. {repair}",)
         return

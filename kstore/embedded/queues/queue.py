@@ -14,6 +14,7 @@ from kstore._native.queues.deliveries import ACCEPT, REJECT, RELEASE, RENEW
 from kstore.clock import Clock
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.queues.counting import Counter, DelayedJob, QueueCounts
+from kstore.embedded.queues.damaged_jobs import naming_repair
 from kstore.embedded.queues.dispenser import Delivery, Dispenser
 from kstore.embedded.queues.error_file import text_of
 from kstore.embedded.queues.queue_file import QueueFile, RecoveryPendingError
@@ -231,8 +232,9 @@ class Queue(Closable):
         """The jobs that were rejected or have used up their deliveries, by offset."""
         jobs = []
         for change, error in self._run(self._dispenser.failed):
-            offset = change.first_offset
-            jobs.append(job := FailedJob(offset, change.count, change.cause == REJECT, stored_at(self._log, offset)))
+            with naming_repair(self._log):
+                record = stored_at(self._log, change.first_offset)
+            jobs.append(job := FailedJob(change.first_offset, change.count, change.cause == REJECT, record))
             job.error = error
         return jobs
 

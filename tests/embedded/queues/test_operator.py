@@ -103,6 +103,28 @@ def test_damaged_job_is_discarded_while_other_workers_are_behind(writer, was_del
     assert (drain(behind), queue.offset) == ([4, 5], 6)
 
 
+def test_max_unfinished_holds_for_the_jobs_that_a_discard_has_listed(writer):
+    fill(writer, 10)
+    queue = writer.queue("jobs", max_unfinished=2)
+    queue._cancel([8])
+    first, second, third = (queue.take(timeout_s=0) for _ in range(3))
+    assert (first.offset, second.offset, third) == (0, 1, None)
+    second.release(delay_s=0)
+    first.accept()
+    assert drain(queue) == [1, 2, 3, 4, 5, 6, 7, 9]
+
+
+def test_calls_that_inspect_a_damaged_job_name_the_repair(writer):
+    fill(writer, 2)
+    queue = writer.queue("jobs")
+    queue.take().reject()
+    for position in (writer.size_in_bytes // 2, writer.size_in_bytes):
+        flip(first_segment(writer), position - 3)
+    for call in (queue.counts, queue.delayed, queue.failed):
+        with pytest.raises(kstore.CorruptRecordError, match=r"CRC.*`kstore log repair "):
+            call()
+
+
 def test_worker_says_why_retries_hold_back_new_jobs(writer, caplog):
     fill(writer, 3)
     for job in writer.queue("jobs", max_unfinished=2, retry_delay_s=60):
