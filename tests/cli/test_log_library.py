@@ -144,6 +144,17 @@ def test_discard_makes_no_job_of_an_aborted_record(tmp_path, capfd):
         assert ("the transaction at offset 0" in ran.err, drain(queue)) == (True, [])
 
 
+def test_waiting_job_of_a_compacted_log_is_discarded(tmp_path, capfd):
+    with Log.open(tmp_path, shared=True, cleanup_policy="compact", segment_bytes=1024) as log, log.queue("q") as queue:
+        for number in range(40):
+            log.append("x" * 100, key=str(number % 7))
+        log.compact()
+        command = ("log", "discard", tmp_path, "q", "38", "--execute")
+        assert "--skip-gaps" in Kstore(capfd)(*command).err
+        assert Kstore(capfd)(*command, "--skip-gaps").status == 0
+        assert drain(queue) == [record.offset for record in log.read() if record.offset != 38]
+
+
 def test_waiting_jobs_are_shown_and_cancelled(tmp_path, capfd):
     kstore = Kstore(capfd)
     with Log.open(tmp_path, shared=True) as log, log.queue("mailer") as queue:

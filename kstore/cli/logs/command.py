@@ -219,6 +219,7 @@ def add_queues(group: Commands) -> None:
     discard.add_argument("--delayed", action="store_true", help="all jobs that wait for their time or for a retry")
     discard.add_argument("--waiting", action="store_true", help="all jobs that a worker could take now")
     discard.add_argument("--deleted", action="store_true", help="all jobs whose records are gone")
+    discard.add_argument("--skip-gaps", action="store_true", help="pass the gaps of a compacted log before the jobs")
     reset = add_queue_change(group, "reset", "make the records from an offset on new jobs", RESET_EXAMPLES)
     reset.add_argument("--to", required=True, metavar="OFFSET", type=target, help="an offset, start or end")
 
@@ -375,7 +376,8 @@ def run_queue_change(options: argparse.Namespace) -> int:
     if known and (bool(options.offsets) == bool(kinds) or ("deleted" in kinds and kinds[1:])):
         raise UsageError(f"name the jobs either by offsets, or with {' or '.join(f'--{kind}' for kind in known)}")
     with reporting(options.path):
-        change = QueueChange(options.path, options.queue, executes=options.execute)
+        skips_gaps = getattr(options, "skip_gaps", False)
+        change = QueueChange(options.path, options.queue, executes=options.execute, skips_gaps=skips_gaps)
         if options.change == "reset":
             change.reset(options.to)
         elif "deleted" in kinds:

@@ -35,7 +35,7 @@ class Plan(NamedTuple):
 class QueueChange:
     """Its methods raise CommandError, KstoreError, ValueError, OSError."""
 
-    def __init__(self, path: str, name: str, *, executes: bool) -> None:
+    def __init__(self, path: str, name: str, *, executes: bool, skips_gaps: bool = False) -> None:
         """`name` is that of a queue in the directory, or a file with a slash."""
         if os.sep in name:
             check_link(os.path.abspath(name))
@@ -47,7 +47,7 @@ class QueueChange:
             known = ", ".join(sorted(set(map(name_of, queues)))) or "none"
             advice = f"Write a file as ./{name}, and move a cursor with `kstore log seek`"
             raise UsageError(f"{path} has no queue {name!r}; it has {known}. {advice}")
-        self._file, self._executes = found[0], executes
+        self._file, self._executes, self._skips_gaps = found[0], executes, skips_gaps
         self._log: ReadonlyLog = queues[self._file]
 
     def select(self, kinds: Collection[str]) -> list[int]:
@@ -159,7 +159,7 @@ class QueueChange:
 
     def _carry_out(self, plan: Plan, place_if_damaged: Place | None = None) -> None:
         def change() -> None:
-            with self._log._new_queue(None, self._file, {}) as queue:
+            with self._log._new_queue(None, self._file, {"skip_gaps": self._skips_gaps}) as queue:
                 queue._file.place_if_damaged = place_if_damaged
                 plan.change(queue)
 

@@ -127,7 +127,7 @@ class JobReader:
     def gap_error(self, offset: int) -> QueueError:
         return QueueError(
             f"{self._file.name} finds no record at offset {offset}. If the log is compacted, or its lost records"
-            " cannot be restored, open the queue with skip_gaps=True, or run"
+            " cannot be restored, open the queue with skip_gaps=True (in a command: --skip-gaps), or run"
             f" {self._file.command('discard', '--deleted')}"
         )
 
