@@ -15,7 +15,8 @@ from kstore.cluster.zk.pipeline import CALLS_AT_ONCE
 from kstore.errors import CorruptMetadataError, RequestTimedOutError, SessionLostError, UnknownServerError
 
 TIMEOUT_S = 10
-MAX_RUNNING_CALLS = 2 * CALLS_AT_ONCE
+# Each of the broker's own calls may have to wait for so many, and a registration or an election has several steps.
+MAX_RUNNING_CALLS = 32
 # Enough for 100 wide requests at once. A waiting call takes about 3 KB.
 MAX_CALLS = 100 * CALLS_AT_ONCE
 
