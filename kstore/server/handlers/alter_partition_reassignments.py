@@ -29,15 +29,15 @@ def handle(context: Context, request: Request) -> object:
     return respond_later(context, request, alter(context, asked))
 
 
-def refuse_other_counts(
+async def refuse_other_counts(
     context: Context, targets: Mapping[TopicPartition, tuple[int, ...] | None]
 ) -> dict[TopicPartition, KafkaError]:
     """Errors for partitions whose replication factor would change. During a reassignment, that of its target counts."""
     refusals: dict[TopicPartition, KafkaError] = {}
-    brokers = context.backend.live_brokers.keys()
+    # Only the controller knows the targets, because UpdateMetadata has no adding or removing replicas.
+    moving, brokers = await context.backend.reassignments(), context.backend.live_brokers.keys()
     for key, target in targets.items():
-        topic = context.topics.image.topics.get(key.topic)
-        partition = topic.partitions.get(key.partition) if topic is not None else None
+        partition = moving.get(key) or context.topics.image.partition(key)
         is_sound = target and len({*target}) == len(target) and brokers >= {*target}
         if target is None or partition is None or not is_sound:
             # Skip a cancellation, and an invalid reassignment, whose own error takes precedence.
@@ -54,8 +54,8 @@ async def alter(context: Context, asked: AlterPartitionReassignmentsRequest) -> 
         for topic in asked.topics
         for each in topic.partitions
     }
-    refusals = {} if asked.allow_replication_factor_change else refuse_other_counts(context, targets)
     try:
+        refusals = {} if asked.allow_replication_factor_change else await refuse_other_counts(context, targets)
         results = await context.backend.reassign(
             {key: target for key, target in targets.items() if key not in refusals}
         )

@@ -1,9 +1,11 @@
 """Reassignments on a single broker. Kafka's tool sends them before it moves replicas between log directories."""
 
+import asyncio
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
-from kstore.cluster.image import PartitionImage, TopicImage
+from kstore.cluster.image import PartitionImage
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from kstore.server.handlers.alter_partition_reassignments import refuse_other_counts
@@ -33,15 +35,15 @@ def test_another_number_of_replicas_can_be_refused() -> None:
     """KIP-860: kafka-reassign-partitions.sh --disallow-replication-factor-change."""
     still = PartitionImage(replicas=(1, 2), isr=(1, 2), leader=1, leader_epoch=0, partition_epoch=0)
     moved = still._replace(replicas=(1, 2, 3), adding_replicas=(3,), removing_replicas=(1,))
-    topic = TopicImage("orders", bytes(16), {0: still, 1: moved})
-    image = SimpleNamespace(topics={"orders": topic}, brokers={1: None, 2: None, 3: None})
-    context: Any = SimpleNamespace(
-        backend=SimpleNamespace(live_brokers=image.brokers), topics=SimpleNamespace(image=image)
-    )
+    partitions = {0: still, 1: still._replace(replicas=moved.replicas)}  # as in UpdateMetadata
+    image = SimpleNamespace(partition=lambda key: partitions.get(key.partition))
+    reassignments = AsyncMock(return_value={TopicPartition("orders", 1): moved})
+    backend = SimpleNamespace(live_brokers=dict.fromkeys((1, 2, 3)), reassignments=reassignments)
+    context: Any = SimpleNamespace(backend=backend, topics=SimpleNamespace(image=image))
 
     def refused(index: int, *replicas: int) -> bool:
         key = TopicPartition("orders", index)
-        return key in refuse_other_counts(context, {key: replicas})
+        return key in asyncio.run(refuse_other_counts(context, {key: replicas}))
 
     assert [refused(index, 2, 3) for index in (0, 1)] == [False, False]
     assert [refused(index, 1, 2, 3) for index in (0, 1)] == [True, True]
