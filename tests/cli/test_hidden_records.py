@@ -46,4 +46,5 @@ def test_group_reads_although_a_partition_is_offline(kstore: Kstore, kstore_clus
     consume = ("consume", "t", "-g", "g", "-e", "-n", 1, "-b", kstore_cluster.bootstrap_servers)
     assert kstore(*consume).out == "a\n"
     kstore_cluster.faults.stop_broker(kstore_cluster.leader("t", 1))
-    assert kstore(*consume) == (0, "b\n", "")
+    ran = kstore(*consume)
+    assert (ran.status, ran.out, "t-1 is offline" in ran.err) == (0, "b\n", True)

@@ -3,6 +3,7 @@
 from collections import Counter
 
 import pytest
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
@@ -79,20 +80,16 @@ def test_drain_moves_the_internal_topics_too(ask, cluster):
     assert ask("topics", "reassign", "--list", "--json").rows == []
 
 
-def test_lost_broker_is_drained_once_no_partition_depends_on_it(ask, cluster):
+def test_lost_broker_is_drained_except_for_its_sole_replicas(ask, cluster):
     lost = next(broker for broker in (2, 3) if broker != cluster.controller)
     cluster.faults.stop_broker(lost)
     assert f"run `kstore cluster drain {lost}` if it is lost" in ask("cluster", "rebalance", *EXECUTE).err
     refused = ask("cluster", "drain", lost, *EXECUTE)
     assert (refused.status, "without a leader cannot be copied: single-" in refused.err) == (1, True)
-    assert replicas_of(cluster, "orders")[4] == 0
-
-    assert ask("topics", "delete", "single").status == 0
-    done = ask("cluster", "drain", lost, *EXECUTE)
-    assert (done.status, "is not live" in done.out, "topic single: its deletion waits" in done.err) == (0, True, True)
     assert replicas_of(cluster, "orders") == dict.fromkeys({1, 2, 3, 4} - {lost}, 8)
 
-    # The deletion still waits for the lost broker.
+    # The deletion waits for the lost broker.
+    assert ask("topics", "delete", "single").status == 0
     words = f"its deletion waits for broker {lost}"
     status = ask("cluster", "status")
     assert (status.status, "Deletion waits: single" in status.out, words in status.out) == (0, True, True)
@@ -135,15 +132,40 @@ def test_same_command_continues_after_ctrl_c_and_removes_its_throttle(ask, clust
     assert "throttled" not in ask("cluster", "config").out
 
 
-def test_topic_that_is_created_during_a_drain_is_moved_too(ask, cluster, monkeypatch):
+@pytest.mark.parametrize(
+    ("command", "counts"), [(("drain", 2), {1: 4, 3: 4, 4: 4}), (("rebalance",), dict.fromkeys((1, 2, 3, 4), 3))]
+)
+def test_topic_that_is_created_meanwhile_is_moved_too(ask, cluster, monkeypatch, command, counts):
     def create_and_wait(*arguments):
         if "late" not in survey_of(cluster).topics:
-            cluster.create_topic("late", partitions=4, replicas=3)
+            admin = AdminClient({"bootstrap.servers": cluster.bootstrap_servers})
+            admin.create_topics([NewTopic("late", 4, replica_assignment=[[1, 2, 3]] * 4)])["late"].result(60)
         waiting.wait_for_moves(*arguments)
 
     monkeypatch.setattr(moving, "wait_for_moves", create_and_wait)
-    assert ask("cluster", "drain", 2, *EXECUTE).status == 0
-    assert replicas_of(cluster, "late") == dict.fromkeys((1, 3, 4), 4)
+    assert ask("cluster", *command, *EXECUTE).status == 0
+    assert replicas_of(cluster, "late") == counts
+
+
+def test_drain_takes_several_brokers_and_refuses_an_unknown_one(ask, cluster):
+    refused = ask("cluster", "drain", 44, *EXECUTE)
+    assert (refused.status, "no live broker 44" in refused.err) == (1, True)
+    assert "replicas may move to broker 4 too" in ask("cluster", "drain", 2).err
+    assert "too few brokers would remain (brokers 1, 3)" in ask("cluster", "drain", 2, 4).err
+
+
+def test_target_that_is_lost_during_a_move_is_drained(ask, cluster, monkeypatch):
+    def fetch_unless_target(member, key, leader_id):
+        if member._context.node_id != 4:
+            start_fetching(member, key, leader_id)
+
+    start_fetching = ClusterMember.start_fetching
+    monkeypatch.setattr(ClusterMember, "start_fetching", fetch_unless_target)
+    assert ask("cluster", "drain", 2, "--execute").status == 0
+    cluster.faults.stop_broker(4)
+    done = ask("cluster", "drain", 4, *EXECUTE)
+    assert (done.status, done.out.splitlines()[-1]) == (0, "broker 4 has no replicas, and is not live"), done.err
+    assert replicas_of(cluster, "orders") == dict.fromkeys((1, 2, 3), 8)
 
 
 def test_forgotten_rack_is_refused(ask, monkeypatch):

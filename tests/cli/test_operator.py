@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from kstore.cli.clients import offline
+from kstore.cli.commands import offline
 from kstore.testing import TopicRecord
 from tests.cli.run import commit
 from tests.zk.zk_brokers import eventually
@@ -48,7 +48,11 @@ def test_configuration_of_brokers_is_shown_and_changed(ask):
     assert ask("cluster", "config", "--set", "log.retention.ms=1d").out == "altered the defaults of all brokers\n"
     assert ask("cluster", "config", 2, "--set", "log.retention.ms=1h").out == "altered broker 2\n"
     eventually(retention, wanted=lambda found: found == {1: day, 2: hour, 3: day})
-    assert ask("cluster", "config", 2, "--delete", "log.retention.ms").status == 0
+    assert "set for broker 2 stays in force" in ask("cluster", "config", "--set", "log.retention.ms=1d").err
+    assert "not set for broker 1 alone" in ask("cluster", "config", 1, "--delete", "log.retention.ms").err
+    slip = ask("cluster", "config", "--set", "retention.ms=3d")
+    assert (slip.status, "no key retention.ms" in slip.err, "log.retention.ms" in slip.err) == (1, True, True)
+    assert ask("cluster", "config", 2, "--delete", "log.retention.ms") == (0, "altered broker 2\n", "")
     eventually(retention, wanted=lambda found: found == dict.fromkeys((1, 2, 3), day))
     assert ["default" in ask("cluster", "config", 2, *more).out.split() for more in ([], ["--all"])] == [False, True]
     for arguments, words in [((9,), "broker 9 is not live"), ((2, "--set", "broker.id=5"), "broker.id")]:

@@ -135,7 +135,7 @@ def test_plan_of_a_small_cluster_is_the_best_of_all_placements(seed: int) -> Non
 def test_evacuation_moves_only_the_replicas_of_its_broker() -> None:
     """Broker 5 is down too, and keeps its replicas."""
     current = cluster_of(random.Random(1), [1, 2, 3, 4], topics=10, partitions=4) | {("down", 0): [5, 2]}
-    placement = evacuate(current, 2, [1, 3, 4, 6], NO_RACKS)
+    placement = evacuate(current, [2], [1, 3, 4, 6], NO_RACKS)
     for key, replicas in placement.items():
         assert (len(set(replicas)), set(current[key]) - set(replicas)) == (len(current[key]), {2} & set(current[key]))
         assert replicas[0] == current[key][0] or current[key][0] == 2

@@ -256,7 +256,9 @@ def test_signal_during_the_last_flush_loses_no_record(
     kstore: Kstore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Connection, "producer", lambda *_: SlowProducer())
-    monkeypatch.setattr(Connection, "metadata", lambda *_: SimpleNamespace(topics=["t"]))
+    monkeypatch.setattr(
+        Connection, "metadata", lambda *_: SimpleNamespace(topics={"t": SimpleNamespace(partitions={})})
+    )
     lines = tmp_path / "lines"
     lines.write_text("x\n" * 3)
     handler = signal.getsignal(signal.SIGINT)

@@ -9,7 +9,7 @@ from kstore.cli.clients.options import add_connection, key_values
 from kstore.cli.commands.topics.min_isr import MIN_ISR, warn_of_min_isr
 from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import Column, brokers_text, print_json, print_table
+from kstore.cli.terminal.output import Column, brokers_text, print_json, print_table, warn
 from kstore.model import JsonObject
 from kstore.units import without_units
 
@@ -67,14 +67,35 @@ def run_config(options: argparse.Namespace) -> int:
         if options.broker is not None and options.broker not in survey.brokers:
             raise CommandError(not_live_text(options.broker, survey.brokers))
         if values or options.delete:
+            _check_keys(survey, options, values)
             _change(client, options, {**values, **dict.fromkeys(options.delete)})
         else:
             _show(survey, options)
     return 0
 
 
+def _check_keys(survey: "Survey", options: argparse.Namespace, values: Mapping[str, str]) -> None:
+    """A broker stores any key without using it, so the command has to notice a slip."""
+    from kstore.cli.figures.configs import read_broker_config
+    from kstore.cli.terminal.habits import did_you_mean
+    from kstore.server.config.config_keys import find_broker_key
+
+    brokers = sorted(survey.brokers) if options.broker is None else [options.broker]
+    rows = {broker: read_broker_config(survey, broker) or [] for broker in brokers}
+    listed = {row["key"] for each in rows.values() for row in each}
+    for key in values:
+        if key not in listed and find_broker_key(key) is None:
+            raise CommandError(f"nothing was changed, because brokers have no key {key}{did_you_mean(key, listed)}")
+    for key in (*values, *options.delete):
+        own = [each for each in brokers if any((row["key"], row["source"]) == (key, "broker") for row in rows[each])]
+        if options.broker is None and own:
+            warn(f"the value of {key} that is set for {brokers_text(own)} stays in force there")
+        elif options.broker is not None and key in options.delete and not own:
+            warn(f"{key} is not set for broker {options.broker} alone, so its value stays")
+
+
 def _change(client: ClusterClient, options: argparse.Namespace, values: Mapping[str, str | None]) -> None:
-    from kstore.cli.clients.alter_configs import alter_broker
+    from kstore.cli.commands.topics.alter_configs import alter_broker
 
     alter_broker(client, options.broker, values)
     if (min_isr := values.get(MIN_ISR)) is not None:

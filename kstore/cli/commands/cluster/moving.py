@@ -7,7 +7,7 @@ after an interruption, and finds nothing to do after a complete run.
 import argparse
 import sys
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 
 from kstore.cli.clients.cluster_client import ClusterClient
@@ -26,58 +26,102 @@ from kstore.cli.terminal.places import Key
 from kstore.protocol.problem_kinds import ProblemKind
 
 COLUMNS = (*PLAN_COLUMNS, Column("TO COPY", "bytes", right=True, text=size_text))
+# A topic that is created meanwhile needs another round. Only another command that works against this one needs many.
+MAX_ROUNDS = 5
 
 
 def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
-    state = State(client)
+    deadline = Deadline.after(options.wait or 0)
+    for is_first, state in _states(client):
+        target = _plan_rebalance(state)
+        if not is_first and target == state.placement:
+            break
+        if is_first:
+            _warn_of_uneven_totals(state, target)
+        state.check_leaders(key for key, new in target.items() if set(new) - set(state.placement[key]))
+        if not (moves := Round(client, options, state, target, target.keys())).run(deadline):
+            return 0
+        if not moves.has_work:
+            break
+    _say(options, "replicas and leaders are spread evenly")
+    return 0
+
+
+def drain(client: ClusterClient, options: argparse.Namespace) -> int:
+    brokers, deadline = sorted(set(options.brokers)), Deadline.after(options.wait or 0)
+    for is_first, state in _states(client):
+        held = {key: each for key, each in state.survey.partitions.items() if set(each.replicas) & set(brokers)}
+        # These must not keep the others from getting their replicas back after the loss of a broker.
+        offline = {key: each for key, each in held.items() if each.leader is None}
+        movable = held.keys() - offline.keys()
+        if is_first:
+            _check_drained(state, brokers)
+        elif not movable:
+            break
+        target = _plan_drain(state, brokers, offline) if movable else state.placement
+        # A first round without moves removes the throttle of an interrupted run.
+        if not Round(client, options, state, target, movable).run(deadline):
+            if offline:
+                warn(_offline_text(offline.values()))
+            return 0
+        if not movable:
+            break
+    if offline:
+        raise CommandError(_offline_text(offline.values()))
+    for row in read_problems(state.survey).rows:
+        if row["kind"] == ProblemKind.WAITING_DELETION:
+            warn(f"topic {row['topic']}: {row['detail']}; see `kstore cluster status`")
+    for broker in brokers:
+        result = "can be stopped" if broker in state.brokers else "is not live"
+        _say(options, f"broker {broker} has no replicas, and {result}")
+    return 0
+
+
+def _states(client: ClusterClient) -> Iterator[tuple[bool, State]]:
+    """The state before each round, and whether it is the first. Raises CommandError after too many."""
+    yield True, State(client)
+    for _ in range(MAX_ROUNDS):
+        yield False, through_failover(partial(State, client))
+    raise CommandError("the replicas keep changing: is another command moving them, or creating topics?")
+
+
+def _plan_rebalance(state: State) -> Placement:
     if absent := state.absent_in(state.placement):
         raise CommandError(
             f"nothing was moved, because replicas lie on {brokers_text(absent)}, which the cluster does not list as"
             f" live. Start it, or run `kstore cluster drain {absent[0]}` if it is lost"
         )
     state.check_racks(state.brokers)
-    target = spread(state.placement, state.brokers, state.survey.racks)
+    return spread(state.placement, state.brokers, state.survey.racks)
+
+
+def _warn_of_uneven_totals(state: State, target: Placement) -> None:
     totals = Counter(dict.fromkeys(state.brokers, 0))
     totals.update(broker for replicas in target.values() for broker in replicas)
     (fullest, most), (emptiest, fewest) = totals.most_common()[0], totals.most_common()[-1]
     if most - fewest > 1:
         warn(f"because of the racks, broker {fullest} gets {most} replicas, and broker {emptiest} only {fewest}")
-    if Round(client, options, state, target, target.keys()).run(Deadline.after(options.wait or 0)):
-        _say(options, "replicas and leaders are spread evenly")
-    return 0
 
 
-def drain(client: ClusterClient, options: argparse.Namespace) -> int:
-    broker, deadline, state = options.broker, Deadline.after(options.wait or 0), State(client)
-    if not _partitions_on(state, broker):  # The moves of an interrupted run have ended, and left their throttle.
-        Round(client, options, state, state.placement, ()).run(deadline)
-    # A topic that is created meanwhile may get replicas on the broker, and needs another round.
-    while held := _partitions_on(state, broker):
-        if not Round(client, options, state, _plan_drain(state, broker), held).run(deadline):
-            return 0
-        state = through_failover(partial(State, client))
-    for row in read_problems(state.survey).rows:
-        if row["kind"] == ProblemKind.WAITING_DELETION:
-            warn(f"topic {row['topic']}: {row['detail']}; see `kstore cluster status`")
-    if broker in state.brokers:
-        _say(options, f"broker {broker} has no replicas, and can be stopped")
-    else:
-        _say(
-            options, f"broker {broker} has no replicas, and is not live; the cluster has {brokers_text(state.brokers)}"
+def _check_drained(state: State, brokers: Sequence[int]) -> None:
+    """Refuses a mistyped id, because a script would go on to stop the broker that was meant."""
+    in_use = {broker for each in state.survey.partitions.values() for broker in each.replicas}
+    if unknown := sorted(set(brokers) - in_use - set(state.brokers)):
+        raise CommandError(
+            f"nothing was moved, because the cluster has no live {brokers_text(unknown)}, and no replicas there. It has"
+            f" {brokers_text(state.brokers)}"
         )
-    return 0
+    if in_use & set(brokers) and (empty := sorted(set(state.brokers) - in_use - set(brokers))):
+        warn(f"replicas may move to {brokers_text(empty)} too. Name all brokers that you want to remove in one command")
 
 
-def _partitions_on(state: State, broker: int) -> list[Key]:
-    return [key for key, each in state.survey.partitions.items() if broker in each.replicas]
-
-
-def _plan_drain(state: State, broker: int) -> Placement:
-    others = [each for each in state.brokers if each != broker]
+def _plan_drain(state: State, brokers: Sequence[int], offline: Collection[Key]) -> Placement:
+    others = [each for each in state.brokers if each not in brokers]
+    placement = {key: replicas for key, replicas in state.placement.items() if key not in offline}
     stuck = {
         f"{topic} ({count_text(len(replicas), 'replica')})": None
-        for (topic, _), replicas in state.placement.items()
-        if broker in replicas and set(replicas).issuperset(others)
+        for (topic, _), replicas in placement.items()
+        if len(set(replicas) & set(brokers)) > len(set(others) - set(replicas))
     }
     if stuck:
         raise CommandError(
@@ -86,7 +130,15 @@ def _plan_drain(state: State, broker: int) -> Placement:
             " TOPIC --brokers IDS --copies N`"
         )
     state.check_racks(others)
-    return evacuate(state.placement, broker, others, state.survey.racks) if others else state.placement
+    return state.placement | (evacuate(placement, brokers, others, state.survey.racks) if others else {})
+
+
+def _offline_text(partitions: Iterable[Partition]) -> str:
+    return (
+        f"a partition without a leader cannot be copied: {_names(partitions)}. Start a broker that has its records. If"
+        " they are lost, see `kstore topics elect unclean`, or, without another replica, start an empty broker with the"
+        " same id. Then run this command again"
+    )
 
 
 def _say(options: argparse.Namespace, text: str) -> None:
@@ -117,13 +169,13 @@ class Round:
         # A broker that was down from the start leads again when it returns, or when it is drained too.
         self._to_lead = {key for key in {*scope, *self._moves} if target[key][0] in state.brokers}
         self._elections = {key for key in self._to_lead if state.survey.partitions[key].leader != target[key][0]}
+        self.has_work = bool(self._moves or self._elections)
 
     def run(self, deadline: Deadline) -> bool:
         """Shows the plan, and carries it out with --execute. True if nothing is left to do."""
-        self._state.check_leaders(key for key in self._changes if self._copies(key))
         if absent := self._state.absent_in(self._moves):
-            warn(f"Kafka's controllers do not finish a move while a replica that stays is down: {brokers_text(absent)}")
-        is_done = not self._moves and not self._elections
+            warn(f"moves may wait for {brokers_text(absent)}: start it, or run `kstore cluster drain {absent[0]}`")
+        is_done = not self.has_work
         if not self._options.execute:
             self._print_plan(refused=())
             if not is_done:
@@ -144,6 +196,8 @@ class Round:
 
     def _execute(self, deadline: Deadline) -> None:
         client, options = self._client, self._options
+        if options.throttle is None and through_failover(partial(throttled_topics, client)):
+            warn("an earlier throttle limits the copies until `kstore topics reassign --unthrottle`")
         with throttling(client, options.throttle, self._plan.current, self._moves, covers_all_topics=True):
             refused = through_failover(partial(alter, client, self._changes, keeps_counts=True))
             self._print_plan(refused)
@@ -157,8 +211,6 @@ class Round:
             return
         through_failover(self._check_replicas)
         deadline.with_failover().wait_until(self._elect)
-        if options.throttle is None and through_failover(partial(throttled_topics, client)):
-            warn("an earlier throttle stays until `kstore topics reassign --unthrottle`")
 
     def _check_replicas(self) -> None:
         """Raises CommandError until the metadata shows the result of the moves."""

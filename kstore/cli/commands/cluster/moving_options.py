@@ -14,6 +14,7 @@ kstore cluster rebalance --execute --wait 86400 --throttle 20MB
 DRAIN_EXAMPLES = """
 kstore cluster drain 2                          shows the plan
 kstore cluster drain 2 --execute --wait 3600    before removing broker 2, or after losing it
+kstore cluster drain 4 5 --execute --wait 3600  before removing two brokers
 """
 CONTINUES = "\nAfter Ctrl-C the moves continue, and the same command picks up where it was."
 
@@ -36,10 +37,10 @@ def add_moving(group: Commands) -> None:
         "drain",
         run_drain,
         summary="move all replicas off a broker, so that it can be removed",
-        description=f"Moves the replicas of one broker to the others. That broker may be down.{CONTINUES}",
+        description=f"Moves the replicas of these brokers to the others. They may be down.{CONTINUES}",
         examples=DRAIN_EXAMPLES,
     )
-    drain.add_argument("broker", type=integer(0, 2**31 - 1), metavar="BROKER", help="the id of the broker")
+    drain.add_argument("brokers", nargs="+", type=integer(0, 2**31 - 1), metavar="BROKER", help="the id of a broker")
     add_execution(drain)
 
 

@@ -7,6 +7,7 @@ import argparse
 import sys
 import time
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
 from kstore.cli.clients.librdkafka import Connection
@@ -110,10 +111,13 @@ def run_status(options: argparse.Namespace) -> int:
     if epochs is not None:
         for row in status.brokers:
             row["epoch"] = epochs.get(row["broker"])
-    if options.json:
-        print_json(as_json(status))
-    else:
-        print_status(status, () if epochs is None else (EPOCH_COLUMN,))
+    with suppress(BrokenPipeError):  # A reader that leaves early must not turn the status into 0.
+        if options.json:
+            print_json(as_json(status))
+        else:
+            print_status(status, () if epochs is None else (EPOCH_COLUMN,))
+    if options.wait and status.wait_status:
+        warn(f"the cluster is not healthy after {options.wait:g} s")
     return status.exit_status if options.wait is None else status.wait_status
 
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.clients.offline import OfflinePartitions, offline_text
 from kstore.cli.clients.options import add_connection, key_values
 from kstore.cli.commands.completers import add_topic
+from kstore.cli.commands.offline import OfflinePartitions, offline_text
 from kstore.cli.commands.produce.inputs import read_records
 from kstore.cli.commands.produce.records import RecordToSend
 from kstore.cli.terminal.arguments import Commands, add_command, integer

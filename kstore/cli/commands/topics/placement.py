@@ -28,9 +28,11 @@ def spread(
     return _complete(_Replicas(current, kept, brokers, racks, may_move_all=True), wanted)
 
 
-def evacuate(current: Mapping[Key, Sequence[int]], broker: int, others: Sequence[int], racks: Racks) -> Placement:
-    """Moves the replicas of `broker` to `others`, and no other replica. Each of them must have a place to go."""
-    kept = {key: [each for each in replicas if each != broker] for key, replicas in sorted(current.items())}
+def evacuate(
+    current: Mapping[Key, Sequence[int]], brokers: Sequence[int], others: Sequence[int], racks: Racks
+) -> Placement:
+    """Moves the replicas of `brokers` to `others`, and no other replica. Each of them must have a place to go."""
+    kept = {key: [each for each in replicas if each not in brokers] for key, replicas in sorted(current.items())}
     return _complete(_Replicas(current, kept, others, racks, may_move_all=False), {k: len(current[k]) for k in kept})
 
 

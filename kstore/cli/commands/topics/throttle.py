@@ -2,9 +2,9 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from kstore.cli.clients.alter_configs import alter_broker, alter_topics
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.topics.alter_configs import alter_broker, alter_topics
 from kstore.cli.figures.configs import read_topic_configs
 from kstore.cli.terminal.places import Key
 
