@@ -29,7 +29,7 @@ ELECTED = re.compile(r"(?<=elected orders-)\d")
 # A reader types more slowly than the test. Command -> the condition that the test waits for before it.
 AWAITED = {
     "kstore topics create orders --partitions 3": "[ $(kstore cluster status 2> /dev/null | grep -c 127.0.0.1) = 3 ]",
-    "kstore cluster status | grep partitions:": "kstore cluster status | grep -q 'not there'",
+    "kstore cluster status | grep offline": "kstore cluster status | grep -q 'not there'",
 }
 
 

@@ -10,7 +10,9 @@ from kstore.log.file_table import Location, names_in
 
 def test_only_the_table_spells_the_names_of_own_files():
     sources = [each for each in Path(kstore.__file__).parent.rglob("*.py*") if each.suffix in (".py", ".pyx")]
-    assert [each.name for each in sources if re.search(r'"\.kstore_', each.read_text())] == ["file_table.py"]
+    # The layer below the table gives any new file a temporary name that starts with .kstore_new.
+    found = [each.name for each in sources if re.search(r'"\.kstore_(?!new\.)', each.read_text())]
+    assert found == ["file_table.py"]
 
 
 def test_each_name_has_a_row():
