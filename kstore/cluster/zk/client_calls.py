@@ -8,7 +8,7 @@ times out takes its calls with it, and only a few at a time reach kazoo.
 import asyncio
 import math
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from contextvars import ContextVar
 
 from kstore.cluster.zk.pipeline import CALLS_AT_ONCE
@@ -45,7 +45,8 @@ async def zookeeper_call() -> AsyncIterator[None]:
         raise UnknownServerError(str(error)) from None
     finally:
         request.is_over = True
-        _request.reset(token)
+        with suppress(ValueError):  # The garbage collector ends the task of a closed loop in another context.
+            _request.reset(token)
 
 
 def is_for_client() -> bool:
