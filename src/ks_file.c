@@ -51,7 +51,10 @@ int64_t ks_file_check_cache(int fd) {
     struct stat status;
     /* Twice, because a page may be dropped in between. */
     for (int i = 0; i < 2; i++) {
-        if (pread(fd, &byte, 1, 0) < 0 || ks_file_status(fd, &status) != 0)
+        int64_t count = ks_file_read(fd, &byte, 1, 0, true);
+        if (count < 0)
+            return count;
+        if (ks_file_status(fd, &status) != 0)
             return -errno;
         if (status.st_size == 0 || ks_missing_pages(fd, 0, 1) <= 0)
             return 0;
