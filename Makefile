@@ -39,6 +39,11 @@ $(VENV)/.built: $(VENV)/.created $(SOURCES)
 	$(BIN)/python -m compileall -q kstore
 	touch $@
 
+$(VENV)/.cli: $(VENV)/.built
+	$(call install_extra,cli)
+	$(call install_extra,console)
+	touch $@
+
 $(VENV)/.test: $(VENV)/.built
 	$(call install_extra,test)
 	touch $@
@@ -55,10 +60,10 @@ $(VENV)/.lint: $(VENV)/.built
 build: $(VENV)/.built ## compiles kstore into .venv
 	@$(BIN)/python setup.py --version > /dev/null
 
-run: build ## starts a broker: PORT=n DATA=dir
+run: build $(VENV)/.cli ## starts a broker: PORT=n DATA=dir
 	@echo "A broker on localhost:$(PORT) over $(DATA); Ctrl-C stops it. In another terminal:"
-	@echo "  echo hello | kcat -P -b 127.0.0.1:$(PORT) -t greetings"
-	@echo "  kcat -C -b 127.0.0.1:$(PORT) -t greetings -e"
+	@echo "  . $(BIN)/activate"
+	@echo "  kstore cluster status -b 127.0.0.1:$(PORT)"
 	@$(BIN)/kstore-server --data-dir $(DATA) --port $(PORT)
 
 clean: ## removes everything that was built

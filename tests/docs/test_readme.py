@@ -88,5 +88,5 @@ def test_every_make_target_that_is_named_exists() -> None:
     assert missing == set()
 
 
-def test_readme_stays_short() -> None:
-    assert len((ROOT / "README.md").read_text().splitlines()) <= 120
+def test_readme_begins_with_the_two_commands() -> None:
+    assert [line.partition("#")[0].strip() for line in blocks("sh")[0].splitlines()] == ["make run", "make test"]
