@@ -146,7 +146,12 @@ class JobLostError(KstoreError):
 
 
 class CorruptRecordError(RetriableError):
-    """Data does not match its checksum or its lengths. Such data is never stored and never served."""
+    """Data does not match its checksum or its lengths.
+
+    An append refuses such data, and the library verifies the records that it returns. If a batch is damaged after it
+    was stored, a broker sends it as it is until it has found the damage, and relies on clients to verify it
+    (`check.crcs`).
+    """
 
     code = 2
     offset: int | None = None  # of the batch, if it is known
