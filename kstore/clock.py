@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 
 class Clock(Protocol):
+    """A source of time. The argument `clock` accepts any object with these two methods, such as a `ManualClock`."""
+
     def now_ms(self) -> int:
         """Milliseconds since the Unix epoch, for timestamps and retention."""
 
@@ -25,18 +27,22 @@ class ManualClock:
     """A clock that only moves when `advance` is called."""
 
     def __init__(self, now_ms: "int | datetime" = 1_700_000_000_000) -> None:
+        """Creates a clock that shows `now_ms`, which is a datetime or milliseconds since the Unix epoch."""
         from kstore.times import timestamp_ms_of  # A broker has no need for it.
 
         self._now_ms = int(now_ms) if isinstance(now_ms, float) else timestamp_ms_of("now_ms", now_ms)
         self._monotonic_ms = 0
 
     def now_ms(self) -> int:
+        """Returns the wall-clock time in milliseconds since the Unix epoch."""
         return self._now_ms
 
     def monotonic_ms(self) -> int:
+        """Returns the number of milliseconds by which `advance` has moved the clock so far."""
         return self._monotonic_ms
 
     def advance(self, milliseconds: "int | timedelta" = 0, *, seconds: int = 0, hours: int = 0, days: int = 0) -> None:
+        """Moves both the wall clock and the monotonic clock forward by the sum of the arguments."""
         milliseconds = _whole(milliseconds) + 1000 * (seconds + 3600 * (hours + 24 * days))
         self._now_ms += milliseconds
         self._monotonic_ms += milliseconds

@@ -18,9 +18,10 @@ class ConfigError(KstoreError):
 
 
 class DirectoryInUseError(ConfigError):
-    """Another process uses the directory, or this process already does. `pid` is None if it is unknown."""
+    """Another process is using the directory, or this process already has it open."""
 
     pid: int | None = None
+    """The id of the process that is using the directory, or None if it is unknown."""
 
 
 class ClosedError(KstoreError):
@@ -43,16 +44,16 @@ class ReentrantCallError(KstoreError):
 
 
 class OffsetConflictError(KstoreError):
-    """Another writer was first, so nothing was appended.
-
-    After an append, `expected` and `actual` are end offsets of the log. After `Table.put` they are offsets of the key's
-    latest record, or -1 for an absent key.
-    """
+    """Another writer got there first, so nothing was appended."""
 
     def __init__(self, message: str, *, expected: int, actual: int) -> None:
         super().__init__(message)
         self.expected = expected
+        """The end offset that the append expected. For `Table.put`, it is the offset of the record in `replaces`, or
+        -1 if the key was expected to be absent."""
         self.actual = actual
+        """The actual end offset of the log. For `Table.put`, it is the offset of the key's latest record, or -1 if
+        the key is absent."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return partial(type(self), expected=self.expected, actual=self.actual), self.args
@@ -93,8 +94,10 @@ class NotCachedError(KstoreError):
 class KafkaError(KstoreError):
     """An error that a client may see. Responses with a message field have `str(error)`."""
 
-    code: ClassVar[int] = -1  # UNKNOWN_SERVER_ERROR
+    code: ClassVar[int] = -1
+    """The error code in Kafka's protocol. The default, -1, is UNKNOWN_SERVER_ERROR."""
     retriable: ClassVar[bool] = False
+    """True if Kafka's clients retry a request after this error."""
 
 
 NONE = 0
@@ -120,6 +123,7 @@ class LogTruncatedError(OffsetOutOfRangeError):
     def __init__(self, message: str, *, offset: int) -> None:
         super().__init__(message)
         self.offset = offset
+        """The offset from which the reader can continue."""
 
     def __reduce__(self) -> tuple[object, ...]:
         return partial(type(self), offset=self.offset), self.args
@@ -154,8 +158,10 @@ class CorruptRecordError(RetriableError):
     """
 
     code = 2
-    offset: int | None = None  # of the batch, if it is known
-    position: int | None = None  # of the batch, in its file or buffer
+    offset: int | None = None
+    """The offset of the damaged batch, or None if it is unknown."""
+    position: int | None = None
+    """The byte position of the damaged batch in its file or buffer, or None if it is unknown."""
 
 
 class DecompressionError(CorruptRecordError):

@@ -5,10 +5,12 @@ from datetime import UTC, datetime, timedelta
 from operator import index
 from typing import TypeAlias, cast
 
-# Milliseconds since 1970. A datetime without a zone is local time, as in `datetime.timestamp`.
 Time: TypeAlias = int | datetime
-# A number in the unit that the argument's name has.
+"""A point in time: milliseconds since the Unix epoch, or a datetime. A datetime without a time zone is local time,
+as in `datetime.timestamp`."""
 Duration: TypeAlias = float | timedelta
+"""A length of time: a timedelta, or a number in the unit that the argument's name ends with. For example,
+`timeout_s` is in seconds and `linger_ms` is in milliseconds."""
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 MILLISECOND = timedelta(milliseconds=1)

@@ -59,6 +59,7 @@ class Pending(PendingCore):
     _filling: Filling
 
     def done(self) -> bool:
+        """Returns True if the record's batch has been written or has failed, so that `result` does not wait."""
         return self._filling.done
 
     def result(self, timeout_s: Duration | None = None) -> int:
@@ -181,6 +182,7 @@ class Batch(BatchCore):
 
     @property
     def is_closed(self) -> bool:
+        """True once the batch has been closed."""
         return self._guard.refusal is not None
 
     def flush(self) -> None:

@@ -57,6 +57,7 @@ class Broker(Closable):
         overrides = [f"{key}={value}" for key, value in (config or {}).items()]
         self._logs = OpenLogs()
         self.path: str
+        """The directory that contains the broker's data."""
 
         def start(undo: ExitStack) -> None:
             path = self.path = take(undo, memory_directory, discard) if directory is None else expand_home(directory)
@@ -69,10 +70,12 @@ class Broker(Closable):
 
     @property
     def clock(self) -> Clock:
+        """The clock that the broker uses for timestamps and retention."""
         return self._host.clock
 
     @property
     def port(self) -> int:
+        """The port of the broker's first listener. With `port=0`, it is the one that the system chose."""
         return self._host.app.listeners.endpoints[0].port
 
     @property

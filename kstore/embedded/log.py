@@ -199,6 +199,7 @@ class Log(WritableLog):
 
     @property
     def path(self) -> str:
+        """The directory that contains the log's segment files."""
         return self._partition.log.directory.path
 
     @property
@@ -209,6 +210,7 @@ class Log(WritableLog):
 
     @property
     def size_in_bytes(self) -> int:
+        """The total size of the log's segments, without their indexes."""
         return self._host.do(lambda: self._partition.log.size_in_bytes)
 
     @property
@@ -451,6 +453,7 @@ class Log(WritableLog):
 
     @property
     def is_closed(self) -> bool:
+        """True once the log has been closed."""
         return isinstance(self._host, _Closed)
 
     def close(self) -> None:

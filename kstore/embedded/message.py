@@ -10,18 +10,24 @@ if TYPE_CHECKING:
 else:
     Buffer = bytes | bytearray | memoryview
 
-# A key, a value, or the value of a header. A str is stored as UTF-8.
 Data: TypeAlias = Buffer | str | None
+"""A key, a value, or the value of a header. A buffer, such as bytes, is stored as it is, a str is stored as UTF-8,
+and None is stored as null."""
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
+"""The headers of a record, as a mapping or as (name, value) pairs. Use pairs if a name occurs more than once."""
 
 
 class Message(NamedTuple):
-    """A record without an offset. The default timestamp is the time of the append."""
+    """A record that has no offset yet. Pass messages to `Log.extend` to give records keys, headers or timestamps."""
 
     value: Data
+    """The value of the record."""
     key: Data = None
+    """The key of the record. By default it has none."""
     headers: Headers = ()
+    """The headers of the record. By default it has none."""
     timestamp_ms: Time | None = None
+    """The timestamp of the record. The default is the time of the append."""
 
 
 def pairs(headers: Headers) -> list[tuple[str, Data]]:

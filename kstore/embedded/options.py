@@ -24,31 +24,55 @@ KEEP = "-1"
 SEGMENT_FACTOR = 8
 
 OptionValue = str | int | float | bool | timedelta | Sequence[str]
-# The name of a queue or cursor, or its file: a path object, or a str with a slash.
+"""The value of a topic option. A timedelta is accepted for options whose names end with `_ms`."""
 Reader: TypeAlias = str | os.PathLike[str]
+"""Identifies a queue or a cursor, by its name or by the path of its file. A str counts as a path if it contains a
+slash."""
 
 
 class LogOptions(TypedDict, total=False):
-    """The keys that have an effect without replicas. Kafka's other topic keys are accepted, too."""
+    """The keyword arguments that configure a log or a topic. They are Kafka's topic keys, with `_` in place of `.`.
+
+    These are the options that have an effect without replicas. Kafka's other topic keys are accepted too.
+    """
 
     cleanup_policy: str | Sequence[str]
+    """How old records are removed: "delete" (by retention), "compact", or a list of both."""
     compression_type: str
+    """The codec for all batches of the log. With "producer", each writer chooses its own."""
     delete_retention_ms: int | timedelta
+    """How long compaction keeps a tombstone, which is a record with a null value."""
     file_delete_delay_ms: int | timedelta
+    """How long the files of a deleted segment stay on the disk."""
     flush_messages: int
+    """The log is flushed after this many records."""
     flush_ms: int | timedelta
+    """The log is flushed after this time."""
     index_interval_bytes: int
+    """The number of bytes of records between two entries of the offset index."""
     max_compaction_lag_ms: int | timedelta
+    """A record of this age makes the log due for compaction, even if little has changed."""
     max_message_bytes: int
+    """The size of the largest batch that the log accepts, after compression."""
     message_timestamp_type: str
+    """With "CreateTime", records keep the timestamps that the writer gives. "LogAppendTime" uses the time of the
+    append."""
     min_cleanable_dirty_ratio: float
+    """Compaction is due when this fraction of the log has not been compacted yet."""
     min_compaction_lag_ms: int | timedelta
+    """Compaction does not remove records that are younger than this."""
     preallocate: bool
+    """Whether to reserve the disk space of each new segment."""
     retention_bytes: int
+    """Retention deletes the oldest segments as long as this many bytes remain. -1 means no limit."""
     retention_ms: int | timedelta
+    """Retention deletes a segment when all its records are older than this. -1 means no limit."""
     segment_bytes: int
+    """The size at which the log starts a new segment."""
     segment_index_bytes: int
+    """The largest size of a segment's index. The log starts a new segment when an index is full."""
     segment_ms: int | timedelta
+    """The age at which the log starts a new segment."""
 
 
 def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True) -> dict[str, str]:

@@ -176,6 +176,7 @@ class LogStore(Closable):
     def __init__(self, host: StoreHost, path: str) -> None:
         self._host = host
         self.path = path
+        """The directory of the store."""
         self._logs = OpenLogs()
 
     @overload

@@ -46,12 +46,14 @@ class Ephemeral(TopicHelpers):
 
     @cached_property
     def faults(self) -> "Faults":
+        """Injects faults, such as errors, delays and lost connections. See `Faults`."""
         from kstore.testing.faults.controls import Faults
 
         return Faults(self._nodes, self._fault_list)
 
     @cached_property
     def time(self) -> "Expiry":
+        """Makes timeouts expire immediately, so that a test does not have to wait. See `Expiry`."""
         from kstore.testing.expiry import Expiry
 
         return Expiry(self._nodes)
@@ -65,6 +67,7 @@ class Ephemeral(TopicHelpers):
 
     @property
     def bootstrap_servers(self) -> str:
+        """The value for a client's `bootstrap.servers`: the host:port of each broker, separated by commas."""
         return ",".join(self.brokers.values())
 
     def listener(self, name: str) -> str:
@@ -84,9 +87,11 @@ class Ephemeral(TopicHelpers):
         self._nodes.start(node)
 
     def leader(self, topic: str, partition: int = 0) -> int:
+        """Returns the id of the broker that leads a partition."""
         return self._nodes.leader(TopicPartition(topic, partition))[0].id
 
     def coordinator(self, group: str | None = None, *, transactional_id: str | None = None) -> int:
+        """Returns the id of the broker that coordinates a group or a transactional id."""
         from kstore.testing import coordinators
 
         return self.leader(*coordinators.coordinator_partition(self._nodes, group, transactional_id))
@@ -157,9 +162,14 @@ class Ephemeral(TopicHelpers):
 
 
 class EphemeralBroker(Ephemeral):
-    """One broker. `config` has Kafka's broker keys, `as_version` is the Kafka release whose API versions it offers."""
+    """A single broker for tests."""
 
     def __init__(self, *, config: Config | None = None, as_version: str | None = None) -> None:
+        """Starts the broker, and returns when it accepts connections.
+
+        `config` contains Kafka's broker keys. With `as_version`, the broker offers the API versions of that Kafka
+        release.
+        """
         super().__init__(1, broker_config(config or {}), as_version, None)
         self._node = self._nodes.get(None)
         self._first_settings = _settings(self._node.image)
@@ -167,10 +177,12 @@ class EphemeralBroker(Ephemeral):
 
     @property
     def host(self) -> str:
+        """The host of the broker's first listener."""
         return self._node.endpoints[0].host
 
     @property
     def port(self) -> int:
+        """The port of the broker's first listener."""
         return self._node.endpoints[0].port
 
     def reset(self) -> None:
@@ -193,9 +205,13 @@ class EphemeralBroker(Ephemeral):
 
 
 class EphemeralCluster(Ephemeral):
-    """`size` brokers, with the production controller and with znodes in memory."""
+    """Several brokers for tests. They use the production controller, and keep ZooKeeper's data in memory."""
 
     def __init__(self, size: int = 3, *, config: Config | None = None, as_version: str | None = None) -> None:
+        """Starts `size` brokers, and returns when they accept connections.
+
+        `config` and `as_version` are the same as for `EphemeralBroker`.
+        """
         # Imported only in a cluster, because kazoo takes long to load.
         from kstore.testing.znodes.tree import ZnodeTree
 
@@ -205,6 +221,7 @@ class EphemeralCluster(Ephemeral):
 
     @property
     def controller(self) -> int:
+        """The id of the broker that is currently the controller."""
         return self._nodes.controller.id
 
 

@@ -8,6 +8,7 @@ from kstore.server.config.endpoints import PROTOCOLS, parse_endpoints
 from kstore.testing.node import BROKER_LISTENER, LOOPBACK
 
 Config = Mapping[str, str | int | float | bool]
+"""Kafka's configuration keys, written with dots, and their values."""
 
 DEFAULTS = {
     # The first broker has this id. The others of a cluster have the next ones.

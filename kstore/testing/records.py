@@ -24,11 +24,17 @@ class TopicRecord(NamedTuple):
     """
 
     value: Any
+    """The value of the record."""
     key: Any = None
+    """The key of the record, or None if it has none."""
     headers: Mapping[str, Any] | Iterable[tuple[str, Any]] | None = None
+    """The headers, as a mapping or as (name, value) pairs."""
     timestamp_ms: int | None = None
+    """The timestamp in milliseconds since the Unix epoch."""
     partition: int | None = None
+    """The partition of the record. If it is None, `fill` chooses one."""
     offset: int | None = None
+    """The offset of a record that was read."""
 
     def json(self) -> Any:
         """The value, decoded as JSON."""

@@ -22,7 +22,10 @@ Files = dict[str, bytes]
 
 
 class Snapshot:
-    """It can be restored many times, also into other brokers of the same kind and with the same ids."""
+    """A copy of all data of a broker or a cluster, which `snapshot` returns and `restore` accepts.
+
+    It can be restored many times, even into other brokers of the same kind and with the same ids.
+    """
 
     def __init__(self, directories: dict[int, Files], znodes: "ZnodeTree | None") -> None:
         self.directories = directories  # by broker id

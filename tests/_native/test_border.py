@@ -15,7 +15,14 @@ NATIVE = REPOSITORY / "kstore" / "_native"
 CLASS = re.compile(r"^(?:cdef )?class (\w+)(?:\((\w+)\))?:\n((?:(?: .*)?\n)*)", re.MULTILINE)
 MEMBER = re.compile(r"^    (?:c?p?def) (?:[^=(\n]*?[ *])?(\w+(?:, \w+)*)(?:\(|$|  #)", re.MULTILINE)
 # Users of the library see these in their editors.
-PUBLIC = {"Record", "RecordBatch", "LogCallsCore.append", "LogCallsCore.__getitem__", "BatchCore.append"}
+PUBLIC = {
+    "Record",
+    "RecordBatch",
+    "LogCallsCore.append",
+    "LogCallsCore.__getitem__",
+    "BatchCore.append",
+    "TableCore.get",
+}
 SUBCLASS_SECTION = "    # The steps that "
 
 

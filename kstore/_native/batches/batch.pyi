@@ -27,11 +27,12 @@ class RecordsSummary:
 
 @final
 class RecordBatch:
-    """A view of the batch that begins at `position` of `buffer`; bytes from `limit` (-1: the end) on are not
-    read."""
+    """A batch of records in Kafka's format, as it is stored in the log. `Log.read_batches` returns these objects."""
 
     def __init__(self, buffer: Buffer, position: int = 0, limit: int = -1) -> None:
-        """Creates the view.
+        """Creates a view of the batch that begins at `position` of `buffer`.
+
+        It reads no bytes from `limit` on; -1 is the end of the buffer.
 
         Raises CorruptRecordError (with `position`) when no whole batch lies there, and UnsupportedForMessageFormatError
         (with `position`) for message formats 0 and 1.
@@ -48,47 +49,81 @@ class RecordBatch:
         """Position of the batch in the file that it was read from; -1 if it is not from a file."""
 
     @property
-    def size_in_bytes(self) -> int: ...
-    @property
-    def base_offset(self) -> int: ...
-    @property
-    def last_offset(self) -> int: ...
-    @property
-    def next_offset(self) -> int: ...
-    @property
-    def partition_leader_epoch(self) -> int: ...
-    @property
-    def magic(self) -> int: ...
-    @property
-    def crc(self) -> int: ...
-    @property
-    def attributes(self) -> int: ...
-    @property
-    def compression(self) -> int:
-        """The codec's id, 0 to 7; above 4 there is no codec."""
+    def size_in_bytes(self) -> int:
+        """The size of the batch as it is stored, including its header."""
 
     @property
-    def timestamp_type(self) -> int: ...
+    def base_offset(self) -> int:
+        """The first offset of the batch. Compaction may have removed the record with this offset."""
+
     @property
-    def is_transactional(self) -> bool: ...
+    def last_offset(self) -> int:
+        """The last offset of the batch. Compaction may have removed the record with this offset."""
+
     @property
-    def is_control(self) -> bool: ...
+    def next_offset(self) -> int:
+        """The offset that follows the batch, which is `last_offset + 1`."""
+
+    @property
+    def partition_leader_epoch(self) -> int:
+        """The epoch of the leader that appended the batch."""
+
+    @property
+    def magic(self) -> int:
+        """The version of Kafka's message format, which is always 2."""
+
+    @property
+    def crc(self) -> int:
+        """The CRC-32C checksum that is stored in the header."""
+
+    @property
+    def attributes(self) -> int:
+        """The header's bit field, which contains the codec, the timestamp type and the flags."""
+
+    @property
+    def compression(self) -> int:
+        """The id of the codec: 0 for none, 1 for gzip, 2 for snappy, 3 for lz4 and 4 for zstd. 5 to 7 are invalid."""
+
+    @property
+    def timestamp_type(self) -> int:
+        """0 if the writer set the timestamps (CreateTime), and 1 if the log set them (LogAppendTime)."""
+
+    @property
+    def is_transactional(self) -> bool:
+        """True if the batch is part of a transaction."""
+
+    @property
+    def is_control(self) -> bool:
+        """True if the batch contains a control record, such as a transaction marker, instead of data."""
+
     @property
     def has_delete_horizon(self) -> bool:
         """True if the base timestamp is the delete horizon (KIP-534)."""
 
     @property
-    def last_offset_delta(self) -> int: ...
+    def last_offset_delta(self) -> int:
+        """The difference between `last_offset` and `base_offset`."""
+
     @property
-    def base_timestamp(self) -> int: ...
+    def base_timestamp(self) -> int:
+        """The time in milliseconds to which the timestamps of the records are relative."""
+
     @property
-    def max_timestamp(self) -> int: ...
+    def max_timestamp(self) -> int:
+        """The largest timestamp in the batch, in milliseconds since the Unix epoch."""
+
     @property
-    def producer_id(self) -> int: ...
+    def producer_id(self) -> int:
+        """The id of the idempotent or transactional producer that wrote the batch, or -1 for other writers."""
+
     @property
-    def producer_epoch(self) -> int: ...
+    def producer_epoch(self) -> int:
+        """The epoch of the producer, or -1 if the batch has no producer id."""
+
     @property
-    def base_sequence(self) -> int: ...
+    def base_sequence(self) -> int:
+        """The producer's sequence number for the first record, or -1 if the batch has none."""
+
     @property
     def last_sequence(self) -> int:
         """Base sequence + last offset delta, wrapping to 0 after 2^31 - 1; -1 without a sequence."""
@@ -97,7 +132,9 @@ class RecordBatch:
     def count(self) -> int:
         """Number of records according to the header; 0 is legal in a compacted log."""
 
-    def is_crc_valid(self) -> bool: ...
+    def is_crc_valid(self) -> bool:
+        """Returns True if the bytes of the batch match its checksum."""
+
     def ensure_valid(self) -> int:
         """Raises CorruptRecordError with `offset` and `position` when the CRC does not match."""
 
@@ -124,8 +161,12 @@ class RecordBatch:
         check_records."""
 
     def records(self, max_bytes: int | None = None) -> Iterator[Record]:
-        """The records as objects, decompressed piece by piece. Raises as check_records, at the bad record, but does
-        not judge offset deltas; a header key that is not UTF-8 is an InvalidRecordError here."""
+        """Iterates over the records, and decompresses them piece by piece, up to `max_bytes` if that is given.
+
+        Raises InvalidRecordError when it reaches a malformed record or a header name that is not UTF-8. It does not
+        check the offset deltas. Also raises DecompressionError, DecompressionLimitError and
+        UnsupportedCompressionTypeError.
+        """
 
     def control_record(self) -> tuple[int, int] | None:
         """(type, coordinator epoch) of a control batch's first record; the epoch is -1 but for transaction
@@ -134,8 +175,12 @@ class RecordBatch:
     def __buffer__(self, flags: int, /) -> memoryview:
         """The bytes of the batch, for reading."""
 
-    def memoryview(self) -> memoryview: ...
-    def to_bytes(self) -> bytes: ...
+    def memoryview(self) -> memoryview:
+        """Returns a view of the bytes of the batch, without copying them."""
+
+    def to_bytes(self) -> bytes:
+        """Returns a copy of the bytes of the batch."""
+
     def __len__(self) -> int:
         """The size of the batch in bytes."""
 

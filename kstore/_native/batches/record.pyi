@@ -18,9 +18,13 @@ class Record:
         headers: Sequence[tuple[str, bytes | None]] = (),
     ) -> None: ...
     @property
-    def offset(self) -> int: ...
+    def offset(self) -> int:
+        """The offset of the record in its log."""
+
     @property
-    def timestamp(self) -> int: ...
+    def timestamp(self) -> int:
+        """The timestamp in milliseconds since the Unix epoch, or -1 if the record has none."""
+
     @property
     def timestamp_ms(self) -> int:
         """Alias of `timestamp`, with the name that the append methods use."""
@@ -33,10 +37,15 @@ class Record:
         """The value, decoded by `json.loads` with these options. None for a null value. Raises JSONDecodeError."""
 
     @property
-    def key(self) -> bytes | None: ...
+    def key(self) -> bytes | None:
+        """The key, or None if the record has none."""
+
     @property
-    def value(self) -> bytes | None: ...
+    def value(self) -> bytes | None:
+        """The value, or None for a null value. In a compacted log, a null value deletes the key."""
+
     @property
-    def headers(self) -> Sequence[tuple[str, bytes | None]]: ...
+    def headers(self) -> Sequence[tuple[str, bytes | None]]:
+        """The headers as (name, value) pairs, in the order in which they were written."""
 
 def parse_control_record(record: Record) -> tuple[int, int]: ...

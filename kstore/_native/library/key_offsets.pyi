@@ -29,7 +29,11 @@ class TableCore:
     @overload
     def get(self, key: bytes | str) -> bytes | None: ...
     @overload
-    def get(self, key: bytes | str, default: _Default) -> bytes | _Default: ...
+    def get(self, key: bytes | str, default: _Default) -> bytes | _Default:
+        """Returns the latest value of a key. If the key is absent, it returns `default`, or None without one.
+
+        `table[key]` does the same, but raises KeyError for an absent key.
+        """
 
     # The steps that `Table` in `embedded/reading/views/table.py` adds:
 

@@ -24,6 +24,7 @@ class AsyncCursor:
     def __init__(self, cursor: Cursor) -> None:
         self._cursor = cursor
         self.path = cursor.path
+        """The file in which the cursor stores its commits."""
         self._writing: asyncio.Future[None] | None = None
         self._turn_began = perf_counter()
 

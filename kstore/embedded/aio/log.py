@@ -56,14 +56,17 @@ class AsyncReadonlyLog:
 
     @property
     def path(self) -> str:
+        """The directory that contains the log's segment files."""
         return self._readable.path
 
     @property
     def topic(self) -> str:
+        """The name of the log's topic."""
         return self._readable.topic
 
     @property
     def partition(self) -> int:
+        """The number of the log's partition."""
         return self._readable.partition
 
     @property
@@ -176,6 +179,7 @@ class AsyncReadonlyLog:
         return await readers.run(self._readable._fetch, offset, max_bytes)
 
     async def close(self) -> None:
+        """Closes the underlying log, like `Log.close`."""
         await self._writers.close_after(self._readable.close)
 
     async def __aenter__(self) -> Self:
@@ -372,6 +376,8 @@ class AsyncBatch:
     def __init__(self, batch: Batch) -> None:
         self._batch = batch
         self.append = batch.append
+        """Adds a record to the batch, like `Batch.append`. Call it without `await`. To get the record's offset,
+        await the `Pending` that it returns."""
 
     async def flush(self) -> None:
         """Waits until all earlier appends are in the log, like `Batch.flush`."""

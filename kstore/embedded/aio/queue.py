@@ -85,6 +85,7 @@ class AsyncQueue:
         self._queue = queue
         self._wait_for_offset = wait_for_offset
         self.path = queue.path
+        """The file in which the queue stores the state of its jobs."""
         # Takes have a thread of their own, so that idle tasks do not delay a renewal.
         self._taker, self._threads = Threads(Pool("take", 1)), Threads(Pool("queue", CALLING_THREADS))
         # The idle tasks of each loop wait in a line. Only the first one watches the log and polls the queue.

@@ -27,6 +27,7 @@ class AsyncReadonlyStore:
         self._readable = store
         self._writers = Threads(writers.pool)
         self.path = store.path
+        """The directory of the store."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} of {self._readable!r}>"
@@ -70,6 +71,7 @@ class AsyncReadonlyStore:
         )
 
     async def close(self) -> None:
+        """Closes the underlying store, like `LogStore.close`."""
         await self._writers.close_after(self._readable.close)
 
     async def __aenter__(self) -> Self:

@@ -116,7 +116,7 @@ Opened = TypeVar("Opened", bound=Closable)
 
 
 class Opening(Coroutine[Any, Any, Opened]):
-    """The result of an `open`: a coroutine for `await` and `create_task`, and a context for `async with`."""
+    """The result of an asynchronous `open`. You can await it, pass it to `create_task`, or use it in `async with`."""
 
     def __init__(self, opening: Coroutine[Any, Any, Opened]) -> None:
         self._opening = opening

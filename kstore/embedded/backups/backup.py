@@ -20,14 +20,18 @@ from kstore.model import TopicPartition
 from kstore.server.metadata import tiered
 
 Path = str | os.PathLike[str]
+"""The path of a directory, as a str or a path object."""
 
 
 class BackupResult(NamedTuple):
-    """The result of `backup`. `unchanged_bytes` are those of the segments that the previous backup had already."""
+    """The result of `backup`, as a named tuple."""
 
     partitions: int
+    """The number of partitions in the backup, not counting the metadata log."""
     copied_bytes: int
+    """The number of bytes that this call copied."""
     unchanged_bytes: int
+    """The size of the segments that were not copied, because the previous backup already contained them."""
 
 
 def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgress | None = None) -> BackupResult:

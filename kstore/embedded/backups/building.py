@@ -38,8 +38,8 @@ CONFIG = LogConfig(cleanup_policy=("compact",))
 # The source keeps 1 % of its disk, at most so much.
 SPARE_BYTES = 256 << 20
 
-# (bytes that are copied, bytes to copy)
 OnProgress = Callable[[int, int], object]
+"""A function that `backup` calls with the number of bytes copied so far, and the total number to copy."""
 
 
 class Building:

@@ -26,25 +26,28 @@ READ_AHEAD = ACCEPT
 
 
 class QueueCounts(NamedTuple):
-    """The result of `Queue.counts`.
-
-    `waiting` includes jobs whose worker has ended, and offsets that compaction or transactions have left without a
-    job. `delayed` jobs wait for their `not_before` or for a retry. `oldest_age_s` is the time since the first waiting
-    job was appended or became due.
-    """
+    """The result of `Queue.counts`, as a named tuple."""
 
     waiting: int
+    """The number of jobs that are waiting for a worker. It includes jobs whose worker has exited, and offsets that
+    compaction or transactions have left without a job."""
     running: int
+    """The number of jobs that workers currently hold."""
     delayed: int
+    """The number of jobs that are waiting for their `not_before` or for a retry."""
     failed: int
+    """The number of jobs that were rejected or have used up their deliveries."""
     oldest_age_s: float | None
+    """The seconds since the first waiting job was appended or became due. None if there is no such job."""
 
 
 class DelayedJob(NamedTuple):
     """A job that waits for its `not_before` or for a retry."""
 
     offset: int
+    """The offset of the job's record."""
     not_before_ms: int
+    """The time at which the job becomes available, in milliseconds since the Unix epoch."""
 
 
 class State(NamedTuple):

@@ -37,15 +37,21 @@ Result = TypeVar("Result")
 
 class FailedJobFields(NamedTuple):
     offset: int
+    """The offset of the job's record."""
     delivery_count: int
-    is_rejected: bool  # otherwise its last delivery has failed
-    record: Record | None  # None if retention or compaction has removed it
+    """How often the job was delivered."""
+    is_rejected: bool
+    """True if a worker rejected the job, and False if its last delivery failed."""
+    record: Record | None
+    """The job's record, or None if retention or compaction has removed it."""
 
 
 class FailedJob(FailedJobFields):
-    """`error` is a short text of its last error, or None. It is no item of the tuple, which programs may unpack."""
+    """A job that was rejected or has used up its deliveries. `Queue.failed` returns these named tuples."""
 
     error: str | None = None
+    """A short description of the job's last error, or None. It is only an attribute, so unpacking the tuple gives
+    just the other four fields."""
 
     def __repr__(self) -> str:
         return f"{super().__repr__()[:-1]}, error={self.error!r})"
@@ -56,21 +62,26 @@ class JobRecord:
 
     __slots__ = ("delivery_count", "record")
     record: Record
+    """The record that this job delivers."""
     delivery_count: int
+    """How often the job has been delivered, including this time. It is 1 at the first delivery."""
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} at offset {self.offset}, delivery {self.delivery_count}>"
 
     @property
     def offset(self) -> int:
+        """The offset of the job's record."""
         return self.record.offset
 
     @property
     def key(self) -> bytes | None:
+        """The key of the job's record, or None if it has none."""
         return self.record.key
 
     @property
     def value(self) -> bytes | None:
+        """The value of the job's record, or None for a null value."""
         return self.record.value
 
     def json(self, **options: Any) -> Any:
@@ -148,6 +159,7 @@ class Queue(Closable):
     def __init__(self, log: Source, path: str, clock: Clock, settings: Settings) -> None:
         log._isolate(settings.isolation)
         self.path = path
+        """The file in which the queue stores the state of its jobs."""
         self._log = log
         self._clock = clock
         self._settings = settings

@@ -14,13 +14,24 @@ MAX_UNFINISHED = 10_000
 
 
 class QueueOptions(TypedDict, total=False):
+    """The keyword arguments of `Log.queue`. They are not stored, so give all workers the same ones."""
+
     max_deliveries: int
+    """How often a job is delivered before it fails. The default is 5."""
     retry_delay_s: Duration | Sequence[Duration]
+    """The delay before a released job is available again. The default is 0. A list such as `[1, 10, 60]` gives a
+    growing delay, whose last value repeats."""
     lock_s: Duration | None
+    """A job is released if a worker holds it for longer than this. The default, None, means no limit."""
     max_unfinished: int
+    """The queue hands out no new job while this many are running or waiting for a retry. The default is 10,000."""
     flush: bool
+    """If true, `accept`, `release` and `reject` return only after an fsync. The default is False."""
     isolation: Isolation
+    """Which records of transactions become jobs. The default is "read_uncommitted"."""
     skip_gaps: bool
+    """Whether to skip offsets that have no record, instead of raising an error. The default is True for a writable
+    log with compaction, and False otherwise."""
 
 
 class Settings(NamedTuple):

@@ -52,6 +52,7 @@ class Cursor:
     def __init__(self, log: Source, path: str) -> None:
         self._log = log
         self.path = path
+        """The file in which the cursor stores its commits."""
         self._file = CursorFile(path, log._topic_partition, log._check_in_place)
         self._missed = MissedTombstones(log, path)
         # The last record that was delivered or passed, and the offset to commit.

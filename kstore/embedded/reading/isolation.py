@@ -11,6 +11,8 @@ from kstore._native.batches.batch import RecordBatch
 from kstore.log.segment.transaction_index import AbortedTxn
 
 Isolation = Literal["read_uncommitted", "read_committed"]
+"""Which records of transactions a read returns. "read_uncommitted" returns all of them. "read_committed" leaves out
+aborted transactions, and stops before the first open one."""
 READ_UNCOMMITTED: Isolation = "read_uncommitted"
 READ_COMMITTED: Isolation = "read_committed"
 

@@ -39,10 +39,12 @@ class ReadableLog(Source):
 
     @property
     def topic(self) -> str:
+        """The name of the log's topic."""
         return self._topic_partition.topic
 
     @property
     def partition(self) -> int:
+        """The number of the log's partition."""
         return self._topic_partition.partition
 
     @property

@@ -15,10 +15,12 @@ if TYPE_CHECKING:
 
 
 class Sent(NamedTuple):
-    """The number of bytes sent, and the offset of the next slice."""
+    """The result of `Log.send_slice`, as a named tuple."""
 
     size: int
+    """The number of bytes that were sent."""
     next_offset: int
+    """The offset to pass to the next call."""
 
 
 class Slice:

@@ -88,10 +88,13 @@ class LogInFiles(QueueSource, Closable):
 
     @property
     def path(self) -> str:
+        """The directory that contains the log's segment files."""
         return self._path
 
     @property
     def size_in_bytes(self) -> int:
+        """The total size of the log's segments, without their indexes."""
+
         def look(names: Names) -> int:
             sealed = sum(os.stat(self._paths_of(names, base).log).st_size for base in names.bases[:-1])
             return sealed + sum(active.size for active in self._segments_from(names, LONG_MAX))

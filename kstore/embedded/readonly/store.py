@@ -21,6 +21,7 @@ class ReadonlyStore(Closable):
     def __init__(self, path: str) -> None:
         """Raises OSError if the directory cannot be listed, and ConfigError if it is that of a partition."""
         self.path = path
+        """The directory of the store."""
         self._root = os.path.realpath(path)  # The program may change its working directory, or a link in the path.
         self._logs: WeakSet[ReadonlyLog] = WeakSet()
         self._is_closed = False

@@ -180,6 +180,7 @@ class SharedLog(WritableLog, LogInFiles):
 
     @property
     def is_closed(self) -> bool:
+        """True once the log has been closed."""
         return self._is_closed
 
     def close(self) -> None:

@@ -32,15 +32,23 @@ LIBRDKAFKA_NAMES = {
 
 
 class Selection(TypedDict, total=False):
-    """The keyword arguments that select requests. See `Selector`."""
+    """The keyword arguments that select the requests for a fault. A request must match all that are given."""
 
     api: str
+    """The name of the API, such as "Produce". Without it, a fault with a limited number of `times` skips ApiVersions
+    and Metadata, which every client sends first."""
     client_id: str
+    """The `client.id` of the client that sends the request."""
     topic: str
+    """A topic that the request refers to."""
     partition: int
+    """A partition that the request refers to."""
     broker: int
+    """The id of the broker that receives the request."""
     nth: int
+    """The fault begins with this matching request. The default is 1, the first one."""
     times: int | None
+    """How many requests get the fault. The default is 1, and None means all of them."""
 
 
 class Selector(NamedTuple):
@@ -73,13 +81,16 @@ class Action(NamedTuple):
 
 
 class Fault:
-    """`count` is how often it has happened, `matched` the number of requests that it has matched."""
+    """A fault that a test has injected. Methods such as `Faults.error` and `Faults.delay` return it."""
 
     def __init__(self, action: Action, selector: Selector) -> None:
         """Raises ValueError if the fault can never happen."""
         self.action = action
         self.selector = selector
-        self.count = self.matched = 0
+        self.count = 0
+        """How often the fault has happened."""
+        self.matched = 0
+        """The number of requests that have matched the fault's selection, including the ones before the `nth`."""
         self._is_removed = False
         self._api_key = None
         if selector.nth < 1 or (selector.times is not None and selector.times < 1):
@@ -100,6 +111,7 @@ class Fault:
 
     @property
     def is_active(self) -> bool:
+        """True until the fault is removed, or has happened as often as `times` asks."""
         return not self._is_removed and (self.selector.times is None or not self.has_happened)
 
     def wait(self, timeout_s: float = CLIENT_TIMEOUT_S) -> None:

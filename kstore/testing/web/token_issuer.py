@@ -35,19 +35,27 @@ class _Key(NamedTuple):
 
 
 class TokenIssuer:
-    """Serves on loopback until it is closed. A test may change `lifetime_s`, `claims` and `is_down` at any time."""
+    """An OAuth token issuer for tests. A test may change `lifetime_s`, `claims` and `is_down` at any time."""
 
     def __init__(self) -> None:
+        """Starts the issuer on a free port of the loopback interface. It serves requests until it is closed."""
         self.lifetime_s: float = 3600
-        # These replace claims of all later tokens. None removes a claim.
+        """How long new tokens are valid, in seconds. The default is one hour."""
         self.claims: dict[str, object] = {}
+        """Claims that replace the usual ones in all later tokens. A value of None removes a claim."""
         self.is_down = False
+        """While this is true, the issuer responds to every request with HTTP status 503."""
         self.client_secret = "secret"
+        """The secret that a client must send to get a token."""
         self._keys: list[_Key] = []
         self.rotate_key()
         self._server = JsonServer("the token issuer", 0, self._respond)
         self.url = self._server.url
-        self.token_url, self.jwks_url = f"{self.url}/token", f"{self.url}/jwks"
+        """The base URL of the issuer, which brokers expect as the issuer of a token."""
+        self.token_url = f"{self.url}/token"
+        """The URL at which clients request tokens."""
+        self.jwks_url = f"{self.url}/jwks"
+        """The URL at which brokers fetch the issuer's public keys."""
         threading.Thread(
             target=self._server.serve_forever, args=[CLOSE_CHECK_INTERVAL_S], name="token issuer", daemon=True
         ).start()
@@ -90,6 +98,7 @@ class TokenIssuer:
         self._keys = [*self._keys, key] if keep_old else [key]
 
     def close(self) -> None:
+        """Stops the issuer and closes its port."""
         self._server.shutdown()
         self._server.server_close()
 

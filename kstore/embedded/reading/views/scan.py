@@ -16,8 +16,8 @@ from kstore.times import Time, timestamp_ms_of
 if TYPE_CHECKING:
     import pyarrow as pa
 
-# One offset for all partitions, or an offset for some of them.
 Offsets: TypeAlias = int | Mapping[int, int] | None
+"""One offset for all partitions, or a mapping from some partitions to their offsets. None sets no bound."""
 
 
 class Range(NamedTuple):

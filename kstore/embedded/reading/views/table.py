@@ -59,6 +59,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
         return _Items(self)
 
     def values(self) -> ValuesView[bytes]:
+        """Returns a view of the latest values, in the same order as `items`."""
         return _Values(self)
 
     def latest(self, key: bytes | str) -> Record | None:
