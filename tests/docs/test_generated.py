@@ -1,5 +1,8 @@
 """The tables of the manual that docs/generate.py writes are those of today's code."""
 
+from importlib import import_module
+
+import griffe
 import pytest
 
 from docs import generate, reference
@@ -19,3 +22,16 @@ def test_every_table_is_on_one_page() -> None:
 def test_reference_is_up_to_date() -> None:
     for name in reference.PAGES:
         assert (generate.DOCS / name).read_text() == reference.page(name), f"docs/{name}: run `make docs`"
+
+
+@pytest.mark.parametrize("name", reference.PAGES)
+def test_every_exported_name_is_in_one_topic_of_the_reference(name: str) -> None:
+    listed = [each for names in reference.TOPICS[name].values() for each in names.split() if "." not in each]
+    assert sorted(listed) == sorted(import_module(reference.PAGES[name][0]).__all__)
+
+
+@pytest.mark.parametrize("name", reference.PAGES)
+def test_every_entry_of_the_reference_has_a_text(name: str) -> None:
+    items = [item for topic in reference.topics(name).values() for item in topic]
+    members = [member for item in items if isinstance(item, griffe.Class) for _, member in reference.members(item)]
+    assert [each.path for each in items + members if not reference.text_of(each)] == []
