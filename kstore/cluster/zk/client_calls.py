@@ -17,6 +17,9 @@ from kstore.errors import CorruptMetadataError, RequestTimedOutError, SessionLos
 TIMEOUT_S = 10
 # Each of the broker's own calls may have to wait for so many, and a registration or an election has several steps.
 MAX_RUNNING_CALLS = 32
+# The first calls of each request have a line of their own, with the same limit. Otherwise a small request, such as one
+# for a producer id, would wait for all calls of a monitor's wide ones.
+FIRST_CALLS = 8
 # Enough for 100 wide requests at once. A waiting call takes about 3 KB.
 MAX_CALLS = 100 * CALLS_AT_ONCE
 
@@ -25,6 +28,7 @@ class _Request:
     """A background task inherits the context in which it was started, so the request has to say when it is over."""
 
     is_over = False
+    calls = 0
 
 
 _request: ContextVar[_Request | None] = ContextVar("request", default=None)
@@ -61,7 +65,8 @@ class ClientCalls:
         self._connected = asyncio.Event()
         # The time of the loop at which the loss of the connection was noticed.
         self._lost_s = -math.inf
-        self._running = asyncio.Semaphore(MAX_RUNNING_CALLS)
+        self._first_calls = asyncio.Semaphore(MAX_RUNNING_CALLS)
+        self._later_calls = asyncio.Semaphore(MAX_RUNNING_CALLS)
         self._count = 0
 
     def on_connected(self) -> None:
@@ -87,9 +92,12 @@ class ClientCalls:
         """Waits until the call may be sent. Raises SessionLostError if it cannot wait."""
         if self._count >= MAX_CALLS:
             raise SessionLostError(f"{MAX_CALLS} calls of other requests are already waiting")
+        request = _request.get()
+        assert request is not None
+        request.calls += 1
         self._count += 1
         try:
-            async with self._running:
+            async with self._first_calls if request.calls <= FIRST_CALLS else self._later_calls:
                 await self.wait_for_connection()
                 yield
         finally:

@@ -49,6 +49,22 @@ def test_clients_wait_in_limited_numbers_and_do_not_hold_up_the_broker(monkeypat
     asyncio.run(run())
 
 
+def test_small_request_does_not_wait_for_a_wide_one() -> None:
+    async def ask_widely(session) -> None:
+        async with zookeeper_call():
+            await asyncio.gather(*(session.exists("/wide") for _ in range(200)))
+
+    async def run() -> None:
+        session = memory_session()
+        sent = silence(session)
+        wide = await start(ask_widely(session))
+        small = await start(ask(session))
+        assert (sent.count("/wide"), sent[-1]) == (client_calls.FIRST_CALLS + MAX_RUNNING_CALLS, "/")
+        assert not any(task.done() for task in (wide, small))
+
+    asyncio.run(run())
+
+
 def test_call_waits_for_the_connection_and_leaves_with_its_request() -> None:
     async def run() -> None:
         session = memory_session()
