@@ -39,11 +39,14 @@ class Monitor:
             self._thread.join()
 
     async def _run(self) -> None:
-        open_rounds: dict[asyncio.Task[None], int] = {}
+        # The port and the number of topics of each round.
+        open_rounds: dict[asyncio.Task[None], tuple[int, int]] = {}
         while not await asyncio.to_thread(self._stopping.wait, PAUSE_S):
             for port in self._ports():
-                task = asyncio.create_task(ask(port, MANY_TOPICS if port in open_rounds.values() else 1))
-                open_rounds[task] = port
+                # One wide round at a time. More would overload the relay of `network.py` on a busy machine.
+                is_wide = (port, 1) in open_rounds.values() and (port, MANY_TOPICS) not in open_rounds.values()
+                task = asyncio.create_task(ask(port, topics := MANY_TOPICS if is_wide else 1))
+                open_rounds[task] = port, topics
                 task.add_done_callback(open_rounds.pop)
 
 
