@@ -12,9 +12,9 @@ kstore cluster rebalance --execute --wait 3600    after adding a broker
 kstore cluster rebalance --execute --wait 86400 --throttle 20MB
 """
 DRAIN_EXAMPLES = """
-kstore cluster drain 2                          shows the plan
-kstore cluster drain 2 --execute --wait 3600    before removing broker 2, or after losing it
-kstore cluster drain 4 5 --execute --wait 3600  before removing two brokers
+kstore cluster drain 2                            shows the plan
+kstore cluster drain 2 --execute --wait 3600      before removing broker 2, or after losing it
+kstore cluster drain 4 5 --execute --wait 3600    before removing two brokers
 """
 CONTINUES = "\nAfter Ctrl-C the moves continue, and the same command picks up where it was."
 
