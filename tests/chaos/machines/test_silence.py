@@ -74,10 +74,12 @@ def test_syncedz_waits_for_the_isr_but_for_no_other_broker(site, kind):
     one, two = site.start(2, getattr(site, kind)())
     site.create(one, "orders", [[1, 2], [2, 1]])
     two.stop()
-    address = site.names.pop("broker1" if kind == "quorum" else "broker2")
+    # Removing the name would not do, because a broker then keeps using its last address.
+    name = "broker1" if kind == "quorum" else "broker2"
+    address, site.names[name] = site.names[name], ["127.0.0.250"]
     two.start()
     assert two.get("/syncedz")[0] == 503
-    site.names["broker1" if kind == "quorum" else "broker2"] = address
+    site.names[name] = address
     two.wait_for("/syncedz")
     site.wait_in_sync(one, "orders")
 
