@@ -3,7 +3,7 @@
 import os
 
 from kstore._native.storage.new_files import check_link
-from kstore.cli.logs.queue_changes import carry_out, range_from
+from kstore.cli.logs.queue_changes import carry_out, choose_file, range_from
 from kstore.cli.logs.queues import find_logs
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import Column, Row, count_text, print_table, warn
@@ -87,11 +87,6 @@ def _find_cursors(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
 def _find_cursor(path: str, name: str) -> tuple[str, ReadonlyLog]:
     """`name` is that of a cursor in the directory, or a file with a slash."""
     cursors = _find_cursors(path, [name] if os.sep in name else [])
-    found = [os.path.realpath(name)] if os.sep in name else [file for file in cursors if _name_of(file) == name]
-    if len(found) > 1:
-        raise UsageError(f"{path} has {len(found)} cursors named {name!r}: name the directory of one partition")
-    if not found:
-        known = ", ".join(sorted(set(map(_name_of, cursors)))) or "none"
-        raise UsageError(f"{path} has no cursor {name!r}; it has {known}. Write a file as ./{name}")
-    check_link(found[0])
-    return found[0], cursors[found[0]]
+    file = choose_file("cursor", path, name, {each: _name_of(each) for each in cursors})
+    check_link(file)
+    return file, cursors[file]

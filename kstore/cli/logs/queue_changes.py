@@ -4,7 +4,7 @@ A change takes the lock of the queue like a worker, and only reads the log. So t
 """
 
 import os
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
 from kstore._native.storage.new_files import check_link
@@ -40,14 +40,9 @@ class QueueChange:
         if os.sep in name:
             check_link(os.path.abspath(name))
         queues = find_queues(path, [name] if os.sep in name else [])
-        found = [os.path.realpath(name)] if os.sep in name else [file for file in queues if name_of(file) == name]
-        if len(found) > 1:
-            raise UsageError(f"{path} has {len(found)} queues named {name!r}: name the directory of one partition")
-        if not found:
-            known = ", ".join(sorted(set(map(name_of, queues)))) or "none"
-            advice = f"Write a file as ./{name}, and move a cursor with `kstore log seek`"
-            raise UsageError(f"{path} has no queue {name!r}; it has {known}. {advice}")
-        self._file, self._executes, self._skips_gaps = found[0], executes, skips_gaps
+        advice = ", and move a cursor with `kstore log seek`"
+        file = choose_file("queue", path, name, {each: name_of(each) for each in queues}, advice)
+        self._file, self._executes, self._skips_gaps = file, executes, skips_gaps
         self._log: ReadonlyLog = queues[self._file]
 
     def select(self, kinds: Collection[str]) -> list[int]:
@@ -164,6 +159,17 @@ class QueueChange:
                 plan.change(queue)
 
         carry_out(f"{self._file}: {plan.text}", change if self._executes else None)
+
+
+def choose_file(kind: str, path: str, name: str, names: Mapping[str, str], advice: str = "") -> str:
+    """The file of the queue or cursor that the user has named. `names` has the name of each file. Raises UsageError."""
+    found = [os.path.realpath(name)] if os.sep in name else [file for file in names if names[file] == name]
+    if len(found) > 1:
+        raise UsageError(f"{path} has {len(found)} {kind}s named {name!r}: name the directory of one partition")
+    if not found:
+        known = ", ".join(sorted(set(names.values()))) or "none"
+        raise UsageError(f"{path} has no {kind} {name!r}; it has {known}. Write a file as ./{name}{advice}")
+    return found[0]
 
 
 def range_from(log: ReadonlyLog, target: int | str) -> tuple[int, int]:
