@@ -12,7 +12,6 @@ from kstore.cli.figures.disks import partition_sizes, read_disks
 from kstore.cli.figures.moves import list_moves
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, some_of
-from kstore.cli.terminal.places import Key
 from kstore.errors import TopicAuthorizationError
 from kstore.protocol.messages.metadata import MetadataRequest
 
@@ -49,13 +48,6 @@ class State:
         if any(racks.values()) and (without := [broker for broker, rack in racks.items() if not rack]):
             raise CommandError(
                 f"nothing was moved, because broker.rack is set on some brokers but not on {brokers_text(without)}"
-            )
-
-    def check_leaders(self, keys: Iterable[Key]) -> None:
-        if offline := [f"{key[0]}-{key[1]}" for key in keys if self.survey.partitions[key].leader is None]:
-            raise CommandError(
-                f"nothing was moved, because a partition without a leader cannot be copied: {some_of(offline)}. Start a"
-                " broker that has its records, or see `kstore topics elect unclean`"
             )
 
     def absent_in(self, placement: Placement) -> list[int]:

@@ -38,7 +38,9 @@ def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
             break
         if is_first:
             _warn_of_uneven_totals(state, target)
-        state.check_leaders(key for key, new in target.items() if set(new) - set(state.placement[key]))
+        copied = [state.survey.partitions[key] for key, new in target.items() if set(new) - set(state.placement[key])]
+        if offline := [each for each in copied if each.leader is None]:
+            raise CommandError(f"nothing was moved, because {_offline_text(offline)}")
         if not (moves := Round(client, options, state, target, target.keys())).run(deadline):
             return 0
         if not moves.has_work:
