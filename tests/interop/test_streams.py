@@ -1,4 +1,4 @@
-"""Kafka Streams with `processing.guarantee=exactly_once_v2`: each word is counted once, whatever is killed."""
+"""Kafka Streams applications get exact results, even if they or the broker are killed or restarted."""
 
 import subprocess
 from collections import Counter, defaultdict
@@ -13,6 +13,7 @@ from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
 from tests.judge.home import KAFKA_4
 from tests.judge.java import java_command, wait_until
+from tests.judge.shop import CUSTOMERS, Outcome, Shop
 from tests.marks import slow
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(240)]
@@ -104,3 +105,16 @@ def test_words_are_counted_exactly_once(
     wait_until(lambda: has_read(expected.total()), timeout=60, what=f"{expected.total()} counts")
     consumer.close()
     assert dict(counts) == {word: list(range(1, count + 1)) for word, count in expected.items()}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("guarantee", ["at_least_once", "exactly_once_v2"])
+def test_joins_counts_and_windows_are_exact_across_a_restore(
+    start_kstore: StartKstore, tmp_path: Path, guarantee: str
+) -> None:
+    with Shop(KAFKA_4, start_kstore().bootstrap, guarantee, tmp_path / "shop") as shop:
+        shop.order(2000, per_second=1000)
+        # The counts and sums are restored too, and the next orders add to them.
+        assert shop.restore() > CUSTOMERS
+        shop.order(2000, per_second=1000)
+        assert shop.close() == Outcome(orders=4000, duplicates=0, wrong_counts=0, wrong_sums=0)
