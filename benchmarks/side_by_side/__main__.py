@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from benchmarks.side_by_side import acl_cost, cluster_cells, growth, tls_cells, workloads
+from benchmarks.side_by_side import acl_cost, cluster_cells, growth, streams, tls_cells, workloads
 from benchmarks.side_by_side.brokers import CHECKOUT
 from benchmarks.side_by_side.cells import CELLS, FULL, SHORT, memory, recovery, start_times
 from benchmarks.side_by_side.contests import (
@@ -22,6 +22,7 @@ from benchmarks.side_by_side.contests import (
     partition_contest,
     prepared,
     say,
+    streams_contest,
     workload_contest,
 )
 from benchmarks.side_by_side.load import Placement
@@ -43,7 +44,7 @@ GROUPS |= {"fixed-rate": FIXED_RATE_LOADS, "small-batches": [workload.name for w
 
 def chosen(only: str | None, kafka: str) -> list[str]:
     names = [*(cell.name for cell in CELLS), *OTHERS, *(workload.name for workload in WORKLOADS), *growth.CELLS]
-    names += [*(cell.name for cell in tls_cells.CELLS), "acls"]
+    names += [*(cell.name for cell in tls_cells.CELLS), "acls", streams.NAME]
     if kafka == KAFKA_WITH_ZOOKEEPER:
         names += [*cluster_cells.CELLS, *(workload.name for workload in CLUSTER_WORKLOADS), *PARTITION_CELLS]
         names += BUSY_LOADS
@@ -90,6 +91,8 @@ def main() -> int:
         workload_scale = scaled(arguments, workloads.SHORT, workloads.FULL)
         of_workloads = workload_contest(other, workplace, workload_scale, wanted)
         of_acls = acl_cost.measure(growth.Growth({}, workplace, workload_scale, say)) if "acls" in wanted else []
+        streams_scale = scaled(arguments, streams.SHORT, streams.FULL)
+        of_streams = streams_contest(other, workplace, streams_scale, wanted)
         cluster_scale = scaled(arguments, cluster_cells.SHORT, cluster_cells.FULL)
         of_clusters = cluster_contest(other, workplace, cluster_scale, wanted)
         partition_scale = scaled(arguments, partitions.SHORT, partitions.FULL)
@@ -105,6 +108,7 @@ def main() -> int:
         ([first, "tls", *marks], scale._asdict(), *of_tls),
         ([first, "workloads", *marks], workload_scale._asdict(), *of_workloads),
         (["kstore", "acls", *marks], workload_scale._asdict(), of_acls, {}, 0),
+        ([first, streams.NAME, *marks], streams_scale._asdict(), *of_streams),
         ([first, "clusters", *marks], cluster_scale._asdict(), *of_clusters),
         ([first, "partitions", *marks], partition_scale._asdict(), *of_partitions),
         ([first, "busy", *marks], busy_scale._asdict(), *of_busy),

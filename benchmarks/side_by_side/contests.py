@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
-from benchmarks.side_by_side import cluster_cells, growth, tls_cells
+from benchmarks.side_by_side import cluster_cells, growth, streams, tls_cells
 from benchmarks.side_by_side.brokers import CHECKOUT, Broker, running
 from benchmarks.side_by_side.cells import CELLS, Contest, Figure, Scale
 from benchmarks.side_by_side.cluster import both as both_clusters
@@ -101,6 +101,16 @@ def workload_contest(
         if name in wanted:
             figures += measure(growth.Growth(versions, workplace / name, scale, say))
     return figures, runs, discarded
+
+
+def streams_contest(
+    kafka: str, workplace: Path, scale: streams.StreamsScale, wanted: list[str]
+) -> tuple[list[Figure], dict[str, dict[str, list[Run]]], int]:
+    if streams.NAME not in wanted:
+        return [], {}, 0
+    with both_brokers(kafka, workplace) as brokers:
+        runs = streams.measure(brokers, workplace / "clients", scale, say)
+    return streams.figures(runs), {streams.NAME: runs}, 0
 
 
 def cluster_contest(
