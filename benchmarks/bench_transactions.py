@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.requests import InitRequest
 from kstore.coordinator.transaction.shard import TransactionShard
@@ -17,7 +18,7 @@ from kstore.model import TopicPartition
 
 pytestmark = pytest.mark.benchmark(group="transactions")
 
-PARTITIONS = frozenset(TopicPartition("orders", number) for number in range(4))
+PARTITIONS = PartitionSet(TopicPartition("orders", number) for number in range(4))
 TRANSACTIONS = 200
 IDS = 1_000_000
 

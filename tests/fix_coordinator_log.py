@@ -1,8 +1,8 @@
 """The log of a coordinator in memory: batches as the broker writes them, loaded as the broker loads them."""
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.requests.markers import marker_batch
 from kstore.coordinator.writes import Marker, ProducerEpoch
-from kstore.server.coordinators.coordinator_append import marker_batch
 from kstore.server.coordinators.log_replay import new_last_records, replay
 
 

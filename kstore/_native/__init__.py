@@ -2,5 +2,5 @@
 
 In dependency order: checksum, compression_types, compression, decompression, java_hash, status, system,
 system_clock, durations, sample_lines, buffer, receive_buffer, signals, mutex, monitor, batches, storage, checks, codec,
-log, replica, groups, queues, library, network, requests.
+partition_set, log, replica, groups, queues, library, network, requests.
 """

@@ -28,6 +28,8 @@ Record = tuple[bytes, bytes | None]  # key and value; a value of None is a tombs
 
 # The length of a string in a record is an int16.
 MAX_STRING_BYTES = 32767
+# The transaction version since which each transaction has an epoch of its own (TransactionVersion.java).
+EPOCH_PER_TRANSACTION = 2
 
 
 class ProducerEpoch(NamedTuple):
@@ -44,6 +46,11 @@ class Marker(NamedTuple):
     coordinator_epoch: int
     is_commit: bool
     transaction_version: int = 0
+
+    @property
+    def has_own_epoch(self) -> bool:
+        """True if its producer epoch is higher than that of the records which it ends."""
+        return self.transaction_version >= EPOCH_PER_TRANSACTION
 
 
 class Write:

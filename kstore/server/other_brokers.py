@@ -5,6 +5,7 @@ from collections.abc import Collection
 from itertools import count
 from typing import NamedTuple
 
+from kstore._native.partition_set import PartitionSet
 from kstore.client.broker_client import BrokerClient, NewClient
 from kstore.cluster.image import BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
@@ -48,6 +49,9 @@ class OtherBrokers:
         topic = self._cluster.image.topics.get(key.topic)
         partition = None if topic is None else topic.partitions.get(key.partition)
         return NO_LEADER if partition is None else partition.leader
+
+    def by_leader(self, partitions: PartitionSet) -> dict[int, PartitionSet]:
+        return partitions.by_leader(self._cluster.image.topics)
 
     async def deleted(self, partitions: Collection[TopicPartition]) -> set[TopicPartition]:
         """Raises SessionLostError."""

@@ -18,6 +18,8 @@ from kstore._native.libkstore cimport (
     KS_SMALLEST_RECORD,
     KS_VARINT32_MAX,
     ks_header,
+    ks_load16,
+    ks_load32,
     ks_read_varint32,
     ks_record,
     ks_record_read,
@@ -254,12 +256,12 @@ cdef inline object bytes_or_none(const uint8_t *data, int32_t size):
 def parse_control_record(record):
     """(type, coordinator epoch or -1) of a control record (ControlRecordType.java,
     EndTransactionMarker.java)."""
-    key, value = record.key, record.value
+    cdef bytes key = record.key, value = record.value
     if key is None or len(key) < 4:
         raise InvalidRecordError(f"control record at offset {record.offset} has no type in its key")
-    control_type = int.from_bytes(key[2:4], "big", signed=True)
+    control_type = ks_load16(<const uint8_t *>key + 2)
     if control_type not in (ABORT_MARKER, COMMIT_MARKER):
         return control_type, -1
     if value is None or len(value) < 6:
         raise InvalidRecordError(f"transaction marker at offset {record.offset} has no coordinator epoch")
-    return control_type, int.from_bytes(value[2:6], "big", signed=True)
+    return control_type, ks_load32(<const uint8_t *>value + 2)

@@ -11,6 +11,7 @@ class FlushRequest: ...
 class FlusherCore:
     durations: Durations
 
+    def is_syncing(self, log: PartitionLog) -> bool: ...
     def flush_all(
         self,
         end_offsets: Mapping[Partition, int],

@@ -60,12 +60,15 @@ cdef class FlusherCore:
     cdef public object _loop, _clock, _threads
     cdef public EffectsCore _effects
     cdef public Durations durations
-    cdef public dict _running, _held, _idle
+    cdef public dict _running, _held, _idle, _syncing
     # Moving average of the time that a thread needs for one flush.
     cdef public long long _flush_ns
 
     def __cinit__(self):
         self._flush_ns = GROUP_NS
+
+    def is_syncing(self, log):
+        return log in self._syncing
 
     def flush_all(self, end_offsets, on_done, *, bint is_leader=True):
         """Calls `on_done` when each log is durable below its offset, or has failed.

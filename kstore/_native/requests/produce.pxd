@@ -49,6 +49,11 @@ cdef class ProduceCore(Waiter):
     # None when all batches are appended. The connection goes on to receive then, and counts the memory as free.
     cdef public bytearray buffer
     cdef public object addition_error
+    # The partitions that the producer has added to its transaction. It is valid for one call of `append_all`, and None
+    # until a batch needs it.
+    cdef object added
+    cdef int64_t added_by_id
+    cdef int added_by_epoch
     # The first batch that `append_all` has not reached.
     cdef Py_ssize_t next_slot
     cdef int32_t throttle_time_ms
@@ -75,6 +80,7 @@ cdef class ProduceCore(Waiter):
     cdef void prefetch_from(self, Py_ssize_t first_slot) noexcept
     cdef int check_topic(self, PartitionCore partition, ProducedBatch *batch, bint is_closed) except -1
     cdef object check_batch(self, Planned *planned, Py_ssize_t slot, int64_t now_ms)
+    cdef bint is_added(self, PartitionCore partition, ProducedBatch *batch) except -1
     cdef RecordBatch plan(self, Append *append, Py_ssize_t slot, RecordBatch view, int64_t now_ms, object checked)
     cdef int finish_all(self, Planned *planned, int64_t now_ms) except -1
     cdef int finish(self, Append *append, Py_ssize_t slot, object buffer, int64_t now_ms) except -1

@@ -10,7 +10,8 @@ decision, and the next producer aborts the records.
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
-from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION, PREPARE_COMMIT, TransactionMetadata
+from kstore.coordinator.transaction.metadata import PREPARE_COMMIT, TransactionMetadata
+from kstore.coordinator.writes import EPOCH_PER_TRANSACTION
 
 # The time of a decision is computed from two clocks, so its marker may seem to be older by this much.
 CLOCK_ROUNDING_MS = 1

@@ -12,14 +12,13 @@ does an abort that the producer did not ask for (TransactionMetadata.scala; KIP-
 from enum import Enum
 from typing import NamedTuple
 
-from kstore.coordinator.writes import ProducerEpoch
+from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.writes import EPOCH_PER_TRANSACTION, ProducerEpoch
 from kstore.errors import ProducerFencedError
-from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP, TopicPartition
+from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP
 
 # The highest epoch that a producer gets. The one above it is reserved, so that the coordinator can fence that producer.
 LAST_EPOCH_OF_PRODUCERS = 32766
-# The transaction version since which each transaction has an epoch of its own (TransactionVersion.java).
-EPOCH_PER_TRANSACTION = 2
 
 
 class TransactionState(Enum):
@@ -40,7 +39,7 @@ COMPLETE_ABORT = TransactionState.COMPLETE_ABORT
 
 # The states of a transaction that is being ended. A tuple is faster than a set, which needs the hash of the state.
 PREPARED = PREPARE_COMMIT, PREPARE_ABORT
-NO_PARTITIONS: frozenset[TopicPartition] = frozenset()
+NO_PARTITIONS = PartitionSet()
 
 
 class TransactionMetadata(NamedTuple):
@@ -50,7 +49,7 @@ class TransactionMetadata(NamedTuple):
     producer_epoch: int
     timeout_ms: int
     state: TransactionState
-    partitions: frozenset[TopicPartition]  # the partitions that have no marker yet
+    partitions: PartitionSet  # the partitions that have no marker yet
     start_ms: int  # start of the transaction
     update_ms: int
     previous_producer_id: int = NO_PRODUCER_ID
@@ -123,7 +122,7 @@ class TransactionMetadata(NamedTuple):
             version=self.version,
         )
 
-    def with_partitions(self, partitions: frozenset[TopicPartition], now_ms: int) -> "TransactionMetadata":
+    def with_partitions(self, partitions: PartitionSet, now_ms: int) -> "TransactionMetadata":
         return self._replace(
             state=ONGOING,
             partitions=self.partitions | partitions,

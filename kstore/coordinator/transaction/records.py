@@ -3,46 +3,69 @@
 Kafka 3.9 writes version 0. Version 1 is written since level 1 of the feature `transaction.version`.
 """
 
+from functools import cache
 from struct import Struct
+from typing import NamedTuple
 
+from kstore._native.codec.wire import EncodedArray, Program, encode_versioned
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.metadata import EMPTY, TransactionMetadata, TransactionState
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError, InvalidRequestError, UnsupportedVersionError
-from kstore.model import TopicPartition
 from kstore.protocol.messages.transaction_records import STATES, TransactionLogKey, TransactionLogValue
 
 _VERSION = Struct(">h")
-_VERSIONS = _VERSION.pack(0), _VERSION.pack(1)
 _NUMBERS = {state: STATES.index(state.value) for state in TransactionState}
 _STATES = {number: state for state, number in _NUMBERS.items()}
 
 
+class _Key(NamedTuple):
+    transactional_id: str
+
+
+class _Value(NamedTuple):
+    """A row of TransactionLogValue."""
+
+    producer_id: int
+    previous_producer_id: int
+    next_producer_id: int
+    producer_epoch: int
+    transaction_timeout_ms: int
+    transaction_status: int
+    transaction_partitions: EncodedArray | None
+    transaction_last_update_timestamp_ms: int
+    transaction_start_timestamp_ms: int
+    client_transaction_version: int
+
+
+@cache
+def _programs(version: int) -> tuple[Program, Program]:
+    """The programs of a value and of its topics."""
+    of_value = TransactionLogValue.program(version)
+    of_topic = of_value.part(TransactionLogValue.PartitionsSchema)
+    assert of_topic is not None
+    return of_value, of_topic
+
+
 def transaction_key(transactional_id: str) -> bytes:
-    return _VERSIONS[0] + TransactionLogKey(transactional_id=transactional_id).encode(0)
+    return encode_versioned(TransactionLogKey.program(0), _Key(transactional_id))
 
 
 def transaction_record(transactional_id: str, metadata: TransactionMetadata, version: int) -> Record:
-    by_topic: dict[str, list[int]] = {}
-    for topic, partition in sorted(metadata.partitions):
-        by_topic.setdefault(topic, []).append(partition)
-    value = TransactionLogValue(
-        producer_id=metadata.producer_id,
-        producer_epoch=metadata.producer_epoch,
-        transaction_timeout_ms=metadata.timeout_ms,
-        transaction_status=_NUMBERS[metadata.state],
-        transaction_partitions=None
-        if metadata.state is EMPTY
-        else [
-            TransactionLogValue.PartitionsSchema(topic=topic, partition_ids=partitions)
-            for topic, partitions in by_topic.items()
-        ],
-        transaction_last_update_timestamp_ms=metadata.update_ms,
-        transaction_start_timestamp_ms=metadata.start_ms,
-        previous_producer_id=metadata.previous_producer_id,
-        next_producer_id=metadata.next_producer_id,
-        client_transaction_version=metadata.version,
+    of_value, of_topic = _programs(version)
+    value = _Value(
+        metadata.producer_id,
+        metadata.previous_producer_id,
+        metadata.next_producer_id,
+        metadata.producer_epoch,
+        metadata.timeout_ms,
+        _NUMBERS[metadata.state],
+        None if metadata.state is EMPTY else metadata.partitions.encoded(of_topic),
+        metadata.update_ms,
+        metadata.start_ms,
+        metadata.version,
     )
-    return transaction_key(transactional_id), _VERSIONS[version] + value.encode(version)
+    return transaction_key(transactional_id), encode_versioned(of_value, value)
 
 
 def transaction_tombstone(transactional_id: str) -> Record:
@@ -74,10 +97,8 @@ def read_value(value: bytes) -> TransactionMetadata:
         producer_epoch=stored.producer_epoch,
         timeout_ms=stored.transaction_timeout_ms,
         state=state,
-        partitions=frozenset(
-            TopicPartition(topic.topic, partition)
-            for topic in stored.transaction_partitions or ()
-            for partition in topic.partition_ids
+        partitions=PartitionSet(
+            (topic.topic, index) for topic in stored.transaction_partitions or () for index in topic.partition_ids
         ),
         start_ms=stored.transaction_start_timestamp_ms,
         update_ms=stored.transaction_last_update_timestamp_ms,

@@ -13,16 +13,17 @@
 """
 
 import logging
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.timers import Key, Timers
 from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.metadata import (
     COMPLETE_ABORT,
     COMPLETE_COMMIT,
     EMPTY,
-    EPOCH_PER_TRANSACTION,
     LAST_EPOCH_OF_PRODUCERS,
+    NO_PARTITIONS,
     ONGOING,
     PREPARE_COMMIT,
     PREPARED,
@@ -41,9 +42,15 @@ from kstore.coordinator.transaction.transaction import (
     Transaction,
     Transition,
 )
-from kstore.coordinator.writes import ProducerEpoch, Ticket, Write, coordinator_error, is_too_long
+from kstore.coordinator.writes import (
+    EPOCH_PER_TRANSACTION,
+    ProducerEpoch,
+    Ticket,
+    Write,
+    coordinator_error,
+    is_too_long,
+)
 from kstore.errors import (
-    NONE,
     ConcurrentTransactionsError,
     CoordinatorLoadInProgressError,
     InvalidProducerIdMappingError,
@@ -55,12 +62,11 @@ from kstore.errors import (
     NotCoordinatorError,
     ProducerFencedError,
     RecordListTooLargeError,
-    TransactionAbortableError,
     TransactionalIdNotFoundError,
     UnknownServerError,
 )
 from kstore.isolation import isolated
-from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, TopicPartition
+from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID
 
 logger = logging.getLogger(__name__)
 
@@ -248,7 +254,7 @@ class TransactionShard:
         ticket: Ticket,
         transactional_id: str,
         producer: ProducerEpoch,
-        partitions: frozenset[TopicPartition],
+        partitions: PartitionSet,
         monotonic_ms: int,
         *,
         max_wait_ms: int = 0,
@@ -287,25 +293,23 @@ class TransactionShard:
             self._timers.cancel((WAIT, transactional_id))
             self._add_partitions(transactional_id, request, call)
 
-    def has_partition(self, transactional_id: str, producer: tuple[int, int], partition: TopicPartition) -> bool:
-        """True if the partition belongs to an open transaction of the producer."""
+    def added_partitions(self, transactional_id: str, producer: tuple[int, int]) -> PartitionSet:
+        """The partitions of the producer's open transaction. Empty if it has none."""
         transaction = self._transactions.get(transactional_id) if self.is_loaded else None
         if transaction is None:
-            return False
+            return NO_PARTITIONS
         metadata = transaction.metadata
-        return metadata.state is ONGOING and partition in metadata.partitions and metadata.producer == producer
+        is_open = metadata.state is ONGOING and (metadata.producer_id, metadata.producer_epoch) == producer
+        return metadata.partitions if is_open else NO_PARTITIONS
 
     def verify_partitions(
-        self, transactional_id: str, producer: ProducerEpoch, partitions: Collection[TopicPartition]
-    ) -> dict[TopicPartition, int]:
-        """Tells which partitions belong to the transaction, as error codes (KIP-890). Raises KafkaError."""
+        self, transactional_id: str, producer: ProducerEpoch, partitions: PartitionSet
+    ) -> PartitionSet:
+        """Returns those of `partitions` that do not belong to the transaction (KIP-890). Raises KafkaError."""
         metadata = self._of_producer(transactional_id, producer).metadata
         if metadata.state in PREPARED:
             raise ConcurrentTransactionsError("the transaction is being ended")
-        return {
-            partition: NONE if partition in metadata.partitions else TransactionAbortableError.code
-            for partition in partitions
-        }
+        return partitions - metadata.partitions
 
     def end_transaction(
         self, ticket: Ticket, transactional_id: str, producer: ProducerEpoch, *, commit: bool, monotonic_ms: int
@@ -363,7 +367,7 @@ class TransactionShard:
         return call.decision()
 
     def on_marked(
-        self, transactional_id: str, producer: ProducerEpoch, partitions: Collection[TopicPartition], monotonic_ms: int
+        self, transactional_id: str, producer: ProducerEpoch, partitions: PartitionSet, monotonic_ms: int
     ) -> Decision:
         """Records that the markers in `partitions` are committed, or the partitions are deleted."""
         call = Call(self, monotonic_ms)
@@ -371,7 +375,7 @@ class TransactionShard:
         if transaction is not None and transaction.write is None:
             metadata = transaction.metadata
             if metadata.state in PREPARED and metadata.producer == producer:
-                transaction.metadata = metadata._replace(partitions=metadata.partitions.difference(partitions))
+                transaction.metadata = metadata._replace(partitions=metadata.partitions - partitions)
                 call.complete_if_marked(transaction)
         return call.decision()
 

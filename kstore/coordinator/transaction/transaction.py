@@ -3,10 +3,10 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.metadata import TransactionMetadata
 from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write
 from kstore.errors import KafkaError
-from kstore.model import TopicPartition
 
 
 class Transaction:
@@ -30,7 +30,7 @@ class ProducerInPartitions(NamedTuple):
     """The highest epoch of a producer id in any partition, and the partitions in which it has an open transaction."""
 
     epoch: int
-    open_partitions: frozenset[TopicPartition]
+    open_partitions: PartitionSet
 
 
 # The result of a successful request: the producer id and epoch, or None.
@@ -75,7 +75,7 @@ class PartitionsToAdd(NamedTuple):
 
     ticket: Ticket
     producer: ProducerEpoch
-    partitions: frozenset[TopicPartition]
+    partitions: PartitionSet
 
 
 class Markers(NamedTuple):
@@ -85,7 +85,7 @@ class Markers(NamedTuple):
     transactional_id: str
     producer: ProducerEpoch
     is_commit: bool
-    partitions: frozenset[TopicPartition]
+    partitions: PartitionSet
     version: int  # transaction version (KIP-890)
 
 

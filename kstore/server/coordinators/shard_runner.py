@@ -14,6 +14,8 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.requests.coordinator_append import ALL_REPLICAS, CoordinatorAppend
+from kstore._native.requests.markers import marker_batch
 from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write
 from kstore.errors import (
     CoordinatorNotAvailableError,
@@ -23,7 +25,6 @@ from kstore.errors import (
 from kstore.isolation import isolated, log_failure
 from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, TopicPartition
 from kstore.replica.partition import Partition
-from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend, marker_batch
 from kstore.server.coordinators.log_replay import load
 from kstore.server.coordinators.shared_batch import SharedBatch
 

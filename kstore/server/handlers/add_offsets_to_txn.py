@@ -6,6 +6,7 @@ Kafka: KafkaApis.handleAddOffsetsToTxnRequest, AddOffsetsToTxnRequest.json
 """
 
 from kstore._native.network.connection import Request
+from kstore._native.partition_set import PartitionSet
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.model import TopicPartition
@@ -26,7 +27,7 @@ def handle(context: Context, request: Request) -> object:
     if denial := denial or context.authorizer.denial(request, READ_GROUP, asked.group_id):
         return respond(request, AddOffsetsToTxnResponse(error_code=denial.code))
     producer = ProducerEpoch(asked.producer_id, asked.producer_epoch)
-    partitions = frozenset([TopicPartition(GROUPS_TOPIC, context.groups.partition_for(asked.group_id))])
+    partitions = PartitionSet([TopicPartition(GROUPS_TOPIC, context.groups.partition_for(asked.group_id))])
     pending = PendingResponse(
         request,
         lambda result: AddOffsetsToTxnResponse(

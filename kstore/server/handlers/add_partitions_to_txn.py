@@ -9,10 +9,11 @@ one, before they append a producer's first batch.
 """
 
 from asyncio.tasks import sleep
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from kstore._native.network.connection import PENDING, Request
+from kstore._native.partition_set import PartitionSet
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
@@ -20,10 +21,12 @@ from kstore.errors import (
     KafkaError,
     OperationNotAttemptedError,
     TopicAuthorizationError,
+    TransactionAbortableError,
     UnknownTopicOrPartitionError,
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import CLUSTER_ACTION, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond, run_for
@@ -37,8 +40,18 @@ TRANSACTIONS_PER_TURN = 100
 class AskedTransaction(NamedTuple):
     transactional_id: str
     producer: ProducerEpoch
-    partitions: Sequence[TopicPartition]
+    partitions: PartitionSet
     verify_only: bool
+
+
+class PartitionResult(NamedTuple):
+    partition_index: int
+    partition_error_code: int
+
+
+class TopicResult(NamedTuple):
+    name: str
+    results_by_partition: list[PartitionResult]
 
 
 def handle(context: Context, request: Request) -> object:
@@ -51,21 +64,17 @@ def handle(context: Context, request: Request) -> object:
 def asked_transactions(asked: AddPartitionsToTxnRequest, version: int) -> list[AskedTransaction]:
     if version < MANY_FROM:
         producer = ProducerEpoch(asked.v3_and_below_producer_id, asked.v3_and_below_producer_epoch)
-        partitions = partitions_of(asked.v3_and_below_topics)
+        partitions = PartitionSet.of_topics(asked.v3_and_below_topics, "partitions")
         return [AskedTransaction(asked.v3_and_below_transactional_id, producer, partitions, False)]
     return [
         AskedTransaction(
             each.transactional_id,
             ProducerEpoch(each.producer_id, each.producer_epoch),
-            partitions_of(each.topics),
+            PartitionSet.of_topics(each.topics, "partitions"),
             each.verify_only,
         )
         for each in asked.transactions
     ]
-
-
-def partitions_of(topics: Sequence[AddPartitionsToTxnRequest.AddPartitionsToTxnTopic]) -> list[TopicPartition]:
-    return list(dict.fromkeys(TopicPartition(topic.name, index) for topic in topics for index in topic.partitions))
 
 
 class Addition:
@@ -74,15 +83,15 @@ class Addition:
     def __init__(self, additions: "Additions", asked: AskedTransaction) -> None:
         self._additions = additions
         self.asked = asked
-        self.codes: Mapping[TopicPartition, int] = {}
+        self.results: list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult] = []
 
     def complete(self, result: object) -> None:
         """Takes the coordinator's result. `result` is None, or the KafkaError of all partitions."""
-        code = transaction_error_code(result, self._additions.request.api_version, fenced_from=FENCED_FROM)
-        self.finish(dict.fromkeys(self.asked.partitions, code))
+        self.finish(transaction_error_code(result, self._additions.request.api_version, fenced_from=FENCED_FROM))
 
-    def finish(self, codes: Mapping[TopicPartition, int]) -> None:
-        self.codes = codes
+    def finish(self, code: int, other_codes: dict[TopicPartition, int] | None = None) -> None:
+        rows = self.asked.partitions.results(TopicResult, PartitionResult, code, other_codes)
+        self.results = as_structs(AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult, rows)
         self._additions.on_finished()
 
 
@@ -116,30 +125,31 @@ class Additions:
             self.request.complete(self._response())
 
     def _start(self, part: Addition) -> None:
-        asked, image = part.asked, self._context.topics.image
-        codes = {key: UnknownTopicOrPartitionError.code for key in asked.partitions if not image.has_partition(key)}
+        asked, context = part.asked, self._context
+        unknown = asked.partitions.missing_in(context.topics.image.topics)
+        codes = dict.fromkeys(unknown, UnknownTopicOrPartitionError.code)
         if self.request.api_version < MANY_FROM:
-            if denial := self._context.authorizer.denial(self.request, WRITE_TRANSACTIONAL_ID, asked.transactional_id):
+            if denial := context.authorizer.denial(self.request, WRITE_TRANSACTIONAL_ID, asked.transactional_id):
                 part.complete(denial)
                 return
-            denied = set(filter(self._is_denied, dict.fromkeys(topic for topic, _ in asked.partitions)))
-            codes |= {key: TopicAuthorizationError.code for key in asked.partitions if key.topic in denied}
+            if denied := self._denied_topics(asked.partitions.topic_names()):
+                codes |= {key: TopicAuthorizationError.code for key in asked.partitions if key.topic in denied}
         if codes:
-            part.finish(dict.fromkeys(asked.partitions, OperationNotAttemptedError.code) | codes)
+            part.finish(OperationNotAttemptedError.code, codes)
         elif asked.verify_only:
-            try:
-                runner = self._context.transactions.runner_for(asked.transactional_id)
-                part.finish(
-                    runner.ask(
-                        lambda shard, _: shard.verify_partitions(
-                            asked.transactional_id, asked.producer, asked.partitions
-                        )
-                    )
-                )
-            except KafkaError as error:
-                part.complete(error)
+            self._verify(part)
         else:
             self._add(part)
+
+    def _verify(self, part: Addition) -> None:
+        transactional_id, producer, partitions, _ = part.asked
+        try:
+            runner = self._context.transactions.runner_for(transactional_id)
+            missing = runner.ask(lambda shard, _: shard.verify_partitions(transactional_id, producer, partitions))
+        except KafkaError as error:
+            part.complete(error)
+        else:
+            part.finish(NONE, dict.fromkeys(missing, TransactionAbortableError.code))
 
     def _add(self, part: Addition) -> None:
         transactional_id, producer, partitions, _ = part.asked
@@ -150,16 +160,20 @@ class Additions:
             transactional_id,
             part,
             lambda shard, monotonic_ms: shard.add_partitions(
-                part, transactional_id, producer, frozenset(partitions), monotonic_ms, max_wait_ms=max_wait_ms
+                part, transactional_id, producer, partitions, monotonic_ms, max_wait_ms=max_wait_ms
             ),
         )
 
-    def _is_denied(self, topic: str) -> bool:
-        """True if the client may not add partitions of this topic.
+    def _denied_topics(self, topics: list[str]) -> set[str]:
+        """The topics whose partitions the client may not add.
 
         A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic.
         """
-        return topic in INTERNAL_TOPICS or self._context.authorizer.denial(self.request, WRITE_TOPIC, topic) is not None
+        others = [topic for topic in topics if topic not in INTERNAL_TOPICS]
+        return {
+            *INTERNAL_TOPICS.intersection(topics),
+            *self._context.authorizer.denials(self.request, WRITE_TOPIC, others),
+        }
 
     def on_finished(self) -> None:
         self._outstanding -= 1
@@ -169,26 +183,11 @@ class Additions:
     def _response(self) -> bytes:
         if self.request.api_version < MANY_FROM:
             (part,) = self._parts
-            return respond(
-                self.request, AddPartitionsToTxnResponse(results_by_topic_v3_and_below=topic_results(part.codes))
-            )
+            return respond(self.request, AddPartitionsToTxnResponse(results_by_topic_v3_and_below=part.results))
         results = [
             AddPartitionsToTxnResponse.AddPartitionsToTxnResult(
-                transactional_id=part.asked.transactional_id, topic_results=topic_results(part.codes)
+                transactional_id=part.asked.transactional_id, topic_results=part.results
             )
             for part in self._parts
         ]
         return respond(self.request, AddPartitionsToTxnResponse(error_code=NONE, results_by_transaction=results))
-
-
-def topic_results(
-    codes: Mapping[TopicPartition, int],
-) -> list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult]:
-    topics: dict[str, list[AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult]] = {}
-    result = AddPartitionsToTxnResponse.AddPartitionsToTxnPartitionResult
-    for (topic, index), code in codes.items():
-        topics.setdefault(topic, []).append(result(partition_index=index, partition_error_code=code))
-    return [
-        AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult(name=name, results_by_partition=partitions)
-        for name, partitions in topics.items()
-    ]

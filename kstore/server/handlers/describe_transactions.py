@@ -28,9 +28,6 @@ def describe(
         metadata = runner.ask(lambda shard, _: shard.describe(transactional_id))
     except KafkaError as error:
         return DescribeTransactionsResponse.TransactionState(error_code=error.code, transactional_id=transactional_id)
-    topics: dict[str, list[int]] = {}
-    for topic, index in sorted(metadata.partitions):
-        topics.setdefault(topic, []).append(index)
     return DescribeTransactionsResponse.TransactionState(
         transactional_id=transactional_id,
         transaction_state=metadata.state.value,
@@ -40,7 +37,7 @@ def describe(
         producer_epoch=metadata.producer_epoch,
         topics=[
             DescribeTransactionsResponse.TopicData(topic=topic, partitions=partitions)
-            for topic, partitions in topics.items()
+            for topic, partitions in metadata.partitions.by_topic()
             if context.authorizer.allows(request, DESCRIBE_TOPIC, topic)
         ],
     )

@@ -7,15 +7,36 @@ Kafka: KafkaApis.handleWriteTxnMarkersRequest, WriteTxnMarkersRequest.json
 Transaction coordinators of other brokers send it, and `kafka-transactions.sh abort`.
 """
 
+from functools import partial
+from itertools import chain
+from typing import NamedTuple
+
 from kstore._native.network.connection import PENDING, Request
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker, ProducerEpoch
-from kstore.errors import NONE, KafkaError
+from kstore.errors import NONE
 from kstore.model import TopicPartition
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import ALTER_CLUSTER, CLUSTER_ACTION
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond
-from kstore.server.transactions.marker_append import append_marker
+from kstore.server.transactions.marker_appends import MarkerAppends, MarkerErrors
+
+
+class PartitionResult(NamedTuple):
+    partition_index: int
+    error_code: int
+
+
+class TopicResult(NamedTuple):
+    name: str
+    partitions: list[PartitionResult]
+
+
+class ProducerResult(NamedTuple):
+    producer_id: int
+    topics: list[TopicResult]
 
 
 def handle(context: Context, request: Request) -> object:
@@ -23,12 +44,12 @@ def handle(context: Context, request: Request) -> object:
     # Also accept Alter on the cluster, because administrators abort hanging transactions with this request (KIP-1037).
     is_admin = context.authorizer.allows(request, ALTER_CLUSTER)
     denial = None if is_admin else context.authorizer.denial(request, CLUSTER_ACTION)
-    appends = MarkerAppends(context, request, asked)
+    markers = RequestedMarkers(context, request, asked)
     refusal = denial or context.transactions.marker_connections.refusal(request.client_id)
-    return appends.refuse(refusal) if refusal else appends.start()
+    return markers.response(refusal.code) if refusal else markers.start()
 
 
-class MarkerAppends:
+class RequestedMarkers:
     """The markers of one request. The response is sent when all are committed or refused."""
 
     def __init__(self, context: Context, request: Request, asked: WriteTxnMarkersRequest) -> None:
@@ -42,53 +63,39 @@ class MarkerAppends:
                     marker.transaction_result,
                     marker.transaction_version,
                 ),
-                [TopicPartition(topic.name, index) for topic in marker.topics for index in topic.partition_indexes],
+                PartitionSet.of_topics(marker.topics, "partition_indexes"),
             )
             for marker in asked.markers
         ]
-        # Producer id -> error codes. Several markers of one producer share an entry, as in Kafka.
-        self._codes: dict[int, dict[TopicPartition, int]] = {}
-        self._outstanding = 0
+        self._codes: dict[int, dict[TopicPartition, int]] = {}  # producer id -> the errors of its partitions
+        self._outstanding = sum(len(partitions) for _, partitions in self._markers)
         self._is_started = False
 
     def start(self) -> object:
+        context = self._context
         for marker, partitions in self._markers:
-            codes = self._codes.setdefault(marker.producer.id, {})
-            for key in dict.fromkeys(partitions):
-                self._outstanding += 1
-                self._append(key, marker, codes)
+            on_results = partial(self._on_results, marker.producer.id)
+            MarkerAppends(context, context.groups, marker, partitions, on_results).start()
         self._is_started = True
-        return PENDING if self._outstanding else self._response()
+        return PENDING if self._outstanding else self.response(NONE)
 
-    def refuse(self, error: KafkaError) -> bytes:
+    def _on_results(self, producer_id: int, marked: PartitionSet, errors: MarkerErrors) -> None:
+        if errors:
+            self._codes.setdefault(producer_id, {}).update((key, error.code) for key, error in errors.items())
+        self._outstanding -= len(marked) + len(errors)
+        if self._is_started and not self._outstanding:
+            self._request.complete(self.response(NONE))
+
+    def response(self, code: int) -> bytes:
+        """Partitions without an error of their own get `code`. Several markers of one producer share an entry, as in
+        Kafka."""
+        of_producers: dict[int, list[PartitionSet]] = {}
         for marker, partitions in self._markers:
-            self._codes.setdefault(marker.producer.id, {}).update(dict.fromkeys(partitions, error.code))
-        return self._response()
-
-    def _append(self, key: TopicPartition, marker: Marker, codes: dict[TopicPartition, int]) -> None:
-        def done(error: KafkaError | None) -> None:
-            codes[key] = NONE if error is None else error.code
-            self._outstanding -= 1
-            if self._is_started and not self._outstanding:
-                self._request.complete(self._response())
-
-        append_marker(self._context, self._context.groups, key, marker, done)
-
-    def _response(self) -> bytes:
+            of_producers.setdefault(marker.producer.id, []).append(partitions)
         results = []
-        for producer_id, codes in self._codes.items():
-            topics: dict[str, list[WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult]] = {}
-            for (topic, index), code in codes.items():
-                topics.setdefault(topic, []).append(
-                    WriteTxnMarkersResponse.WritableTxnMarkerPartitionResult(partition_index=index, error_code=code)
-                )
-            results.append(
-                WriteTxnMarkersResponse.WritableTxnMarkerResult(
-                    producer_id=producer_id,
-                    topics=[
-                        WriteTxnMarkersResponse.WritableTxnMarkerTopicResult(name=name, partitions=partitions)
-                        for name, partitions in topics.items()
-                    ],
-                )
-            )
-        return respond(self._request, WriteTxnMarkersResponse(markers=results))
+        for producer_id, parts in of_producers.items():
+            partitions = parts[0] if len(parts) == 1 else PartitionSet(chain.from_iterable(parts))
+            topics = partitions.results(TopicResult, PartitionResult, code, self._codes.get(producer_id))
+            results.append(ProducerResult(producer_id, topics))
+        markers = as_structs(WriteTxnMarkersResponse.WritableTxnMarkerResult, results)
+        return respond(self._request, WriteTxnMarkersResponse(markers=markers))

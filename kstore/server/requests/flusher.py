@@ -113,9 +113,6 @@ class Flusher(FlusherCore):
         if (error := await done) is not None:
             raise error
 
-    def is_syncing(self, log: PartitionLog) -> bool:
-        return log in self._syncing
-
     def _on_synced(self, log: PartitionLog, job: FlushJob | None, failure: BaseException | None) -> None:
         result = None
         try:

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.queues.deliveries import Change
+from kstore._native.requests.coordinator_append import ALL_REPLICAS, CoordinatorAppend
 from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_changes import TopicSize
@@ -33,7 +34,6 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Reply
-from kstore.server.coordinators.coordinator_append import ALL_REPLICAS, CoordinatorAppend
 from kstore.server.coordinators.internal_topic import create_topic
 from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.metadata.catalog import log_config

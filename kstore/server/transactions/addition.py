@@ -6,6 +6,7 @@ from asyncio.tasks import sleep
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
     NONE,
@@ -44,7 +45,7 @@ class Addition:
         self._others = others
         self._transactional_id = transactional_id
         self._producer = producer
-        self._partitions = frozenset(partitions)
+        self._partitions = PartitionSet(partitions)
         self._waiting: asyncio.Future[None] | None = None
         self._start()
 

@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore._native.batches.record import COMMIT_MARKER
+from kstore._native.partition_set import PartitionSet
+from kstore._native.requests.coordinator_append import TIMEOUT_MS
 from kstore.coordinator.transaction.lost_markers import Decisions, StoredMarker
 from kstore.coordinator.transaction.metadata import PREPARE_COMMIT, PREPARED, TransactionMetadata
 from kstore.coordinator.transaction.records import read_value, transaction_key
@@ -22,11 +24,10 @@ from kstore.errors import CorruptRecordError, KafkaError, KafkaStorageError, Ret
 from kstore.log.partition.log_reader import offset_for_timestamp
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
-from kstore.server.coordinators.coordinator_append import TIMEOUT_MS
 from kstore.server.coordinators.shard_runner import ShardRunner
 from kstore.server.coordinators.sound_reads import sound_reads
 from kstore.server.time_slices import TimeSlices
-from kstore.server.transactions.marker_append import append_marker
+from kstore.server.transactions.marker_appends import MarkerAppends
 
 if TYPE_CHECKING:
     from asyncio import Future
@@ -168,15 +169,20 @@ class MarkerRepair:
         for retries_left in reversed(range(TIMEOUT_MS // RETRY_MS)):
             if runner.is_gone or self._open_records(records.key, records.producer_id) != records:
                 return
-            done: Future[KafkaError | None] = self._context.loop.create_future()
-            append_marker(self._context, self._groups, records.key, marker, done.set_result)
-            if (error := await done) is None:
+            if (error := await self._append(records.key, marker)) is None:
                 message = "%s: missing marker written, producer_id=%d first_offset=%d is_commit=%s"
                 log.warning(message, records.key, records.producer_id, records.first_offset, is_commit)
                 return
             if not (retries_left and isinstance(error, RetriableError)):
                 raise error
             await sleep(RETRY_MS / 1000)
+
+    async def _append(self, key: TopicPartition, marker: Marker) -> KafkaError | None:
+        done: Future[KafkaError | None] = self._context.loop.create_future()
+        MarkerAppends(
+            self._context, self._groups, marker, PartitionSet([key]), lambda _, errors: done.set_result(errors.get(key))
+        ).start()
+        return await done
 
 
 async def _batches(

@@ -3,29 +3,28 @@
 
 import logging
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
-from functools import partial
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS
+from kstore._native.partition_set import PartitionSet
+from kstore._native.requests.markers import epochs_ahead
+from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS, NO_PARTITIONS
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.coordinator.transaction.transaction import Markers
 from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.error_names import error_name
 from kstore.errors import (
-    NONE,
     BrokerUnreachableError,
     InvalidProducerEpochError,
-    KafkaError,
     SessionLostError,
     TransactionCoordinatorFencedError,
     UnknownServerError,
 )
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
+from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest, WriteTxnMarkersResponse
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.coordinators.shard_runner import ShardRunner
-from kstore.server.transactions.marker_append import append_marker, has_later_transaction
+from kstore.server.transactions.marker_appends import MarkerAppends, MarkerErrors
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -41,7 +40,7 @@ RETRY_AFTER_EXCEPTION_S = 10.0
 # producer epoch of a marker more strictly (KIP-1228).
 MARKERS_2_FROM = 28
 # Partitions that get their markers in one step, so that other clients do not wait for thousands of them.
-PARTITIONS_AT_ONCE = 20
+PARTITIONS_AT_ONCE = 50
 LONGEST_TURN_MS = 10
 PARTITIONS_PER_REQUEST = 200
 
@@ -54,12 +53,15 @@ class EndedTransaction(NamedTuple):
 
     runner: ShardRunner[TransactionShard]
     markers: Markers
-    partitions: Collection[TopicPartition]
+    partitions: PartitionSet
 
     @property
     def marker(self) -> Marker:
         markers = self.markers
         return Marker(markers.producer, self.runner.leader_epoch, markers.is_commit, markers.version)
+
+    def only(self, partitions: PartitionSet) -> "EndedTransaction":
+        return EndedTransaction(self.runner, self.markers, partitions)
 
 
 class MarkerWriter:
@@ -81,9 +83,7 @@ class MarkerWriter:
 
     def _write_soon(self, ended: EndedTransaction) -> None:
         self._schedule()
-        keys = sorted(ended.partitions)  # sort, because the order of a set differs from process to process
-        for start in range(0, len(keys), PARTITIONS_AT_ONCE):
-            self._ended.append(ended._replace(partitions=keys[start : start + PARTITIONS_AT_ONCE]))
+        self._ended.extend(map(ended.only, ended.partitions.split(PARTITIONS_AT_ONCE)))
 
     def _schedule(self) -> None:
         if not self._is_scheduled:
@@ -100,9 +100,10 @@ class MarkerWriter:
             if ended.runner.is_gone:
                 continue
             if others is None:
-                self._guard(ended, self._write_to_existing)
+                self._guard(ended, self._write_on_single_broker)
             else:
-                for leader, part in split_by_leader(others, ended):
+                for leader, partitions in others.by_leader(ended.partitions).items():
+                    part = ended.only(partitions)
                     if leader == self._context.node_id:
                         self._guard(part, self._write_here)
                     else:
@@ -124,13 +125,23 @@ class MarkerWriter:
             log.exception("the markers of %r could not be written", ended.markers.transactional_id)
             self._repeat(ended, ended.partitions, after_s=RETRY_AFTER_EXCEPTION_S)
 
-    def _write_to_existing(self, ended: EndedTransaction) -> None:
-        image = self._context.topics.image
-        deleted = {key for key in ended.partitions if not image.has_partition(key)}
-        if deleted:
+    def _write_on_single_broker(self, ended: EndedTransaction) -> None:
+        """Skips deleted partitions, and writes an abort marker to partitions that are ahead of the coordinator.
+
+        After a power cut a single broker may have lost the last records of its coordinator, but not those of a
+        partition. If the partition has a later transaction, no coordinator can end that any more. So it is aborted,
+        with an epoch that fences its producer.
+        """
+        context, marker, partitions = self._context, ended.marker, ended.partitions
+        if deleted := partitions.missing_in(context.topics.image.topics):
             self._on_marked(ended, deleted)
-            ended = ended._replace(partitions=[key for key in ended.partitions if key not in deleted])
-        self._write_here(ended)
+            partitions -= deleted
+        if ahead := epochs_ahead(context.replicas.partitions, partitions, marker):
+            partitions -= PartitionSet(ahead)
+        for key, epoch in ahead.items():
+            fencing = ProducerEpoch(marker.producer.id, min(epoch + 1, LAST_EPOCH_OF_PRODUCERS + 1))
+            self._append(ended, marker._replace(producer=fencing, is_commit=False), PartitionSet([key]))
+        self._append(ended, marker, partitions)
 
     def _write_to_others(self, others: "OtherBrokers", by_leader: dict[int, list[EndedTransaction]]) -> None:
         for leader, parts in by_leader.items():
@@ -140,43 +151,14 @@ class MarkerWriter:
             for request in split_by_size(parts):
                 self._context.start_task(self._send(others, leader, request))
 
-    def _newer_marker(self, key: TopicPartition, marker: Marker) -> Marker:
-        """Returns `marker`, or an abort marker if the partition is ahead of it.
-
-        After a power cut a single broker may have lost the last records of its coordinator, but not those of the
-        partition. If the partition has a later transaction, no coordinator can end that any more. So it is aborted,
-        with an epoch that fences its producer.
-        """
-        partition = self._context.replicas.partitions.get(key)
-        entry = None if partition is None else partition.log.producer_state.producers.get(marker.producer.id)
-        if entry is None or not (
-            entry.epoch > marker.producer.epoch or has_later_transaction(self._context, key, marker)
-        ):
-            return marker
-        epoch = min(entry.epoch + 1, LAST_EPOCH_OF_PRODUCERS + 1)
-        return marker._replace(producer=ProducerEpoch(marker.producer.id, epoch), is_commit=False)
-
     def _write_here(self, ended: EndedTransaction) -> None:
-        """Appends the markers to local partitions.
+        self._append(ended, ended.marker, ended.partitions)
 
-        On a single broker most markers are committed at once, and are reported together.
-        """
-        codes: dict[TopicPartition, int] = {}
-        is_collecting = True
+    def _append(self, ended: EndedTransaction, marker: Marker, partitions: PartitionSet) -> None:
+        def on_results(marked: PartitionSet, errors: MarkerErrors) -> None:
+            self._on_result(ended, marked, {key: error.code for key, error in errors.items()})
 
-        def on_done(key: TopicPartition, error: KafkaError | None) -> None:
-            code = NONE if error is None else error.code
-            if is_collecting:
-                codes[key] = code
-            else:
-                self._on_result(ended, {key: code})
-
-        marker = ended.marker
-        for key in ended.partitions:
-            marker_here = marker if self._other_brokers is not None else self._newer_marker(key, marker)
-            append_marker(self._context, self._groups, key, marker_here, partial(on_done, key))
-        is_collecting = False
-        self._on_result(ended, codes)
+        MarkerAppends(self._context, self._groups, marker, partitions, on_results).start()
 
     async def _send(self, others: "OtherBrokers", leader: int, parts: list[EndedTransaction]) -> None:
         request = WriteTxnMarkersRequest(markers=[encode_marker(each) for each in parts])
@@ -188,16 +170,16 @@ class MarkerWriter:
                 self._log_repeated(each, f"broker {leader}", str(error))
                 self._repeat(each, each.partitions)
             return
-        codes = {
-            (result.producer_id, topic.name, partition.partition_index): partition.error_code
-            for result in response.markers
-            for topic in result.topics
-            for partition in topic.partitions
-        }
+        topics: dict[int, list[WriteTxnMarkersResponse.WritableTxnMarkerTopicResult]] = {}
+        for result in response.markers:
+            topics.setdefault(result.producer_id, []).extend(result.topics)
+        results = {producer_id: PartitionSet.of_results(each) for producer_id, each in topics.items()}
 
         def report(ended: EndedTransaction) -> None:
-            producer_id, missing = ended.markers.producer.id, UnknownServerError.code
-            self._on_result(ended, {key: codes.get((producer_id, *key), missing) for key in ended.partitions})
+            marked, codes = results.get(ended.markers.producer.id, (NO_PARTITIONS, {}))
+            failed = ended.partitions - marked
+            missing = UnknownServerError.code
+            self._on_result(ended, ended.partitions - failed, {key: codes.get(key, missing) for key in failed})
 
         for each in parts:
             self._guard(each, report)
@@ -212,47 +194,39 @@ class MarkerWriter:
         except SessionLostError as error:
             self._log_repeated(parts[0], "ZooKeeper", str(error))
         for each in parts:
-            self._on_marked(each, deleted.intersection(each.partitions))
-            self._repeat(each, [key for key in each.partitions if key not in deleted])
+            existing = each.partitions - PartitionSet(deleted.intersection(each.partitions))
+            self._on_marked(each, each.partitions - existing)
+            self._repeat(each, existing)
 
-    def _on_result(self, ended: EndedTransaction, codes: dict[TopicPartition, int]) -> None:
-        self._on_marked(ended, {key for key, code in codes.items() if code == NONE})
+    def _on_result(self, ended: EndedTransaction, marked: PartitionSet, codes: dict[TopicPartition, int]) -> None:
+        """`codes` has the errors of the markers that have failed."""
+        self._on_marked(ended, marked)
         failed = []
         for key, code in codes.items():
             if code in FENCED:
                 name = ended.markers.transactional_id
                 log.warning("%r cannot end its transaction in %s: %s", name, key, error_name(code))
-            elif code != NONE:
+            else:
                 self._log_repeated(ended, str(key), error_name(code))
                 failed.append(key)
-        self._repeat(ended, failed)
+        self._repeat(ended, PartitionSet(failed))
 
     def _log_repeated(self, ended: EndedTransaction, where: str, reason: str) -> None:
         name = ended.markers.transactional_id
         repeated.log(name, logging.INFO, "a marker of %r is written again, %s: %s", name, where, reason)
 
-    def _repeat(
-        self, ended: EndedTransaction, partitions: Collection[TopicPartition], *, after_s: float | None = None
-    ) -> None:
+    def _repeat(self, ended: EndedTransaction, partitions: PartitionSet, *, after_s: float | None = None) -> None:
         """Writes the markers again after a pause, maybe to new leaders."""
         if partitions:
             pause_s = RETRY_S if after_s is None else after_s
-            self._context.loop.call_later(pause_s, self._write_soon, ended._replace(partitions=partitions))
+            self._context.loop.call_later(pause_s, self._write_soon, ended.only(partitions))
 
-    def _on_marked(self, ended: EndedTransaction, partitions: Collection[TopicPartition]) -> None:
+    def _on_marked(self, ended: EndedTransaction, partitions: PartitionSet) -> None:
         markers = ended.markers
         if partitions and not ended.runner.is_gone:
             ended.runner.decide(
                 lambda shard, now_ms: shard.on_marked(markers.transactional_id, markers.producer, partitions, now_ms)
             )
-
-
-def split_by_leader(others: "OtherBrokers", ended: EndedTransaction) -> Iterator[tuple[int, EndedTransaction]]:
-    by_leader: dict[int, list[TopicPartition]] = {}
-    for key in ended.partitions:
-        by_leader.setdefault(others.leader_of(key), []).append(key)
-    for leader, keys in by_leader.items():
-        yield leader, ended._replace(partitions=keys)
 
 
 def split_by_size(parts: list[EndedTransaction]) -> Iterator[list[EndedTransaction]]:
@@ -270,9 +244,6 @@ def split_by_size(parts: list[EndedTransaction]) -> Iterator[list[EndedTransacti
 
 def encode_marker(ended: EndedTransaction) -> WriteTxnMarkersRequest.WritableTxnMarker:
     marker = ended.marker
-    topics: dict[str, list[int]] = {}
-    for topic, index in ended.partitions:
-        topics.setdefault(topic, []).append(index)
     return WriteTxnMarkersRequest.WritableTxnMarker(
         producer_id=marker.producer.id,
         producer_epoch=marker.producer.epoch,
@@ -280,7 +251,7 @@ def encode_marker(ended: EndedTransaction) -> WriteTxnMarkersRequest.WritableTxn
         transaction_version=marker.transaction_version,
         topics=[
             WriteTxnMarkersRequest.WritableTxnMarkerTopic(name=name, partition_indexes=indexes)
-            for name, indexes in topics.items()
+            for name, indexes in ended.partitions.by_topic()
         ],
         coordinator_epoch=marker.coordinator_epoch,
     )

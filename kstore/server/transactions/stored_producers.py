@@ -1,5 +1,6 @@
 """Finds a transactional producer in all partitions of a single broker, whose coordinator may have lost records."""
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.transaction import ProducerInPartitions
 from kstore.model import NO_PRODUCER_EPOCH, TopicPartition
 from kstore.replica.manager import ReplicaManager
@@ -22,7 +23,7 @@ class StoredProducers:
         }
         return ProducerInPartitions(
             max((entry.epoch for entry in entries.values()), default=NO_PRODUCER_EPOCH),
-            frozenset(key for key, entry in entries.items() if entry.current_txn_first_offset >= 0),
+            PartitionSet(key for key, entry in entries.items() if entry.current_txn_first_offset >= 0),
         )
 
     def _search(self) -> dict[int, list[TopicPartition]]:

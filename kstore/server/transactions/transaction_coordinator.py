@@ -77,7 +77,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         if (
             not self._context.config.transaction_partition_verification_enable
             or has_begun(partition, producer)
-            or self.has_partition(partition, transactional_id, *producer)
+            or partition.topic_partition in self.added_partitions(transactional_id, producer)
         ):
             return None
         # Most brokers have no transactions. The module is imported with the first one.
@@ -107,14 +107,10 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         await ask(self._context.other_brokers, coordinator, verifications)
         self.verification_failures += sum(each.response != NONE for each in verifications)
 
-    def has_partition(self, partition: Partition, transactional_id: str, producer_id: int, epoch: int) -> bool:
-        """True if this broker knows that the partition belongs to the producer's transaction."""
-        if partition.log.producer_state.has_open_transaction(producer_id, epoch):
-            return True
+    def added_partitions(self, transactional_id: str, producer: tuple[int, int]) -> Collection[TopicPartition]:
+        """The partitions of the producer's open transaction. Empty if another broker is its coordinator."""
         runner = self._runners.get(self.partition_for(transactional_id))
-        return runner is not None and runner.shard.has_partition(
-            transactional_id, (producer_id, epoch), partition.topic_partition
-        )
+        return () if runner is None else runner.shard.added_partitions(transactional_id, producer)
 
     def add_partitions(
         self, transactional_id: str, producer: "ProducerEpoch", partitions: Collection[Partition]

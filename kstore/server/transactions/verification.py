@@ -7,6 +7,7 @@ Without this check a late batch of an ended transaction would open a new one tha
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.error_names import error_name
 from kstore.errors import (
@@ -74,15 +75,15 @@ class Verification:
         Raises KafkaError if the partition does not belong to the transaction, and NotCoordinatorError if another broker
         has to be asked.
         """
-        key = self.partition.topic_partition
+        asked = PartitionSet([self.partition.topic_partition])
         try:
             runner = coordinator.runner_for(self.transactional_id)
-            codes = runner.ask(lambda shard, _: shard.verify_partitions(self.transactional_id, self.producer, (key,)))
+            missing = runner.ask(lambda shard, _: shard.verify_partitions(self.transactional_id, self.producer, asked))
         except NotCoordinatorError:
             raise
         except KafkaError as error:
             raise client_error(error, knows_abortable=self._knows_abortable) from None
-        self._check_code(codes[key])
+        self._check_code(TransactionAbortableError.code if missing else NONE)
 
     def check(self) -> None:
         """Raises KafkaError if the partition does not belong to the transaction, or if that has ended meanwhile."""

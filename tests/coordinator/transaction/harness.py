@@ -2,12 +2,13 @@
 
 from itertools import count
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.requests import InitRequest
 from kstore.coordinator.transaction.shard import TransactionShard
 from kstore.model import TopicPartition
 
-PARTITIONS = frozenset([TopicPartition("orders", 0), TopicPartition("orders", 3)])
+PARTITIONS = PartitionSet([TopicPartition("orders", 0), TopicPartition("orders", 3)])
 TIMEOUT_MS = 60_000
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.transaction.metadata import LAST_EPOCH_OF_PRODUCERS, TransactionState
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
@@ -15,7 +16,6 @@ from kstore.errors import (
     NotCoordinatorError,
     NotEnoughReplicasError,
     ProducerFencedError,
-    TransactionAbortableError,
     TransactionalIdNotFoundError,
 )
 from tests.coordinator.transaction.harness import PARTITIONS, TIMEOUT_MS, Coordinator
@@ -38,9 +38,9 @@ def test_transaction_ends_after_all_markers(coordinator, commit):
     assert coordinator.state() == f"Prepare{ending}"
     assert coordinator.markers == [("t", producer, commit, PARTITIONS, 0)]
     first, second = PARTITIONS
-    coordinator.carry_out(coordinator.shard.on_marked("t", producer, [first], coordinator.now_ms))
+    coordinator.carry_out(coordinator.shard.on_marked("t", producer, PartitionSet([first]), coordinator.now_ms))
     assert coordinator.shard.describe("t").partitions == {second}
-    coordinator.carry_out(coordinator.shard.on_marked("t", producer, [second], coordinator.now_ms))
+    coordinator.carry_out(coordinator.shard.on_marked("t", producer, PartitionSet([second]), coordinator.now_ms))
     assert coordinator.state() == f"Complete{ending}"
     # The next transaction of the same producer.
     coordinator.add(producer)
@@ -136,9 +136,8 @@ def test_new_producer_id_when_epochs_are_exhausted(coordinator):
 def test_partitions_are_verified(coordinator):
     producer = coordinator.init()
     first, second = PARTITIONS
-    coordinator.add(producer, frozenset([first]))
-    codes = coordinator.shard.verify_partitions("t", producer, PARTITIONS)
-    assert codes == {first: 0, second: TransactionAbortableError.code}
+    coordinator.add(producer, PartitionSet([first]))
+    assert coordinator.shard.verify_partitions("t", producer, PARTITIONS) == {second}
     with pytest.raises(ProducerFencedError):
         coordinator.shard.verify_partitions("t", ProducerEpoch(1, 7), PARTITIONS)
     coordinator.end(producer, commit=True)

@@ -5,6 +5,7 @@ from contextlib import suppress
 
 import pytest
 
+from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.group.config import GroupConfig
 from kstore.coordinator.group.requests import CommitRequest, OffsetToCommit
 from kstore.coordinator.group.shard import GroupShard
@@ -93,7 +94,7 @@ class Transactions(harness.Coordinator):
         end = self.end_and_continue if self.version == 2 else self.end
         steps = [
             lambda: self.init(name, expected=choose.choice((None, producer)), timeout_ms=choose.randrange(1, 9000)),
-            lambda: self.add(producer, frozenset([TopicPartition("t", choose.randrange(3))]), name),
+            lambda: self.add(producer, PartitionSet([TopicPartition("t", choose.randrange(3))]), name),
             lambda: end(producer, commit=choose.random() < 0.5, name=name),
             self.mark_all,
             lambda: self.advance(choose.choice((100, 20_000, 8 * DAY_MS))),

@@ -4,6 +4,7 @@ import asyncio
 from types import SimpleNamespace
 from typing import Any
 
+from kstore._native.partition_set import PartitionSet
 from kstore.clock import ManualClock
 from kstore.coordinator.transaction.transaction import Markers
 from kstore.coordinator.writes import ProducerEpoch
@@ -41,6 +42,10 @@ class Others:
 
     def leader_of(self, key: TopicPartition) -> int:
         return 2 + key.partition % 2
+
+    def by_leader(self, partitions: PartitionSet) -> dict[int, PartitionSet]:
+        leaders = sorted(set(map(self.leader_of, partitions)))
+        return {leader: PartitionSet(key for key in partitions if self.leader_of(key) == leader) for leader in leaders}
 
     async def ask(self, leader: int, request: WriteTxnMarkersRequest, _version: int) -> WriteTxnMarkersResponse:
         self.requests.append((leader, [each.producer_id for each in request.markers]))
@@ -94,7 +99,7 @@ def write(others: Others, *transactions: Markers) -> dict[str, set[int]]:
 
 
 def markers(number: int, partitions: list[TopicPartition]) -> Markers:
-    return Markers(f"t{number}", ProducerEpoch(number, 0), True, frozenset(partitions), 0)
+    return Markers(f"t{number}", ProducerEpoch(number, 0), True, PartitionSet(partitions), 0)
 
 
 def test_each_broker_gets_one_request_for_the_transactions_of_a_turn() -> None:

@@ -129,6 +129,18 @@ def test_partitions_are_added_in_every_version(client, version):
     assert producer.add(1, topic="unknown", version=version) == {1: UNKNOWN_TOPIC}
 
 
+@pytest.mark.parametrize("stranger", [{"producer_id": 1 << 40}, {"producer_epoch": 9}])
+def test_each_batch_of_a_request_is_verified_for_its_own_partition_and_producer(client, stranger):
+    client.create_topic("wide", 4)
+    producer = TransactionalProducer(client, topic="wide")
+    producer.add(0, 2, 3)
+    own = {"producer_id": producer.id, "producer_epoch": producer.epoch, "base_sequence": 0, "is_transactional": True}
+    batches = {("wide", index): batch(b"x", **own | (stranger if index == 2 else {})) for index in range(4)}
+    (topic,) = client.ask(produce_request(batches, transactional_id=producer.name), 11).responses
+    refusal = NO_PRODUCER if "producer_id" in stranger else INVALID_EPOCH
+    assert [each.error_code for each in topic.partition_responses] == [NONE, ABORTABLE, refusal, NONE]
+
+
 def test_only_committed_records_are_read(client):
     producer = TransactionalProducer(client)
     for value, commit in ((b"a", True), (b"b", False), (b"c", True)):

@@ -533,8 +533,8 @@ MUTANTS = (
     Mutant(
         "transaction-decision/1",
         "markers are written before the decision is replicated",
-        "server.coordinators.coordinator_append:CoordinatorAppend._is_committed",
-        "return self._acks != ALL_REPLICAS or partition.log.high_watermark >= self._end_offset",
+        "_native.requests.coordinator_append:OwnAppend.is_committed",
+        "return self.acks != all_replicas or self.partition.log.high_watermark >= self.end_offset",
         "return True",
         ("tests/server/transactions",),
     ),

@@ -16,7 +16,7 @@ from kstore.cluster.image import (
     TRANSACTION_VERSION,
 )
 from kstore.cluster.records import METADATA_VERSION_39, NEWEST_METADATA_VERSION
-from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION
+from kstore.coordinator.writes import EPOCH_PER_TRANSACTION
 from kstore.errors import ConfigError
 from kstore.server.config.cluster.controllers import ControllerAddress
 from kstore.server.metadata.backend import Levels

@@ -15,7 +15,7 @@ from kstore.cluster.image import (
 )
 from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.cluster.records import METADATA_VERSION_39
-from kstore.coordinator.transaction.metadata import EPOCH_PER_TRANSACTION
+from kstore.coordinator.writes import EPOCH_PER_TRANSACTION
 from kstore.server.metadata.backend import Features, Levels
 
 # metadata.version 7 (3.3-IV3) is the oldest that the tools of Kafka 3.9 and 4.3 can name.
