@@ -29,6 +29,8 @@ class TransactionState(Enum):
     COMPLETE_COMMIT = "CompleteCommit"
     COMPLETE_ABORT = "CompleteAbort"
 
+    __hash__ = object.__hash__  # that of Enum is written in Python
+
 
 EMPTY = TransactionState.EMPTY
 ONGOING = TransactionState.ONGOING
@@ -123,11 +125,19 @@ class TransactionMetadata(NamedTuple):
         )
 
     def with_partitions(self, partitions: PartitionSet, now_ms: int) -> "TransactionMetadata":
-        return self._replace(
-            state=ONGOING,
-            partitions=self.partitions | partitions,
-            start_ms=self.start_ms if self.state is ONGOING else now_ms,
-            update_ms=now_ms,
+        # `_replace` would take twice as long, and a transaction may have hundreds of additions.
+        return TransactionMetadata(
+            self.producer_id,
+            self.producer_epoch,
+            self.timeout_ms,
+            ONGOING,
+            self.partitions | partitions,
+            self.start_ms if self.state is ONGOING else now_ms,
+            now_ms,
+            self.previous_producer_id,
+            self.previous_producer_epoch,
+            self.version,
+            self.next_producer_id,
         )
 
     def ended(self, *, commit: bool, now_ms: int) -> "TransactionMetadata":

@@ -3,7 +3,7 @@
 Kafka 3.9 writes version 0. Version 1 is written since level 1 of the feature `transaction.version`.
 """
 
-from functools import cache
+from functools import cache, lru_cache
 from struct import Struct
 from typing import NamedTuple
 
@@ -47,6 +47,7 @@ def _programs(version: int) -> tuple[Program, Program]:
     return of_value, of_topic
 
 
+@lru_cache(maxsize=1024)
 def transaction_key(transactional_id: str) -> bytes:
     return encode_versioned(TransactionLogKey.program(0), _Key(transactional_id))
 

@@ -159,7 +159,8 @@ class TransactionShard:
             elif transaction.metadata.state in PREPARED:
                 with isolated("end of transactional id %r", transaction.transactional_id):
                     call.write_markers(transaction)
-        return call.decision()
+        self._schedule_checks(monotonic_ms)
+        return call
 
     def unload(self, error: KafkaError | None = None) -> Decision:
         """Unloads the shard, because this broker is no longer the coordinator.
@@ -171,7 +172,10 @@ class TransactionShard:
         tickets += [request.ticket for request in self._waiting.values()]
         self.is_loaded = False
         self._clear()
-        return Decision([(ticket, error) for ticket in tickets], (), ())
+        call = Call(self, 0)
+        for ticket in tickets:
+            call.respond(ticket, error)
+        return call
 
     # --- requests ---
 
@@ -192,10 +196,11 @@ class TransactionShard:
                 transaction = self._transactions[request.transactional_id] = Transaction(
                     request.transactional_id, metadata
                 )
+                self._schedule_checks(monotonic_ms)
             self._initialize(transaction, request, new_producer_id, call, ticket)
         except KafkaError as error:
             call.respond(ticket, error)
-        return call.decision()
+        return call
 
     def _initialize(
         self,
@@ -264,18 +269,19 @@ class TransactionShard:
         While the last transaction is being ended, one request waits for `max_wait_ms` at most. It is then handled as if
         it had just arrived.
         """
-        call, request = Call(self, monotonic_ms), PartitionsToAdd(ticket, producer, partitions)
+        call = Call(self, monotonic_ms)
         transaction = self._transactions.get(transactional_id) if self.is_loaded else None
         is_ending = transaction is not None and transaction.metadata.state in PREPARED
         if is_ending and max_wait_ms > 0 and transactional_id not in self._waiting:
-            self._waiting[transactional_id] = request
+            self._waiting[transactional_id] = PartitionsToAdd(ticket, producer, partitions)
             self._timers.set((WAIT, transactional_id), monotonic_ms + max_wait_ms)
         else:
-            self._add_partitions(transactional_id, request, call)
-        return call.decision()
+            self._add_partitions(transactional_id, ticket, producer, partitions, call)
+        return call
 
-    def _add_partitions(self, transactional_id: str, request: PartitionsToAdd, call: "Call") -> None:
-        ticket, producer, partitions = request
+    def _add_partitions(
+        self, transactional_id: str, ticket: Ticket, producer: ProducerEpoch, partitions: PartitionSet, call: "Call"
+    ) -> None:
         try:
             _check_not_busy(self._transactions.get(transactional_id) if self.is_loaded else None)
             transaction = self._of_producer(transactional_id, producer)
@@ -291,7 +297,7 @@ class TransactionShard:
         request = self._waiting.pop(transactional_id, None)
         if request is not None:
             self._timers.cancel((WAIT, transactional_id))
-            self._add_partitions(transactional_id, request, call)
+            self._add_partitions(transactional_id, *request, call)
 
     def added_partitions(self, transactional_id: str, producer: tuple[int, int]) -> PartitionSet:
         """The partitions of the producer's open transaction. Empty if it has none."""
@@ -330,7 +336,7 @@ class TransactionShard:
                 call.respond(ticket, None)  # repeated request
         except KafkaError as error:
             call.respond(ticket, error)
-        return call.decision()
+        return call
 
     def end_and_continue(
         self,
@@ -354,7 +360,7 @@ class TransactionShard:
                 raise ConcurrentTransactionsError("the transaction is being aborted")
             if transaction is not None and transaction.metadata.was_ended_by(producer):
                 call.respond(ticket, _result_of_repeated_end(transaction, commit=commit))
-                return call.decision()
+                return call
             transaction = self._of_producer(transactional_id, producer)
             metadata = transaction.metadata
             if commit and metadata.state is not ONGOING:
@@ -364,7 +370,7 @@ class TransactionShard:
             call.change(transaction, following, ticket, following.next_producer)
         except KafkaError as error:
             call.respond(ticket, error)
-        return call.decision()
+        return call
 
     def on_marked(
         self, transactional_id: str, producer: ProducerEpoch, partitions: PartitionSet, monotonic_ms: int
@@ -377,7 +383,7 @@ class TransactionShard:
             if metadata.state in PREPARED and metadata.producer == producer:
                 transaction.metadata = metadata._replace(partitions=metadata.partitions - partitions)
                 call.complete_if_marked(transaction)
-        return call.decision()
+        return call
 
     # --- tools ---
 
@@ -403,7 +409,7 @@ class TransactionShard:
     def on_committed(self, write: Write, *, base_offset: int, monotonic_ms: int) -> Decision:
         call = Call(self, monotonic_ms)
         if not self._ends(write):
-            return call.decision()
+            return call
         if isinstance(write, Expiry):
             for transaction in write.transactions:
                 del self._transactions[transaction.transactional_id]
@@ -417,7 +423,7 @@ class TransactionShard:
             transaction.metadata, transaction.write = write.metadata, None
             call.respond(write.ticket, write.result)
             self._follow_up(transaction, call)
-        return call.decision()
+        return call
 
     def _follow_up(self, transaction: Transaction, call: "Call") -> None:
         state = transaction.metadata.state
@@ -428,14 +434,14 @@ class TransactionShard:
         if state in PREPARED:
             transaction.has_failed_fence = False
             call.write_markers(transaction)
-        else:
+        elif self._waiting:
             self._end_wait(transaction.transactional_id, call)
 
     def on_append_failed(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
         """Fails `write` with `error`, an error of the log. Clients get the matching error of a coordinator."""
         call = Call(self, monotonic_ms)
         if not self._ends(write):
-            return call.decision()
+            return call
         if isinstance(write, Expiry):
             for transaction in write.transactions:
                 transaction.write = None
@@ -450,7 +456,7 @@ class TransactionShard:
             if transaction.metadata.producer_epoch == NO_PRODUCER_EPOCH:
                 del self._transactions[transaction.transactional_id]  # it was never written
             call.respond(write.ticket, _append_error(error))
-        return call.decision()
+        return call
 
     def _ends(self, write: Write) -> bool:
         """Removes `write` from those in flight. False for a write from before the shard was unloaded."""
@@ -466,7 +472,8 @@ class TransactionShard:
         while (key := self._timers.pop_due(monotonic_ms)) is not None:
             with isolated("timer %r of the transaction coordinator", key):
                 self._on_deadline(key, call)
-        return call.decision()
+        self._schedule_checks(monotonic_ms)
+        return call
 
     def _on_deadline(self, key: Key, call: "Call") -> None:
         if key == TIMEOUTS:
@@ -487,7 +494,7 @@ class TransactionShard:
         call = Call(self, monotonic_ms)
         self._ongoing[transactional_id].deadline_ms = monotonic_ms - 1
         self._abort_timed_out(call)
-        return call.decision()
+        return call
 
     def _start_timeout(self, transaction: Transaction, call: "Call") -> None:
         """Sets the deadline of an open transaction.
@@ -498,6 +505,7 @@ class TransactionShard:
         elapsed_ms = max(0, call.now_ms - transaction.metadata.start_ms)
         transaction.deadline_ms = call.monotonic_ms + transaction.metadata.timeout_ms - elapsed_ms
         self._ongoing[transaction.transactional_id] = transaction
+        self._schedule_checks(call.monotonic_ms)
 
     def _abort_timed_out(self, call: "Call") -> None:
         """Aborts open transactions that are past their deadline (rule transaction-timeout)."""
@@ -547,7 +555,7 @@ class TransactionShard:
         is_idle = metadata.state in (EMPTY, COMPLETE_COMMIT, COMPLETE_ABORT)
         return is_idle and metadata.update_ms <= now_ms - self.config.id_expiration_ms
 
-    def schedule_checks(self, monotonic_ms: int) -> None:
+    def _schedule_checks(self, monotonic_ms: int) -> None:
         """Schedules the checks for timed-out transactions and for expired ids, each only if it has something to
         check."""
         if self._ongoing and TIMEOUTS not in self._timers:
@@ -571,9 +579,10 @@ class TransactionShard:
             raise CoordinatorLoadInProgressError(f"partition {self.partition} of the topic is being loaded")
 
     def _of_producer(self, transactional_id: str, producer: ProducerEpoch) -> Transaction:
-        self._check(transactional_id)
-        transaction = self._transactions.get(transactional_id)
-        if transaction is not None and transaction.metadata.next_producer_id == producer.id != NO_PRODUCER_ID:
+        transaction = self._transactions.get(transactional_id) if self.is_loaded else None
+        if transaction is None:
+            self._check(transactional_id)
+        elif transaction.metadata.next_producer_id == producer.id != NO_PRODUCER_ID:
             raise ConcurrentTransactionsError("the last transaction of the previous producer id is being ended")
         if transaction is None or transaction.metadata.producer_id != producer.id:
             raise InvalidProducerIdMappingError(f"producer {producer.id} does not belong to {transactional_id!r}")
@@ -586,29 +595,25 @@ class TransactionShard:
         return transaction
 
 
-class Call:
+class Call(Decision):
     """Collects what one call of a shard decides."""
+
+    __slots__ = ("_shard", "monotonic_ms", "now_ms")
 
     def __init__(self, shard: TransactionShard, monotonic_ms: int) -> None:
         self._shard = shard
         self.monotonic_ms = monotonic_ms
         self.now_ms = monotonic_ms + shard.wall_offset_ms
-        self._responses: list[tuple[Ticket, Result | KafkaError]] = []
-        self._writes: list[Write] = []
-        self._markers: list[Markers] = []
-
-    def decision(self) -> Decision:
-        self._shard.schedule_checks(self.monotonic_ms)
-        return Decision(self._responses, self._writes, self._markers)
+        self.responses, self.writes, self.markers = [], [], []
 
     def respond(self, ticket: Ticket | None, result: Result | KafkaError) -> None:
         """Adds a response to the decision. Does nothing if `ticket` is None."""
         if ticket is not None:
-            self._responses.append((ticket, result))
+            self.responses.append((ticket, result))
 
     def write(self, write: Write) -> None:
         self._shard._in_flight[write] = None
-        self._writes.append(write)
+        self.writes.append(write)
 
     def change(
         self,
@@ -651,7 +656,7 @@ class Call:
         metadata = transaction.metadata
         if metadata.partitions:
             is_commit = metadata.state is PREPARE_COMMIT
-            self._markers.append(
+            self.markers.append(
                 Markers(
                     transaction.transactional_id, metadata.producer, is_commit, metadata.partitions, metadata.version
                 )

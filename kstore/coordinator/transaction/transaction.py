@@ -89,7 +89,11 @@ class Markers(NamedTuple):
     version: int  # transaction version (KIP-890)
 
 
-class Decision(NamedTuple):
-    responses: Sequence[tuple[Ticket, Result | KafkaError]]
-    writes: Sequence[Write]
-    markers: Sequence[Markers]
+class Decision:
+    """The outcome of one call of a shard."""
+
+    __slots__ = ("markers", "responses", "writes")
+
+    responses: list[tuple[Ticket, Result | KafkaError]]
+    writes: list[Write]
+    markers: list[Markers]

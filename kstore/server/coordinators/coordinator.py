@@ -162,7 +162,8 @@ class Coordinator(Generic[Runner]):
     def decide(self, key: str, pending: Completable, call: Callable[[Any, int], Any]) -> None:
         """Lets the shard decide. `pending` gets the response, now or later."""
         try:
-            runner = self.runner_for(key)
+            index = self.partition_for(key)
+            runner = self._runners.get(index) or self.runner_at(index)
         except KafkaError as error:
             pending.complete(error)
             return

@@ -2,28 +2,28 @@
 
 The shard decides, and this module does what it decided. Writes complete in the order of their decisions, and a response
 that depends on a write is sent after it. Deadlines use the monotonic clock, stored timestamps use wall time.
+
+`_native/requests/shard_runner.pyx` has the steps of every request, and calls this module for the rare ones.
 """
 
 import asyncio
 import logging
 from asyncio.tasks import sleep
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from collections.abc import Callable, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
-from kstore._native.batches.builder import BatchBuilder
-from kstore._native.requests.coordinator_append import ALL_REPLICAS, CoordinatorAppend
-from kstore._native.requests.markers import marker_batch
-from kstore.coordinator.writes import ProducerEpoch, Record, Ticket, Write
+from kstore._native.requests.coordinator_append import CoordinatorAppend
+from kstore._native.requests.shard_runner import ShardRunnerCore, send_responses
+from kstore.coordinator.writes import Ticket, Write
 from kstore.errors import (
     CoordinatorNotAvailableError,
     KafkaError,
     NotCoordinatorError,
 )
-from kstore.isolation import isolated, log_failure
-from kstore.model import NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, TopicPartition
+from kstore.isolation import isolated
+from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.log_replay import load
 from kstore.server.coordinators.shared_batch import SharedBatch
@@ -76,16 +76,7 @@ class LogSettings(NamedTuple):
     compression: int
 
 
-NO_PRODUCER = ProducerEpoch(NO_PRODUCER_ID, NO_PRODUCER_EPOCH)
-
-
-def _answer(decision: Decision) -> None:
-    pending: Any  # what the handler gave as the ticket: a PendingResponse
-    for pending, result in decision.responses:
-        pending.complete(result)
-
-
-class ShardRunner(Generic[ShardType]):
+class ShardRunner(ShardRunnerCore, Generic[ShardType]):
     def __init__(
         self,
         context: "CoreContext",
@@ -97,7 +88,7 @@ class ShardRunner(Generic[ShardType]):
     ) -> None:
         self.topic_partition = topic_partition
         self.shard = shard
-        self._settings = settings  # called for each write, because the configuration may change
+        self._settings = settings  # called again when the broker's configuration has changed
         self.is_gone = False
         self.load_ms = 0
         self._context = context
@@ -107,7 +98,6 @@ class ShardRunner(Generic[ShardType]):
         self._shared: SharedBatch | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._timer_ms = 0
-        self._is_settling = False
 
     # --- its life ---
 
@@ -169,7 +159,7 @@ class ShardRunner(Generic[ShardType]):
         self.stop()
         self._pending.clear()
         self._shared = None
-        _answer(self.shard.unload(error))
+        send_responses(self.shard.unload(error))
 
     def stop(self) -> None:
         self.is_gone = True
@@ -179,9 +169,6 @@ class ShardRunner(Generic[ShardType]):
 
     # --- deciding ---
 
-    def decide(self, call: Callable[[ShardType, int], Decision]) -> None:
-        self._apply(call(self.shard, self._set_clock()))
-
     def ask(self, call: Callable[[ShardType, int], Value]) -> Value:
         """Runs `call` on the shard and returns its result. Raises KafkaError."""
         try:
@@ -189,35 +176,12 @@ class ShardRunner(Generic[ShardType]):
         finally:
             self._set_timer()
 
-    def _apply(self, decision: Decision) -> None:
-        self.carry_out(decision)
-        if self._pending and self._pending[0][1].is_done:
-            self._settle()
-        self._set_timer()
-
-    def carry_out(self, decision: Decision) -> None:
-        for write in decision.writes:
-            self._write(write)
-        _answer(decision)
+    def write_markers(self, markers: Sequence[Any]) -> None:
+        raise NotImplementedError
 
     # --- writing ---
 
-    def _write(self, write: Write) -> None:
-        if self._pending and write.may_share_batch() and self._share(write):
-            return
-        self._append_shared()
-        settings = self._settings()
-        acks = settings.acks if write.marker is None else ALL_REPLICAS
-        append = CoordinatorAppend(
-            self._context, acks, settings.timeout_ms, on_done=self._on_late_append, on_refusal=write.refuse
-        )
-        self._pending.append((write, append))
-        batch = self._batch(write, write.records, settings.compression) if write.records or write.marker else None
-        check = partial(self._check, write, self._transaction_of(write))
-        append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch, check=check)
-
     def _transaction_of(self, write: Write) -> object:
-        """A value that changes when a transaction of the write's producer begins or ends in this log."""
         producer = write.producer if write.marker is None else write.marker.producer
         if producer is None or (partition := self._context.replicas.partitions.get(self.topic_partition)) is None:
             return None
@@ -233,7 +197,6 @@ class ShardRunner(Generic[ShardType]):
             )
 
     def _share(self, write: Write) -> bool:
-        """Adds the write to the shared batch. False if it has to be appended on its own."""
         monotonic_ms = self._monotonic_ms()
         if self._shared is not None and monotonic_ms < self._shared.closes_ms:
             return self._shared.add(write)
@@ -256,79 +219,20 @@ class ShardRunner(Generic[ShardType]):
         )
         self._pending += [(write, append) for write in shared.writes]
         records = chain.from_iterable(write.records for write in shared.writes)
-        batch = self._batch(shared.writes[0], records, settings.compression)
+        batch = self._batch(shared.writes[0].producer, records, settings.compression)
         append.start(self.topic_partition, batch, leader_epoch=self.leader_epoch)
 
-    def _batch(self, write: Write, records: Iterable[Record], compression: int) -> bytearray:
-        """The marker of the write, or a batch of its producer with these records."""
-        now_ms = self._context.clock.now_ms()
-        if write.marker is not None:
-            return marker_batch(write.marker, now_ms)
-        producer = write.producer or NO_PRODUCER
-        builder = BatchBuilder(
-            compression=compression,
-            producer_id=producer.id,
-            producer_epoch=producer.epoch,
-            base_sequence=NO_SEQUENCE if write.producer is None else 0,
-            is_transactional=write.producer is not None,
-        )
-        builder.extend_pairs(now_ms, records)
-        return builder.build()
-
-    def _on_late_append(self) -> None:
-        if not self.is_gone:
-            self._settle()
-            self._set_timer()
-
-    def _settle(self) -> None:
-        """Reports the results of the writes to the shard, in order. A result may lead to further writes, whose results
-        the same loop reports, so that calls do not nest."""
-        if self._is_settling:
-            return
-        self._is_settling = True
-        try:
-            self._report_results()
-        finally:
-            self._is_settling = False
-
-    def _report_results(self) -> None:
-        pending = self._pending
-        while pending and pending[0][1].is_done:
-            write, append = pending.popleft()
-            try:
-                self._report(write, append)
-            except Exception as error:
-                log_failure(error, "%s: the result of a write", self.topic_partition)
-            if not pending:
-                self._append_shared()
-
-    def _report(self, write: Write, append: CoordinatorAppend) -> None:
-        monotonic_ms = self._set_clock()
-        if append.error is None:
-            self.carry_out(self.shard.on_committed(write, base_offset=append.base_offset, monotonic_ms=monotonic_ms))
-            return
+    def _on_failed_write(self, write: Write, error: KafkaError, monotonic_ms: int) -> Decision:
         what = f"{len(write.records)} records were" if write.marker is None else "a marker was"
-        log.warning("%s: %s not written: %s", self.topic_partition, what, append.error)
-        self.carry_out(self.shard.on_append_failed(write, append.error, monotonic_ms))
+        log.warning("%s: %s not written: %s", self.topic_partition, what, error)
+        return self.shard.on_append_failed(write, error, monotonic_ms)
 
     # --- time ---
 
     def _monotonic_ms(self) -> int:
         return self._context.clock.monotonic_ms()
 
-    def _set_clock(self) -> int:
-        """Gives the shard the wall time, and returns the monotonic time. Each call of the shard needs it, because the
-        machine may have slept, or its wall clock may have been changed."""
-        clock = self._context.clock
-        monotonic_ms = clock.monotonic_ms()
-        self.shard.wall_offset_ms = clock.now_ms() - monotonic_ms
-        return monotonic_ms
-
-    def _set_timer(self) -> None:
-        """Sets the timer to the next deadline. If the deadline moves later, the old timer fires and is set again."""
-        deadline_ms = self.shard.next_deadline_ms
-        if deadline_ms is None or self.is_gone or (self._timer is not None and self._timer_ms <= deadline_ms):
-            return
+    def _restart_timer(self, deadline_ms: int) -> None:
         if self._timer is not None:
             self._timer.cancel()
         delay_ms = max(0, deadline_ms - self._monotonic_ms())

@@ -10,7 +10,7 @@ one, before they append a producer's first batch.
 
 from asyncio.tasks import sleep
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from kstore._native.network.connection import PENDING, Request
 from kstore._native.partition_set import PartitionSet
@@ -26,22 +26,15 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse
-from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import CLUSTER_ACTION, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
+from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.responses.transaction_errors import transaction_error_code
 
 MANY_FROM = 4
 FENCED_FROM = 2
 TRANSACTIONS_PER_TURN = 100
-
-
-class AskedTransaction(NamedTuple):
-    transactional_id: str
-    producer: ProducerEpoch
-    partitions: PartitionSet
-    verify_only: bool
 
 
 class PartitionResult(NamedTuple):
@@ -54,52 +47,122 @@ class TopicResult(NamedTuple):
     results_by_partition: list[PartitionResult]
 
 
+Results = list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult]
+Codes = dict[TopicPartition, int]
+
+
 def handle(context: Context, request: Request) -> object:
     asked = AddPartitionsToTxnRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    if request.api_version >= MANY_FROM and (denial := context.authorizer.denial(request, CLUSTER_ACTION)):
+    if request.api_version < MANY_FROM:
+        return add_for_producer(context, request, asked)
+    if denial := context.authorizer.denial(request, CLUSTER_ACTION):
         return respond(request, AddPartitionsToTxnResponse(error_code=denial.code))
-    return Additions(context, request, asked_transactions(asked, request.api_version)).start()
+    return Additions(context, request, asked.transactions).start()
 
 
-def asked_transactions(asked: AddPartitionsToTxnRequest, version: int) -> list[AskedTransaction]:
-    if version < MANY_FROM:
-        producer = ProducerEpoch(asked.v3_and_below_producer_id, asked.v3_and_below_producer_epoch)
-        partitions = PartitionSet.of_topics(asked.v3_and_below_topics, "partitions")
-        return [AskedTransaction(asked.v3_and_below_transactional_id, producer, partitions, False)]
-    return [
-        AskedTransaction(
-            each.transactional_id,
-            ProducerEpoch(each.producer_id, each.producer_epoch),
-            PartitionSet.of_topics(each.topics, "partitions"),
-            each.verify_only,
-        )
-        for each in asked.transactions
-    ]
+def results_of(partitions: PartitionSet, code: int, other_codes: Codes | None = None) -> Results:
+    """The codec takes the rows in place of the structs."""
+    rows: list[Any] = partitions.results(TopicResult, PartitionResult, code, other_codes)
+    return rows
+
+
+def unknown_partitions(context: Context, partitions: PartitionSet) -> Codes:
+    unknown = partitions.missing_in(context.topics.image.topics)
+    return dict.fromkeys(unknown, UnknownTopicOrPartitionError.code) if unknown else {}
+
+
+# --- the request of a producer ---
+
+
+def add_for_producer(context: Context, request: Request, asked: AddPartitionsToTxnRequest) -> object:
+    transactional_id = asked.v3_and_below_transactional_id
+    partitions = PartitionSet.of_topics(asked.v3_and_below_topics, "partitions")
+
+    def answer(error: KafkaError | None, other_codes: Codes | None = None) -> AddPartitionsToTxnResponse:
+        code = NONE if error is None else transaction_error_code(error, request.api_version, fenced_from=FENCED_FROM)
+        return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=results_of(partitions, code, other_codes))
+
+    if denial := context.authorizer.denial(request, WRITE_TRANSACTIONAL_ID, transactional_id):
+        return respond(request, answer(denial))
+    if codes := unknown_partitions(context, partitions) | denied_partitions(context, request, partitions):
+        return respond(request, answer(OperationNotAttemptedError("other partitions are refused"), codes))
+    producer = ProducerEpoch(asked.v3_and_below_producer_id, asked.v3_and_below_producer_epoch)
+    pending, max_wait_ms = PendingResponse(request, answer), context.config.add_partitions_to_txn_retry_backoff_max_ms
+    context.transactions.decide(
+        transactional_id,
+        pending,
+        lambda shard, monotonic_ms: shard.add_partitions(
+            pending, transactional_id, producer, partitions, monotonic_ms, max_wait_ms=max_wait_ms
+        ),
+    )
+    return pending.response_or_pending()
+
+
+def denied_partitions(context: Context, request: Request, partitions: PartitionSet) -> Codes:
+    """A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic."""
+    topics = set(partitions.topic_names())
+    denials = context.authorizer.denials(request, WRITE_TOPIC, sorted(topics - INTERNAL_TOPICS))
+    denied = (topics & INTERNAL_TOPICS).union(denials)
+    return {key: TopicAuthorizationError.code for key in partitions if key.topic in denied} if denied else {}
+
+
+# --- the request of a broker ---
 
 
 class Addition:
-    """One transaction of a request, and the error codes of its partitions."""
+    """One transaction of a request, and the results of its partitions."""
 
-    def __init__(self, additions: "Additions", asked: AskedTransaction) -> None:
+    def __init__(self, additions: "Additions", asked: AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction) -> None:
         self._additions = additions
-        self.asked = asked
-        self.results: list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult] = []
+        self.transactional_id = asked.transactional_id
+        self._producer = ProducerEpoch(asked.producer_id, asked.producer_epoch)
+        self._partitions = PartitionSet.of_topics(asked.topics, "partitions")
+        self._verify_only = asked.verify_only
+        self.results: Results = []
 
-    def complete(self, result: object) -> None:
-        """Takes the coordinator's result. `result` is None, or the KafkaError of all partitions."""
-        self.finish(transaction_error_code(result, self._additions.request.api_version, fenced_from=FENCED_FROM))
+    def start(self, context: Context) -> None:
+        name, producer, partitions = self.transactional_id, self._producer, self._partitions
+        if codes := unknown_partitions(context, partitions):
+            self._finish(OperationNotAttemptedError.code, codes)
+        elif self._verify_only:
+            self._verify(context)
+        else:
+            # It does not wait for the last transaction, because that would delay other producers on this connection.
+            context.transactions.decide(
+                name,
+                self,
+                lambda shard, monotonic_ms: shard.add_partitions(self, name, producer, partitions, monotonic_ms),
+            )
 
-    def finish(self, code: int, other_codes: dict[TopicPartition, int] | None = None) -> None:
-        rows = self.asked.partitions.results(TopicResult, PartitionResult, code, other_codes)
-        self.results = as_structs(AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult, rows)
+    def _verify(self, context: Context) -> None:
+        name = self.transactional_id
+        try:
+            runner = context.transactions.runner_for(name)
+            missing = runner.ask(lambda shard, _: shard.verify_partitions(name, self._producer, self._partitions))
+        except KafkaError as error:
+            self.complete(error)
+        else:
+            self._finish(NONE, dict.fromkeys(missing, TransactionAbortableError.code))
+
+    def complete(self, result: KafkaError | None) -> None:
+        """Takes the coordinator's result, which counts for all partitions."""
+        self._finish(NONE if result is None else result.code)
+
+    def _finish(self, code: int, other_codes: Codes | None = None) -> None:
+        self.results = results_of(self._partitions, code, other_codes)
         self._additions.on_finished()
 
 
 class Additions:
     """All transactions of a request. The response is sent when the last one is finished."""
 
-    def __init__(self, context: Context, request: Request, asked: Sequence[AskedTransaction]) -> None:
-        self.request = request
+    def __init__(
+        self,
+        context: Context,
+        request: Request,
+        asked: Sequence[AddPartitionsToTxnRequest.AddPartitionsToTxnTransaction],
+    ) -> None:
+        self._request = request
         self._context = context
         self._parts = [Addition(self, each) for each in asked]
         self._outstanding = len(self._parts)
@@ -107,87 +170,33 @@ class Additions:
 
     def start(self) -> object:
         if len(self._parts) > TRANSACTIONS_PER_TURN:
-            run_for(self._context, self.request, self._start_in_turns())
+            run_for(self._context, self._request, self._start_in_turns())
             return PENDING
         for part in self._parts:
-            self._start(part)
+            part.start(self._context)
         self._is_started = True
         return PENDING if self._outstanding else self._response()
 
     async def _start_in_turns(self) -> None:
         """Starts the additions, and gives other clients a turn after every 100 transactions."""
         for number, part in enumerate(self._parts, 1):
-            self._start(part)
+            part.start(self._context)
             if number % TRANSACTIONS_PER_TURN == 0:
                 await sleep(0)
         self._is_started = True
         if not self._outstanding:
-            self.request.complete(self._response())
-
-    def _start(self, part: Addition) -> None:
-        asked, context = part.asked, self._context
-        unknown = asked.partitions.missing_in(context.topics.image.topics)
-        codes = dict.fromkeys(unknown, UnknownTopicOrPartitionError.code)
-        if self.request.api_version < MANY_FROM:
-            if denial := context.authorizer.denial(self.request, WRITE_TRANSACTIONAL_ID, asked.transactional_id):
-                part.complete(denial)
-                return
-            if denied := self._denied_topics(asked.partitions.topic_names()):
-                codes |= {key: TopicAuthorizationError.code for key in asked.partitions if key.topic in denied}
-        if codes:
-            part.finish(OperationNotAttemptedError.code, codes)
-        elif asked.verify_only:
-            self._verify(part)
-        else:
-            self._add(part)
-
-    def _verify(self, part: Addition) -> None:
-        transactional_id, producer, partitions, _ = part.asked
-        try:
-            runner = self._context.transactions.runner_for(transactional_id)
-            missing = runner.ask(lambda shard, _: shard.verify_partitions(transactional_id, producer, partitions))
-        except KafkaError as error:
-            part.complete(error)
-        else:
-            part.finish(NONE, dict.fromkeys(missing, TransactionAbortableError.code))
-
-    def _add(self, part: Addition) -> None:
-        transactional_id, producer, partitions, _ = part.asked
-        # The request of a broker does not wait, because it would delay those for other producers on its connection.
-        is_from_broker = self.request.api_version >= MANY_FROM
-        max_wait_ms = 0 if is_from_broker else self._context.config.add_partitions_to_txn_retry_backoff_max_ms
-        self._context.transactions.decide(
-            transactional_id,
-            part,
-            lambda shard, monotonic_ms: shard.add_partitions(
-                part, transactional_id, producer, partitions, monotonic_ms, max_wait_ms=max_wait_ms
-            ),
-        )
-
-    def _denied_topics(self, topics: list[str]) -> set[str]:
-        """The topics whose partitions the client may not add.
-
-        A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic.
-        """
-        others = [topic for topic in topics if topic not in INTERNAL_TOPICS]
-        return {
-            *INTERNAL_TOPICS.intersection(topics),
-            *self._context.authorizer.denials(self.request, WRITE_TOPIC, others),
-        }
+            self._request.complete(self._response())
 
     def on_finished(self) -> None:
         self._outstanding -= 1
         if self._is_started and not self._outstanding:
-            self.request.complete(self._response())
+            self._request.complete(self._response())
 
     def _response(self) -> bytes:
-        if self.request.api_version < MANY_FROM:
-            (part,) = self._parts
-            return respond(self.request, AddPartitionsToTxnResponse(results_by_topic_v3_and_below=part.results))
         results = [
             AddPartitionsToTxnResponse.AddPartitionsToTxnResult(
-                transactional_id=part.asked.transactional_id, topic_results=part.results
+                transactional_id=part.transactional_id, topic_results=part.results
             )
             for part in self._parts
         ]
-        return respond(self.request, AddPartitionsToTxnResponse(error_code=NONE, results_by_transaction=results))
+        return respond(self._request, AddPartitionsToTxnResponse(error_code=NONE, results_by_transaction=results))

@@ -1,13 +1,14 @@
 """Runs one shard of transactions."""
 
 import logging
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kstore._native.requests.coordinator_append import ALL_REPLICAS, TIMEOUT_MS
 from kstore.cluster.image import TRANSACTION_VERSION
 from kstore.coordinator.transaction.config import TransactionConfig
 from kstore.coordinator.transaction.shard import TransactionShard
-from kstore.coordinator.transaction.transaction import Decision
+from kstore.coordinator.transaction.transaction import Markers
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
@@ -93,7 +94,6 @@ class TransactionRunner(ShardRunner[TransactionShard]):
             DelayedRequest({key: partition.log.log_end_offset}, check_again), timeout_ms=TIMEOUT_MS
         )
 
-    def carry_out(self, decision: Decision) -> None:  # type: ignore[override]
-        super().carry_out(decision)
-        for markers in decision.markers:
-            self._markers.write(self, markers)
+    def write_markers(self, markers: Sequence[Markers]) -> None:
+        for each in markers:
+            self._markers.write(self, each)
