@@ -2,9 +2,13 @@
 
 Work that an append or a response waits for is urgent. It starts before all other work, and has threads that the other
 work cannot occupy. A network disk takes about as long for 16 simultaneous fsyncs as for one.
+
+Other work is paced by its CPU time (`BackgroundPace`). On a fast disk its threads hardly wait, so 16 of them would take
+the cores and the GIL from the event loop for seconds, for example after thousands of partitions were created.
 """
 
 import asyncio
+import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -17,6 +21,14 @@ from kstore.server.lazy_threads import LazyThreads
 
 THREADS = 32
 BACKGROUND_THREADS = 16
+# The share of one core that background work may use.
+BACKGROUND_SHARE = 0.5
+# A piece of work counts with at most this CPU time. A longer one writes many pages, and needs no GIL meanwhile.
+MAX_COST_S = 0.004
+# The weight of the latest piece in the expected cost.
+COST_WEIGHT = 0.25
+# Starts may catch up by this time, because timers are late.
+CATCH_UP_S = 0.002
 
 Result = TypeVar("Result")
 
@@ -42,6 +54,20 @@ class DiskWork(NamedTuple):
     on_done: Callable[[BaseException | None], object]
 
 
+class BackgroundPace:
+    """Spreads the starts of background work. The longer a piece waits for the disk, the more run at the same time."""
+
+    def __init__(self) -> None:
+        self.next_start_s = 0.0
+        self._cost_s = 0.0
+
+    def on_start(self, now_s: float) -> None:
+        self.next_start_s = max(self.next_start_s, now_s - CATCH_UP_S) + self._cost_s / BACKGROUND_SHARE
+
+    def on_done(self, cpu_s: float) -> None:
+        self._cost_s += COST_WEIGHT * (min(cpu_s, MAX_COST_S) - self._cost_s)
+
+
 class DiskThreads:
     """Only the event loop calls the methods. A thread is started when all others are busy."""
 
@@ -52,6 +78,8 @@ class DiskThreads:
         self._background: deque[ThreadWork] = deque()
         self._running = 0
         self._running_in_background = 0
+        self._pace = BackgroundPace()
+        self._pause: asyncio.TimerHandle | None = None
         self._idle: asyncio.Event | None = None
         self._is_closed = False
 
@@ -87,7 +115,7 @@ class DiskThreads:
 
     async def close(self) -> None:
         """Waits for all work, because a file must not be closed during its fsync."""
-        while self._running:
+        while self._running or self._background:
             self._idle = asyncio.Event()
             await self._idle.wait()
         self._is_closed = True
@@ -97,7 +125,7 @@ class DiskThreads:
         while self._running < THREADS:
             if self._urgent:
                 work, is_background = self._urgent.popleft(), False
-            elif self._background and self._running_in_background < BACKGROUND_THREADS:
+            elif self._background and self._running_in_background < BACKGROUND_THREADS and self._take_start():
                 work, is_background = self._background.popleft(), True
             else:
                 return
@@ -105,23 +133,39 @@ class DiskThreads:
             self._running_in_background += is_background
             self._hand_over(work, is_background)
 
+    def _take_start(self) -> bool:
+        """True if the pace allows a start of background work now. Otherwise `_start` is called when it does."""
+        now_s = self._loop.time()
+        if now_s >= self._pace.next_start_s:
+            self._pace.on_start(now_s)
+            return True
+        if self._pause is None:
+            self._pause = self._loop.call_at(self._pace.next_start_s, self._end_pause)
+        return False
+
+    def _end_pause(self) -> None:
+        self._pause = None
+        self._start()
+
     def _hand_over(self, work: ThreadWork, is_background: bool) -> None:
         """The simulator replaces this method."""
         self._threads.start(partial(self._run, work, is_background))
 
     def _run(self, work: ThreadWork, is_background: bool) -> None:
         """Runs in a thread."""
-        failure = None
+        failure, began_s = None, time.thread_time()
         try:
             work.run()
         except BaseException as error:
             failure = error
         try:
-            self._loop.call_soon_threadsafe(self._on_done, work, is_background, failure)
+            self._loop.call_soon_threadsafe(self._on_done, work, is_background, failure, time.thread_time() - began_s)
         except RuntimeError:
             return  # The loop is closed, because the broker was stopped without waiting for its work.
 
-    def _on_done(self, work: ThreadWork, is_background: bool, failure: BaseException | None) -> None:
+    def _on_done(self, work: ThreadWork, is_background: bool, failure: BaseException | None, cpu_s: float = 0) -> None:
+        if is_background:
+            self._pace.on_done(cpu_s)
         self._running -= 1
         self._running_in_background -= is_background
         try:
