@@ -11,6 +11,7 @@ from kstore._native.codec.produce_fetch import (
     API_VERSIONS_KEY,
     CONTROLLED_SHUTDOWN_KEY,
     FETCH_KEY,
+    PRODUCE_KEY,
     SASL_HANDSHAKE_KEY,
     set_flexible_versions,
 )
@@ -30,7 +31,7 @@ class Api(IntEnum):
         return member
 
     # The key, and the first flexible version of request and response.
-    PRODUCE = 0, 9
+    PRODUCE = PRODUCE_KEY, 9
     FETCH = FETCH_KEY, 12
     LIST_OFFSETS = 2, 6
     METADATA = 3, 9

@@ -12,6 +12,7 @@ cdef enum:
 
 # The API keys that native code needs. `Api` in `protocol/api_keys.py` takes them from here.
 cpdef enum:
+    PRODUCE_KEY = 0
     FETCH_KEY = 1
     CONTROLLED_SHUTDOWN_KEY = 7
     SASL_HANDSHAKE_KEY = 17

@@ -3,6 +3,7 @@ from typing import Any, Protocol, TypeAlias, TypedDict
 
 from typing_extensions import Buffer
 
+PRODUCE_KEY: int
 FETCH_KEY: int
 CONTROLLED_SHUTDOWN_KEY: int
 SASL_HANDSHAKE_KEY: int

@@ -6,6 +6,7 @@ import time
 import pytest
 
 from kstore._native.network.connection import PENDING
+from kstore.protocol.api_keys import Api
 from tests._native.network.test_connection import answer, frame
 from tests._native.network.test_poller import Polled, connect
 
@@ -71,6 +72,32 @@ def test_cheap_client_does_not_wait_for_a_crowd_of_expensive_ones(clients, api_k
 
     # On a busy machine a cheap request can seem expensive, because the clock is real.
     assert any(place() <= 2 for _ in range(20))
+
+
+@pytest.mark.parametrize("api", [Api.PRODUCE, Api.FETCH])
+@pytest.mark.parametrize("is_new", [False, True])
+def test_records_do_not_wait_for_a_crowd_of_cheaper_requests(clients, api, is_new):
+    clients.polled.turns.budget_ns = 0
+    crowd = [clients.connect(number, 0) for number in range(30)]
+    for client in crowd * 2:
+        client.send(frame(0, api_key=Api.METADATA))
+        clients.run_until(1)
+    records = clients.connect("records", EXPENSIVE_NS)
+    for _ in range(0 if is_new else 2):
+        records.send(frame(0, api_key=api))
+        clients.run_until(1)
+    for client in crowd:
+        client.send(frame(1, api_key=Api.METADATA))
+    clients.on_request = lambda: len(clients.handled) == 1 and records.send(frame(1, api_key=api))
+    assert clients.run_until(len(crowd) + 1).index(("records", 1)) <= 4
+
+
+def test_other_requests_get_their_turns_among_producers_that_never_pause(clients):
+    clients.polled.turns.budget_ns = 0
+    for client in [clients.connect("producer", 0) for _ in range(5)]:
+        client.send(b"".join(frame(number, api_key=Api.PRODUCE) for number in range(100)))
+    clients.connect("monitor", EXPENSIVE_NS).send(b"".join(frame(number, api_key=Api.METADATA) for number in range(3)))
+    assert clients.run_until(503).index(("monitor", 2)) < 100
 
 
 def test_expensive_client_gets_its_turn_among_cheap_ones_that_never_pause(clients):
