@@ -27,6 +27,9 @@ refusals = RateLimitedLogger(log)
 
 Handler = Callable[[Context, Request], object]
 
+# The most frequent requests have a handler in Cython.
+NATIVE_APIS = (Api.PRODUCE, Api.FETCH, Api.LIST_OFFSETS)
+
 
 def for_brokers_only(handler: Handler) -> Handler:
     """Accepts requests only from other brokers. Other clients get CLUSTER_AUTHORIZATION_FAILED."""
@@ -42,29 +45,17 @@ def for_brokers_only(handler: Handler) -> Handler:
     return guarded
 
 
-def only_if_heard(handler: Handler) -> Handler:
-    """Skips a request whose response would be dropped. Clients that send many and leave would keep the broker busy."""
-
-    def skipping(context: Context, request: Request) -> object:
-        return None if request.connection.is_unreachable else handler(context, request)
-
-    return skipping
-
-
 class Dispatcher(DispatcherCore):
-    def load(self, api_key: int) -> tuple[Handler, int, int]:
+    def load(self, api_key: int) -> tuple[Handler, int, int, bool]:
         apis = self.context.backend.apis
         if api_key not in apis:
             raise InvalidRequestError(f"{api_name(api_key)} is not an API that this broker speaks")
         module, lowest, highest = apis[api_key]
         handlers = import_module(f"kstore.server.{module}")
-        # The two most frequent requests have a handler in Cython.
-        handler = handlers.create_handler(self.context) if api_key in (Api.PRODUCE, Api.FETCH) else handlers.handle
+        handler = handlers.create_handler(self.context) if api_key in NATIVE_APIS else handlers.handle
         if api_key in CLUSTER_APIS:
             handler = for_brokers_only(handler)
-        if api_key in QUESTIONS:
-            handler = only_if_heard(handler)
-        return handler, lowest, highest
+        return handler, lowest, highest, api_key in QUESTIONS
 
     def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError:
         return unsupported_version(request, lowest, highest)

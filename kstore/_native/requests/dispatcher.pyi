@@ -14,8 +14,9 @@ class DispatcherCore:
     # The steps that `Dispatcher` in `server/dispatch.py` adds:
 
     @abstractmethod
-    def load(self, api_key: int) -> tuple[Callable[..., object], int, int]:
-        """Returns the handler of an API, its lowest and its highest version. Called with the first request."""
+    def load(self, api_key: int) -> tuple[Callable[..., object], int, int, bool]:
+        """Returns the handler of an API, its lowest and its highest version, and whether its requests are questions,
+        which change nothing. Called with the first request."""
 
     @abstractmethod
     def unsupported_version(self, request: Request, lowest: int, highest: int) -> InvalidRequestError:

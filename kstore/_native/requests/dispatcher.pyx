@@ -15,9 +15,10 @@ cdef class Route:
 
     cdef object handler
     cdef int lowest, highest
+    cdef bint is_question
 
-    def __cinit__(self, handler, int lowest, int highest):
-        self.handler, self.lowest, self.highest = handler, lowest, highest
+    def __cinit__(self, handler, int lowest, int highest, bint is_question):
+        self.handler, self.lowest, self.highest, self.is_question = handler, lowest, highest, is_question
 
 
 cdef class DispatcherCore(Handler):
@@ -45,6 +46,9 @@ cdef class DispatcherCore(Handler):
             _, lowest, highest = self.context.backend.apis.get(key, (None, route.lowest, route.highest))
             if not lowest <= request.api_version <= highest:
                 raise self.unsupported_version(request, lowest, highest)
+        # The response would be dropped. Clients that send many questions and leave would keep the broker busy.
+        if route.is_question and request.connection is not None and request.connection.is_unreachable:
+            return None
         effects.is_in_request = True
         try:
             if is_native(route.handler):

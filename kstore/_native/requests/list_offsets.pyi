@@ -1,10 +1,40 @@
+from abc import abstractmethod
 from collections.abc import Callable, Mapping
-from typing import TypeVar
+from typing import Any, TypeVar
 
+from kstore._native.codec.wire import Program
+from kstore._native.network.connection import Request
+from kstore._native.requests.grants import Grants
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.replica.partition import Partition
+from kstore.server.context import Context
 
 _Row = TypeVar("_Row")
+
+LEADER_EPOCH_FROM: int
+
+class ListOffsetsCore:
+    @property
+    def context(self) -> Context: ...
+    def __init__(
+        self, context: Context, *, may_describe: Grants, end_type: type, topic_type: type, response_type: type
+    ) -> None: ...
+    def __call__(self, context: Context, request: Request) -> object: ...
+    def ends_of(
+        self, request: Request, asked: ListOffsetsRequest, topic: ListOffsetsRequest.ListOffsetsTopic
+    ) -> tuple[list[Any], list[int]]: ...
+
+    # The steps that `ListOffsetsHandler` in `server/handlers/list_offsets.py` adds:
+
+    @abstractmethod
+    def compile(self, version: int) -> tuple[Program, Program]:
+        """Returns the programs of the request and of the response. Called once for each version."""
+
+    @abstractmethod
+    def search(
+        self, request: Request, asked: ListOffsetsRequest, results: list[Any], repeated: set[tuple[str, int]]
+    ) -> object:
+        """Returns the response or PENDING. `results` has those of the first topics, which are complete."""
 
 def repeated_partitions(topics: list[ListOffsetsRequest.ListOffsetsTopic]) -> set[tuple[str, int]]: ...
 def find_ends(

@@ -1,4 +1,4 @@
-"""The loops of a ListOffsets request over its partitions. Monitors ask for both ends of all logs.
+"""ListOffsets requests for the start or the end of logs. Monitors send them for all partitions, often one at a time.
 
 `server/handlers/list_offsets.py` has the other questions, and all refusals.
 """
@@ -6,14 +6,79 @@
 from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.codec.wire cimport new_row
+from kstore._native.network.connection cimport Handler, Request
 from kstore._native.replica.partition cimport PartitionCore, partition_in
+from kstore._native.requests.grants cimport Grants
 
 from kstore import model
+from kstore._native.codec.produce_fetch import encode_response_header
+from kstore._native.codec.wire import decode, encode
 
 cdef int64_t EARLIEST_TIMESTAMP = model.EARLIEST_TIMESTAMP, LATEST_TIMESTAMP = model.LATEST_TIMESTAMP
 
+LEADER_EPOCH_FROM = 4
 
-def repeated_partitions(list topics not None):
+cdef enum:
+    # The replica id in the request of a consumer.
+    CONSUMER = -1
+    # Further topics of a request are left to the search, which runs in slices.
+    TOPICS_AT_ONCE = 100
+
+
+cdef class ListOffsetsCore(Handler):
+    """Responds to a request that asks only for ends. `search` continues any other one.
+
+    The types are those of the rows for a partition, a topic and the response.
+    """
+
+    cdef readonly object context
+    cdef Grants may_describe
+    cdef type end_type, topic_type, response_type
+    # Version -> the programs of the request and of the response.
+    cdef dict programs
+
+    def __init__(
+        self, context, *, Grants may_describe not None, type end_type not None, type topic_type not None,
+        type response_type not None,
+    ):
+        self.context, self.may_describe = context, may_describe
+        self.end_type, self.topic_type, self.response_type = end_type, topic_type, response_type
+        self.programs = {}
+
+    cdef object handle(self, Request request):
+        cdef list rows, others, results = []
+        version = request.api_version
+        if version not in self.programs:
+            self.programs[version] = self.compile(version)
+        request_program, response_program = self.programs[version]
+        asked = decode(request_program, request.buffer, request.position, request.limit)
+        cdef list topics = asked.topics
+        cdef set repeated = repeated_partitions(topics)
+        for topic in topics:
+            if repeated or len(results) == TOPICS_AT_ONCE:
+                break
+            rows, others = ListOffsetsCore.ends_of(self, request, asked, topic)
+            if others or not rows:
+                break
+            results.append(new_row(self.topic_type, (topic.name, rows)))
+        if len(results) < len(topics):
+            return self.search(request, asked, results, repeated)
+        header = encode_response_header(request.api_key, version, request.correlation_id)
+        return encode(response_program, new_row(self.response_type, (results,)), header)
+
+    cpdef tuple ends_of(self, Request request, asked, topic):
+        """`find_ends` for one topic of a request. It finds none unless the sender is a consumer that may have them."""
+        cdef dict of_topic = None
+        name = topic.name
+        if request is None:
+            raise TypeError("a Request wanted, not None")
+        if asked.replica_id == CONSUMER and self.context.backend.may_lead and self.may_describe.allows(request, name):
+            of_topic = self.context.replicas.topics.get(name)
+        has_epochs = request.api_version >= LEADER_EPOCH_FROM
+        return find_ends(of_topic, topic.partitions, asked.isolation_level, has_epochs, self.end_type)
+
+
+cpdef set repeated_partitions(list topics):
     """The (topic, partition) that a request names more than once."""
     cdef dict seen = {}
     cdef set numbers, repeated = set()
@@ -27,7 +92,7 @@ def repeated_partitions(list topics not None):
     return repeated
 
 
-def find_ends(dict of_topic, list partitions not None, int isolation_level, bint has_epochs, type row_type not None):
+cpdef tuple find_ends(dict of_topic, list partitions, int isolation_level, bint has_epochs, type row_type):
     """A row (partition, offset, leader epoch) for each partition whose start or end a consumer may get, else None.
 
     Also returns the positions of the None.
@@ -36,6 +101,8 @@ def find_ends(dict of_topic, list partitions not None, int isolation_level, bint
     cdef int64_t timestamp, offset
     cdef int32_t epoch
     cdef list rows = [], others = []
+    if row_type is None:
+        raise TypeError("a type of rows wanted, not None")
     for asked in partitions:
         number, timestamp = asked.partition_index, asked.timestamp
         partition = partition_in(of_topic, number)

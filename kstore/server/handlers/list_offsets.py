@@ -6,13 +6,16 @@ KIP-1075 a time limit for tiers (10), KIP-1023 what is to be tiered next (11)
 Kafka: KafkaApis.handleListOffsetRequest, ReplicaManager.fetchOffset, ListOffsetsRequest.json
 
 The latest offset is the log end for a follower, and the end of the committed records for a consumer.
+`_native/requests/list_offsets.pyx` decodes each request, and finds the starts and ends that consumers ask for.
 """
 
 from collections.abc import Sequence
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
+from kstore._native.codec.wire import Program
 from kstore._native.network.connection import Request
-from kstore._native.requests.list_offsets import find_ends, repeated_partitions
+from kstore._native.requests.grants import Grants
+from kstore._native.requests.list_offsets import LEADER_EPOCH_FROM, ListOffsetsCore
 from kstore.errors import (
     InvalidRequestError,
     KafkaError,
@@ -48,7 +51,6 @@ SPECIAL_FROM = {
     LATEST_TIERED_TIMESTAMP: 9,
     EARLIEST_PENDING_UPLOAD_TIMESTAMP: 11,
 }
-LEADER_EPOCH_FROM = 4
 NOT_AVAILABLE_FROM = 5
 LEADER_NOT_AVAILABLE = 5
 NOT_FOUND = (-1, -1, -1)
@@ -84,6 +86,10 @@ class TopicResult(NamedTuple):
     partitions: list[Result | None]  # None until the partition has its result
 
 
+class Response(NamedTuple):
+    topics: list[TopicResult]
+
+
 class Lookup(NamedTuple):
     """A question of the request, and the place for its result."""
 
@@ -92,32 +98,49 @@ class Lookup(NamedTuple):
     asked: Asked
 
 
-def handle(context: Context, request: Request) -> object:
-    asked = ListOffsetsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
-    search = Search(context, request, asked)
-    is_question = asked.replica_id == CONSUMER or not search.is_from_broker  # Elections wait for the others.
-    return respond_in_slices(context, request, search.answer(asked.topics), is_question=is_question)
+def create_handler(context: Context) -> "ListOffsetsHandler":
+    may_describe = Grants(context.authorizer, DESCRIBE_TOPIC)
+    return ListOffsetsHandler(
+        context, may_describe=may_describe, end_type=End, topic_type=TopicResult, response_type=Response
+    )
+
+
+class ListOffsetsHandler(ListOffsetsCore):
+    __slots__ = ()
+
+    def compile(self, version: int) -> tuple[Program, Program]:
+        return ListOffsetsRequest.program(version), ListOffsetsResponse.program(version)
+
+    def search(
+        self, request: Request, asked: ListOffsetsRequest, results: list[TopicResult], repeated: set[tuple[str, int]]
+    ) -> object:
+        search = Search(self, request, asked)
+        is_question = asked.replica_id == CONSUMER or not search.is_from_broker  # Elections wait for the others.
+        return respond_in_slices(self.context, request, search.answer(results, repeated), is_question=is_question)
 
 
 class Search:
     """Looks up the offsets of one request."""
 
-    __slots__ = ("cold", "context", "is_from_broker", "isolation_level", "replica_id", "request", "version")
+    __slots__ = ("asked", "cold", "context", "handler", "is_from_broker", "replica_id", "request", "version")
 
-    def __init__(self, context: Context, request: Request, asked: ListOffsetsRequest) -> None:
-        self.context = context
+    def __init__(self, handler: ListOffsetsHandler, request: Request, asked: ListOffsetsRequest) -> None:
+        self.handler = handler
+        self.context = handler.context
         self.request = request
-        self.is_from_broker = may_be_from_broker(context, request)
-        self.isolation_level = asked.isolation_level
+        self.asked = asked
+        self.is_from_broker = may_be_from_broker(handler.context, request)
         self.replica_id = asked.replica_id
         self.version = request.api_version
         # The questions that need the disk.
         self.cold: list[tuple[Lookup, Warmup | None]] = []
 
-    def answer(self, topics: list[ListOffsetsRequest.ListOffsetsTopic]) -> ResponseSteps:
-        # A partition named twice is an error for each mention (ListOffsetsRequest.duplicatePartitions).
-        repeated, results = repeated_partitions(topics), []
-        for topic in topics:
+    def answer(self, results: list[TopicResult], repeated: set[tuple[str, int]]) -> ResponseSteps:
+        """Adds the remaining topics to `results`.
+
+        A partition named twice is an error for each mention (ListOffsetsRequest.duplicatePartitions).
+        """
+        for topic in self.asked.topics[len(results) :]:
             result, open_positions = self.begin_topic(topic, has_repeats=bool(repeated))
             results.append(result)
             for position in open_positions:
@@ -140,11 +163,10 @@ class Search:
         is_broker = self.is_from_broker and (self.replica_id >= 0 or self.replica_id == DEBUGGING_CONSUMER)
         if not is_broker and (denial := context.authorizer.denial(self.request, DESCRIBE_TOPIC, name)):
             return TopicResult(name, [Refused(each.partition_index, denial.code) for each in topic.partitions]), ()
-        if has_repeats or self.replica_id != CONSUMER or not context.backend.may_lead:
+        if has_repeats:
             return TopicResult(name, [None] * len(topic.partitions)), range(len(topic.partitions))
-        of_topic, has_epochs = context.replicas.topics.get(name), self.version >= LEADER_EPOCH_FROM
-        ends, open_positions = find_ends(of_topic, topic.partitions, self.isolation_level, has_epochs, End)
-        return TopicResult(name, cast("list[Result | None]", ends)), open_positions
+        ends, open_positions = self.handler.ends_of(self.request, self.asked, topic)
+        return TopicResult(name, ends), open_positions
 
     async def after_cold_reads(self, response: Message) -> Message:
         """Completes the response after threads have read the missing data into the page cache."""
@@ -195,7 +217,7 @@ class Search:
             raise NotLeaderOrFollowerError(f"{partition.topic_partition} may have another leader")
         found = partition.list_offset(
             EARLIEST_TIMESTAMP if timestamp == EARLIEST_LOCAL_TIMESTAMP else timestamp,
-            isolation_level=self.isolation_level,
+            isolation_level=self.asked.isolation_level,
             current_leader_epoch=part.current_leader_epoch,
             wait=wait,
             replica_id=replica_id,

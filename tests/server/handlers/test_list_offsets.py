@@ -187,3 +187,26 @@ def test_large_request_is_answered_in_slices(client, times, monkeypatch: pytest.
     monkeypatch.setattr("kstore.server.time_slices.SLICE_S", -1)
     parts = ask(client, times, *(Wanted(partition_index=index, timestamp=LATEST) for index in (2, 1, 0)))
     assert [(part.error_code, part.offset) for part in parts] == [(UNKNOWN_TOPIC, -1), (NONE, 0), (NONE, 5)]
+
+
+@pytest.mark.parametrize("version", [3, 9])
+@pytest.mark.parametrize("ends_before", [1, 150])
+def test_search_continues_after_the_topics_that_ask_only_for_ends(client, times, version, ends_before):
+    def topic(name, *parts):
+        return ListOffsetsRequest.ListOffsetsTopic(name=name, partitions=list(parts))
+
+    name = f"ends-{version}-{ends_before}"
+    client.create_topic(name, ends_before)
+    topics = [topic(name, Wanted(partition_index=index, timestamp=LATEST)) for index in range(ends_before)]
+    topics += [topic(times, Wanted(partition_index=0, timestamp=101), Wanted(partition_index=1, timestamp=EARLIEST))]
+    topics += [topic("missing", Wanted(partition_index=0, timestamp=LATEST)), topic("empty")]
+    response = client.ask(ListOffsetsRequest(replica_id=-1, topics=topics), version)
+    assert [
+        (each.name, [(part.partition_index, part.error_code, part.offset) for part in each.partitions])
+        for each in response.topics
+    ] == [
+        *((name, [(index, NONE, 0)]) for index in range(ends_before)),
+        (times, [(0, NONE, 1), (1, NONE, 0)]),
+        ("missing", [(0, UNKNOWN_TOPIC, -1)]),
+        ("empty", []),
+    ]
