@@ -5,6 +5,7 @@ An *entry* is (topic, partition, OffsetAndMetadata). `coordinator/group/offsets.
 
 cimport cython
 from libc.stdint cimport int32_t, int64_t
+from libc.string cimport memset
 
 from kstore._native.codec.wire cimport SharedRows, new_row
 
@@ -21,7 +22,7 @@ cdef enum:
     NO_EXPIRY = -1
     SHARED_ROWS = 10_000
 
-# The results of topics without offsets, by their partitions. A lag exporter asks each group for all topics.
+# The results of topics without offsets, by their number of partitions. A lag exporter asks each group for all topics.
 cdef dict no_offsets = {}
 cdef Py_ssize_t no_offsets_size = 0
 
@@ -203,7 +204,7 @@ cdef class GroupOffsetsCore:
         for topic, partitions in merged(topics).items():
             committed, results = self.committed.get(topic), []
             if committed is None and not has_unstable:
-                found.append(new_row(FetchedTopic, (topic, without_offsets(tuple(partitions)))))
+                found.append(new_row(FetchedTopic, (topic, without_offsets(partitions))))
                 continue
             for partition in distinct(partitions):
                 if has_unstable and (topic, partition) in unstable:
@@ -279,15 +280,35 @@ cdef object unstable_row(object partition):
     return FetchedOffset(partition, error_code=UnstableOffsetCommitError.code)
 
 
-cdef object without_offsets(tuple partitions):
+cdef object without_offsets(partitions):
+    """The results of a whole topic are shared and in order, whatever the order of the request."""
+    cdef list numbers = partitions if type(partitions) is list else list(partitions)
+    if not is_whole_topic(numbers):
+        return [fetched(partition, None, None) for partition in distinct(numbers)]
+    return shared_rows(len(numbers))
+
+
+cdef bint is_whole_topic(list numbers) except -1:
+    """True if the list has each number from 0 on once, and is short enough to be shared."""
+    cdef char is_seen[SHARED_ROWS]
+    cdef Py_ssize_t number, count = len(numbers)
+    if count > SHARED_ROWS:
+        return False
+    memset(is_seen, 0, count)
+    for number in numbers:
+        if not 0 <= number < count or is_seen[number]:
+            return False
+        is_seen[number] = True
+    return True
+
+
+cdef object shared_rows(Py_ssize_t count):
     global no_offsets_size
-    results = no_offsets.get(partitions)
+    results = no_offsets.get(count)
     if results is None:
-        results = SharedRows([fetched(partition, None, None) for partition in distinct(partitions)])
-        if len(partitions) <= SHARED_ROWS:
-            if no_offsets_size + len(partitions) > SHARED_ROWS:
-                no_offsets.clear()
-                no_offsets_size = 0
-            no_offsets[partitions] = results
-            no_offsets_size += len(partitions)
+        if no_offsets_size + count > SHARED_ROWS:
+            no_offsets.clear()
+            no_offsets_size = 0
+        results = no_offsets[count] = SharedRows([fetched(partition, None, None) for partition in range(count)])
+        no_offsets_size += count
     return results

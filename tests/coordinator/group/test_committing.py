@@ -243,3 +243,11 @@ def test_the_retention_time_of_an_old_client_is_stored_with_the_offset() -> None
     assert read_offset_value(value, 0).expire_timestamp_ms == START_MS + 1000
     coordinator.commit(T0_AT_5, retention_time_ms=(1 << 63) - 1)
     assert coordinator.committed("t", 0) == 5
+
+
+def test_topics_without_offsets_share_their_results_in_any_order() -> None:
+    asked = [("t", [2, 0, 1]), ("u", [1, 2, 0]), ("v", [2, 0]), ("w", [1, 1, 0]), ("x", [-1, 0])]
+    found = dict(Coordinator().shard.fetch_offsets("g", asked))
+    assert found["t"] is found["u"]
+    indexes = {"t": [0, 1, 2], "u": [0, 1, 2], "v": [2, 0], "w": [1, 0], "x": [-1, 0]}
+    assert found == {name: [FetchedOffset(index) for index in each] for name, each in indexes.items()}
