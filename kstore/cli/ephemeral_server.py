@@ -9,10 +9,10 @@ import signal
 import sys
 
 from kstore.errors import KstoreError, TopicAlreadyExistsError
-from kstore.server.app import configure_logging
 from kstore.server.config.properties_file import parse_overrides
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.main import open_standard_streams
+from kstore.server.metrics.log_lines import configure_logging
 from kstore.testing.control_api import Commands
 from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster
 from kstore.testing.node import LOOPBACK
