@@ -269,7 +269,7 @@ class Message(Struct, metaclass=UnusedMessageType):
 
 def as_structs(_kind: type[StructKind], rows: Sequence[tuple[object, ...]]) -> list[StructKind]:
     """Lets NamedTuples with fields of the struct stand for it, but only to be encoded (`_native/codec/wire.pyx`)."""
-    return cast("list[StructKind]", rows)
+    return rows  # type: ignore[return-value]
 
 
 MessageKind = TypeVar("MessageKind", bound=Message)

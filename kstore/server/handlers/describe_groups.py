@@ -8,20 +8,35 @@ Up to version 5 a group that is not there is described as Dead, without an error
 consumer protocol, for which clients use ConsumerGroupDescribe.
 """
 
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from kstore._native.groups.rows import DescribedMember
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import CLASSIC, GroupDescription
-from kstore.errors import GroupIdNotFoundError, KafkaError
+from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
+from kstore.server.access.authorizer import OPERATIONS_NOT_ASKED
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_in_slices
 from kstore.steps import Steps
 
 NOT_FOUND_FROM = 6
 DEAD = "Dead"
+GROUPS_PER_STEP = 25
 
-DescribedGroup = DescribeGroupsResponse.DescribedGroup
+
+class GroupRow(NamedTuple):
+    group_id: str
+    group_state: str = ""
+    protocol_type: str = ""
+    protocol_data: str = ""
+    members: Sequence[DescribedMember] = ()
+    error_code: int = NONE
+    error_message: str | None = None
+    authorized_operations: int = OPERATIONS_NOT_ASKED
 
 
 def handle(context: Context, request: Request) -> object:
@@ -30,31 +45,32 @@ def handle(context: Context, request: Request) -> object:
 
 
 def answer(context: Context, request: Request, asked: DescribeGroupsRequest) -> Steps[DescribeGroupsResponse]:
-    groups = []
-    for group_id in dict.fromkeys(asked.groups):
-        try:
-            context.authorizer.require(request, DESCRIBE_GROUP, group_id)
-            group = described(context.groups.runner_for(group_id).shard.describe_group(group_id), request.api_version)
-            if asked.include_authorized_operations:
-                group.authorized_operations = context.authorizer.operations(request, GROUP_ACTIONS, group_id)
-        except KafkaError as error:
-            group = DescribedGroup(group_id=group_id, error_code=error.code)
-        groups.append(group)
-        yield
-    return DescribeGroupsResponse(groups=groups)
+    authorizer, runner_for, version = context.authorizer, context.groups.runner_for, request.api_version
+    group_ids, groups = list(dict.fromkeys(asked.groups)), []
+    for first in range(0, len(group_ids), GROUPS_PER_STEP):
+        if first:
+            yield
+        some = group_ids[first : first + GROUPS_PER_STEP]
+        denials = authorizer.denials(request, DESCRIBE_GROUP, some)
+        for group_id in some:
+            try:
+                if group_id in denials:
+                    raise denials[group_id]
+                group = described(runner_for(group_id).shard.describe_group(group_id), version)
+                if asked.include_authorized_operations:
+                    operations = authorizer.operations(request, GROUP_ACTIONS, group_id)
+                    group = group._replace(authorized_operations=operations)
+            except KafkaError as error:
+                group = GroupRow(group_id, error_code=error.code)
+            groups.append(group)
+    return DescribeGroupsResponse(groups=as_structs(DescribeGroupsResponse.DescribedGroup, groups))
 
 
-def described(found: GroupDescription, version: int) -> DescribedGroup:
-    if found.type != CLASSIC:
-        found = GroupDescription(found.group_id, DEAD, "", "", ())
-    group = DescribedGroup(
-        group_id=found.group_id,
-        group_state=found.state,
-        protocol_type=found.protocol_type,
-        protocol_data=found.protocol,
-        members=as_structs(DescribeGroupsResponse.DescribedGroupMember, found.members),
-    )
-    if found.state == DEAD and version >= NOT_FOUND_FROM:
-        group.error_code = GroupIdNotFoundError.code
-        group.error_message = f"there is no classic group {found.group_id!r}"
-    return group
+def described(found: GroupDescription, version: int) -> GroupRow:
+    if found.type == CLASSIC and found.state != DEAD:
+        return GroupRow(found.group_id, found.state, found.protocol_type, found.protocol, found.members)
+    dead = GroupRow(found.group_id, DEAD, found.protocol_type if found.type == CLASSIC else "")
+    if version < NOT_FOUND_FROM:
+        return dead
+    message = f"there is no classic group {found.group_id!r}"
+    return dead._replace(error_code=GroupIdNotFoundError.code, error_message=message)

@@ -384,3 +384,14 @@ def test_disconnected_member_does_not_block_the_rebalance(broker, client):
     gone.client.close()
     assert leader.join().error_code == NONE
     assert leader.sync({leader.member_id: b"all"}).error_code == NONE
+
+
+def test_description_follows_the_assignment_and_the_version(client):
+    member = Member(client, "described-again")
+    for assignment in (b"first", b"second"):
+        member.join(("range", b"subscription"))
+        member.sync({member.member_id: assignment})
+        for version in (0, 0, 5, 0):
+            *unknown, group = describe(client, *map(str, range(60)), member.group_id, version=version)
+            assert [(each.group_id, each.group_state) for each in unknown] == [(str(n), "Dead") for n in range(60)]
+            assert [each.member_assignment for each in group.members] == [assignment]
