@@ -92,6 +92,11 @@ def is_too_long(text: str, more_bytes: int = 0) -> bool:
     return len(text) * 4 > limit and len(text.encode("utf-8", "surrogatepass")) > limit
 
 
+def is_any_too_long(texts: Sequence[str], more_bytes: int = 0) -> bool:
+    """`is_too_long` for each of the texts. Usually not even all of them together are."""
+    return is_too_long("".join(texts), more_bytes) and any(is_too_long(text, more_bytes) for text in texts)
+
+
 _UNREACHABLE = (
     UnknownTopicOrPartitionError,
     NotEnoughReplicasError,

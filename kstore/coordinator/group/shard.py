@@ -53,7 +53,7 @@ from kstore.coordinator.group.results import (
 from kstore.coordinator.group.share.group import ShareGroup, find_share_group
 from kstore.coordinator.group.state import COMPLETING_REBALANCE, DEAD, STABLE
 from kstore.coordinator.timers import Key
-from kstore.coordinator.writes import Marker, Ticket, Write, is_too_long
+from kstore.coordinator.writes import Marker, Ticket, Write, is_any_too_long, is_too_long
 from kstore.errors import (
     CoordinatorLoadInProgressError,
     GroupIdNotFoundError,
@@ -269,11 +269,12 @@ class GroupShard:
             if context.is_reserved(request.group_id):
                 raise InconsistentGroupProtocolError(f"{request.group_id!r} is a share or streams group")
             group = self._group_to_join(request, context)
+            new_id = self._new_id() if request.member_id == UNKNOWN_MEMBER_ID else ""
             try:
-                if isinstance(group, ConsumerGroup):
-                    classic_members.join(group, request, context, ticket, self._new_id())
+                if isinstance(group, ClassicGroup):
+                    joining.join(group, request, context, ticket, new_id)
                 else:
-                    joining.join(group, request, context, ticket, self._new_id())
+                    classic_members.join(group, request, context, ticket, new_id)
             finally:
                 context.forget_if_unused(group)
         except KafkaError as error:
@@ -296,10 +297,10 @@ class GroupShard:
         try:
             self._check_group_id(request.group_id)
             group = self._known_group(request.group_id)
-            if isinstance(group, ConsumerGroup):
-                classic_members.sync(group, request, context, ticket)
-            else:
+            if isinstance(group, ClassicGroup):
                 membership.sync(group, request, context, ticket)
+            else:
+                classic_members.sync(group, request, context, ticket)
         except CoordinatorLoadInProgressError:
             # Make the member join again, because the coordinator no longer knows which members had synced. Older
             # clients do not expect COORDINATOR_LOAD_IN_PROGRESS here.
@@ -344,10 +345,10 @@ class GroupShard:
                 code = UnknownMemberIdError.code
                 unknown = [LeftMember(member.member_id, member.group_instance_id, code) for member in members]
                 context.respond(ticket, LeaveResult(unknown))
-            elif isinstance(group := self._known_group(group_id), ConsumerGroup):
-                classic_members.leave(group, members, context, ticket)
-            else:
+            elif isinstance(group := self._known_group(group_id), ClassicGroup):
                 membership.leave(group, members, context, ticket)
+            else:
+                classic_members.leave(group, members, context, ticket)
         except KafkaError as error:
             context.respond(ticket, error)
         return self._decision(context)
@@ -522,9 +523,9 @@ class GroupShard:
             )
         if len(request.protocols) > MAX_PROTOCOLS:
             raise InvalidRequestError(f"a member with {len(request.protocols)} protocols; at most {MAX_PROTOCOLS}")
-        names = [name for name, _ in request.protocols]
+        names = dict(request.protocols)
         texts = [request.client_id, request.client_host, request.group_instance_id or "", request.protocol_type, *names]
-        if any(is_too_long(text, UNIQUE_PART_BYTES) for text in texts):
+        if is_any_too_long(texts, UNIQUE_PART_BYTES):
             raise InvalidRequestError("a name of the member is too long for a record")
 
     def _create_group(self, group_id: str, context: DecisionContext) -> ClassicGroup:
@@ -533,6 +534,6 @@ class GroupShard:
 
     def _known_group(self, group_id: str) -> ClassicGroup | ConsumerGroup:
         group = self.state.groups.get(group_id)
-        if not isinstance(group, ClassicGroup | ConsumerGroup):
+        if not isinstance(group, (ClassicGroup, ConsumerGroup)):
             raise UnknownMemberIdError(f"there is no group {group_id!r}")
         return group

@@ -5,7 +5,7 @@ Without `authorizer.class.name` everything is allowed. The resource name can be 
 
 import logging
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import CLUSTER_NAME, Action, ResourceType, java_address
@@ -108,6 +108,12 @@ class Authorizer:
         """Raises the error of `denial`."""
         if error := self.denial(request, action, name):
             raise error
+
+    def require_all(self, request: Request, action: Action, names: Sequence[str]) -> None:
+        """Raises the error of `denial` for the first name that has one."""
+        if self._store is not None and names and len(self.allowed(request, action, names)) < len(names):
+            for name in names:
+                self.require(request, action, name)
 
     def operations(self, request: Request, actions: Iterable[Action], name: str) -> int:
         """The field `authorizedOperations`: one bit for each allowed operation (KIP-430)."""

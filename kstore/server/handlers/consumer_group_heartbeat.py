@@ -43,8 +43,7 @@ def handle(context: Context, request: Request) -> object:
     try:
         context.authorizer.require(request, READ_GROUP, asked.group_id)
         heartbeat = heartbeat_of(context, request, asked)
-        for topic in asked.subscribed_topic_names or ():
-            context.authorizer.require(request, DESCRIBE_TOPIC, topic)
+        context.authorizer.require_all(request, DESCRIBE_TOPIC, asked.subscribed_topic_names or ())
     except KafkaError as error:
         return respond(request, answer(error))
     pending = PendingResponse(request, answer)
@@ -60,7 +59,7 @@ def handle(context: Context, request: Request) -> object:
 
 def heartbeat_of(context: Context, request: Request, asked: ConsumerGroupHeartbeatRequest) -> HeartbeatRequest:
     """Raises InvalidRequestError."""
-    partition_count = sum(len(topic.partitions) for topic in asked.topic_partitions or ())
+    partition_count = sum(len(topic.partitions) for topic in asked.topic_partitions) if asked.topic_partitions else 0
     check_counts(len(asked.subscribed_topic_names or ()), partition_count)
     owned = None
     if asked.topic_partitions is not None:

@@ -32,8 +32,7 @@ def handle(context: Context, request: Request) -> object:
         context.shares.check_enabled()
         context.authorizer.require(request, READ_GROUP, asked.group_id)
         check_counts(len(asked.subscribed_topic_names or ()), 0)
-        for topic in asked.subscribed_topic_names or ():
-            context.authorizer.require(request, DESCRIBE_TOPIC, topic)
+        context.authorizer.require_all(request, DESCRIBE_TOPIC, asked.subscribed_topic_names or ())
     except KafkaError as error:
         return respond(request, answer(error))
     heartbeat = HeartbeatRequest(

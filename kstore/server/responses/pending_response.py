@@ -16,7 +16,7 @@ class PendingResponse:
 
     def __init__(self, request: Request, to_response: Callable[[Any], Message]) -> None:
         self._request = request
-        self._body = kept_body(request)
+        self._body: bytes | None = None  # a copy, if the request has to wait
         self._to_response = to_response
         self._frame: bytes | None = None
         self._is_awaited = False
@@ -29,7 +29,7 @@ class PendingResponse:
         try:
             frame: bytes | None = respond(self._request, self._to_response(result))
         except Exception as error:
-            frame = failure_response(self._request, error, self._body)
+            frame = failure_response(self._request, error, self._body if self._is_awaited else kept_body(self._request))
             if frame is None:
                 self._request.connection.close(f"internal error: {error}")
                 return
@@ -42,5 +42,5 @@ class PendingResponse:
         """The return value of the handler: the response, or PENDING."""
         if self._frame is not None:
             return self._frame
-        self._is_awaited = True
+        self._is_awaited, self._body = True, kept_body(self._request)
         return PENDING

@@ -57,7 +57,7 @@ def join(group: ClassicGroup, request: JoinRequest, context: DecisionContext, ti
         remove_excess_member(group, request.member_id, context)
         raise GroupMaxSizeReachedError(f"{group.group_id!r} may have {context.config.max_size} members")
     group.check_not_dead()
-    if not group.supports(request.protocol_type, [name for name, _ in request.protocols]):
+    if not group.supports(request.protocol_type, dict(request.protocols)):
         raise InconsistentGroupProtocolError(
             f"{group.group_id!r} is of type {group.protocol_type!r} and has no protocol in common with the member"
         )
@@ -103,7 +103,9 @@ def _join_without_member_id(
         context.timers.set((SESSION, group.group_id, member_id), context.monotonic_ms + request.session_timeout_ms)
         error = MemberIdRequiredError(f"join {group.group_id!r} with member id {member_id!r}")
         error.member_id = member_id
-        raise error
+        # A raised error and its frames would form a cycle, which keeps each request until a garbage collection.
+        context.respond(ticket, error)
+        return
     member_id = f"{instance_id}-{new_id}"
     old_member_id = group.static_members.get(instance_id)
     if old_member_id is None:

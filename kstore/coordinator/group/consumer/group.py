@@ -66,6 +66,14 @@ class PatternCheck(NamedTuple):
     next_refresh_ms: int
 
 
+class MetadataHash(NamedTuple):
+    """The metadata hash of the subscribed `names` among these `topics`."""
+
+    topics: Topics
+    names: frozenset[str]
+    value: int
+
+
 def _count(counter: Counter[Item], item: Item, change: int) -> None:
     counter[item] += change
     if not counter[item]:
@@ -98,6 +106,7 @@ class ConsumerGroup(Group):
         self.classic_member_count = 0
 
         self.hashed_topics: Topics | None = None  # the topics for which the metadata hash is known to be right
+        self.last_hash: MetadataHash | None = None  # Most joins and leaves do not change it.
         self.pattern_checks: dict[str, PatternCheck] = {}
         # The state is committed if these are equal. A loaded state may not be, because the whole log is replayed.
         self.change_count = 1
@@ -141,7 +150,10 @@ class ConsumerGroup(Group):
 
     def shared(self, topics: frozenset[str]) -> frozenset[str]:
         """An equal set that other members have already. It saves memory, and is compared at once."""
-        return next((known for known in self.topic_sets if known == topics), topics)
+        for known in self.topic_sets:
+            if known == topics:
+                return known
+        return topics
 
     @property
     def group_epoch(self) -> GroupEpoch:
@@ -153,7 +165,7 @@ class ConsumerGroup(Group):
 
     @property
     def epoch(self) -> int:
-        return self.group_epoch.epoch
+        return self.group_epochs.get(WHOLE_GROUP, FIRST_GROUP_EPOCH).epoch
 
     # --- members ---
 
@@ -190,6 +202,8 @@ class ConsumerGroup(Group):
 
     @property
     def subscribed_topics(self) -> frozenset[str]:
+        if len(self.topic_sets) == 1 and not self.matches:
+            return next(iter(self.topic_sets))
         return frozenset().union(*self.topic_sets, *(matches.topics for matches in self.matches.values()))
 
     def is_subscribed_to(self, topic: str) -> bool:

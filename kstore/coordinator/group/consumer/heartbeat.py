@@ -31,7 +31,7 @@ from kstore.coordinator.group.requests import (
     HeartbeatRequest,
 )
 from kstore.coordinator.group.results import HeartbeatResult
-from kstore.coordinator.writes import Ticket, is_too_long
+from kstore.coordinator.writes import Ticket, is_any_too_long
 from kstore.errors import (
     FencedMemberEpochError,
     GroupIdNotFoundError,
@@ -45,14 +45,17 @@ from kstore.patterns import compile_pattern
 def check_names(request: HeartbeatRequest) -> None:
     """Raises InvalidRequestError."""
     epoch = request.member_epoch
-    ids = {"group id": request.group_id, "instance id": request.instance_id, "rack id": request.rack_id}
-    if request.requires_member_id or epoch > JOIN_EPOCH or epoch == LEAVE_EPOCH:
-        ids["member id"] = request.member_id
-    for name, text in ids.items():
-        if text is not None and not text.strip(SPACES):
-            raise InvalidRequestError(f"the {name} is empty")
-    texts = (*ids.values(), request.member_id, request.client_id, request.pattern, *(request.topics or ()))
-    if any(map(is_too_long, filter(None, texts))):
+    if not request.group_id.strip(SPACES):
+        raise InvalidRequestError("the group id is empty")
+    if request.instance_id is not None and not request.instance_id.strip(SPACES):
+        raise InvalidRequestError("the instance id is empty")
+    if request.rack_id is not None and not request.rack_id.strip(SPACES):
+        raise InvalidRequestError("the rack id is empty")
+    needs_member_id = request.requires_member_id or epoch > JOIN_EPOCH or epoch == LEAVE_EPOCH
+    if needs_member_id and not request.member_id.strip(SPACES):
+        raise InvalidRequestError("the member id is empty")
+    ids = (request.group_id, request.member_id, request.client_id, request.instance_id or "", request.rack_id or "")
+    if is_any_too_long((*ids, request.pattern or "", *(request.topics or ()))):
         raise InvalidRequestError("a name of the member is too long for a record")
 
 
@@ -154,7 +157,7 @@ def _check_epoch(assignment: Assignment, request: HeartbeatRequest) -> None:
 
 def updated_subscription(known: Subscription, request: HeartbeatRequest) -> Subscription:
     if request.member_epoch == JOIN_EPOCH:
-        known = Subscription(instance_id=known.instance_id)
+        known = NO_SUBSCRIPTION if known.instance_id is None else Subscription(instance_id=known.instance_id)
     timeout_ms = request.rebalance_timeout_ms
     return Subscription(
         client_id=request.client_id,

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Generic, NamedTuple, TypeVar
 
 from kstore.coordinator.group.consumer.member import Assignment, ClassicSettings, MemberState, Subscription, Target
-from kstore.coordinator.group.records import NewerKey, decode_part, encode_part, newer_key, version_of
+from kstore.coordinator.group.records import NewerKey, decode_part, encode_newer_key, encode_part, version_of
 from kstore.coordinator.group.topics import PartitionId, by_topic
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError
@@ -59,7 +59,7 @@ class RecordKind(NamedTuple, Generic[Value]):
         if self.is_named:
             encoded = name.encode()
             rest = len(encoded).to_bytes(LENGTH_BYTES) + encoded
-        key = newer_key(NewerKey(self.type, group_id, rest))
+        key = encode_newer_key(self.type, group_id, rest)
         return key, None if value is None else encode_part(self.to_message(value), VALUE_VERSION)
 
     def read_name(self, key: NewerKey) -> str:

@@ -14,7 +14,7 @@ from zlib import crc32
 
 from kstore.coordinator.group.consumer.assignors import ASSIGNORS, Candidate
 from kstore.coordinator.group.consumer.changes import Changes
-from kstore.coordinator.group.consumer.group import ConsumerGroup, PatternCheck
+from kstore.coordinator.group.consumer.group import ConsumerGroup, MetadataHash, PatternCheck
 from kstore.coordinator.group.consumer.member import NO_SUBSCRIPTION, NO_TARGET, Subscription, Target
 from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, Matches, TargetEpoch
 from kstore.coordinator.group.results import CONSUMER
@@ -30,7 +30,8 @@ def update_subscription(changes: Changes, member_id: str, new: Subscription) -> 
     old = group.subscriptions.get(member_id)
     if new == old:
         return False
-    changes.put(group.subscriptions, member_id, new._replace(topics=group.shared(new.topics)))
+    shared = group.shared(new.topics)
+    changes.put(group.subscriptions, member_id, new if shared is new.topics else new._replace(topics=shared))
     forget_unused_patterns(changes)
     old = old or NO_SUBSCRIPTION
     return (new.topics, new.pattern) != (old.topics, old.pattern)
@@ -38,7 +39,7 @@ def update_subscription(changes: Changes, member_id: str, new: Subscription) -> 
 
 def forget_unused_patterns(changes: Changes) -> None:
     group = changes.group
-    for pattern in sorted(group.matches.keys() - group.patterns.keys()):
+    for pattern in sorted(group.matches.keys() - group.patterns.keys()) if group.matches else ():
         changes.put(group.matches, pattern, None)
         group.pattern_checks.pop(pattern, None)
 
@@ -67,9 +68,14 @@ def match_pattern(changes: Changes, pattern: str, topics: Topics, may_describe: 
 
 def metadata_hash(group: ConsumerGroup, topics: Topics) -> int:
     """The number of subscribed partitions, and below it 32 bits of a checksum of their topics."""
-    subscribed = sorted(topics.existing(group.subscribed_topics))
-    checksum = crc32(b"".join(topic.id + topic.partition_count.to_bytes(4) for topic in subscribed))
-    return sum(topic.partition_count for topic in subscribed) << 32 | checksum
+    names = group.subscribed_topics
+    known = group.last_hash
+    if known is None or known.topics is not topics or (known.names is not names and known.names != names):
+        subscribed = sorted(topics.existing(names))
+        checksum = crc32(b"".join(topic.id + topic.partition_count.to_bytes(4) for topic in subscribed))
+        value = sum(topic.partition_count for topic in subscribed) << 32 | checksum
+        known = group.last_hash = MetadataHash(topics, names, value)
+    return known.value
 
 
 def has_other_topics(group: ConsumerGroup, topics: Topics) -> bool:

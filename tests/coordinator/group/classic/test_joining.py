@@ -462,3 +462,10 @@ def test_a_static_member_with_an_old_member_id_is_fenced() -> None:
         coordinator.error(coordinator.join(member_id=member.member_id, group_instance_id="j")) is UnknownMemberIdError
     )
     assert coordinator.response(coordinator.join(member_id=member.member_id, group_instance_id="i")).generation_id == 2
+
+
+def test_request_for_a_member_id_leaves_no_frames_to_the_garbage_collector() -> None:
+    coordinator = Coordinator()
+    ticket = coordinator.join(requires_known_member_id=True)
+    assert coordinator.error(ticket) is MemberIdRequiredError
+    assert coordinator.responses[ticket].__traceback__ is None
