@@ -1,4 +1,7 @@
-"""The settings and listeners with which the brokers of both sides start. kstore always has its metrics on."""
+"""The settings and listeners with which the brokers of both sides start. kstore always has its metrics on.
+
+Both log to a file at INFO, which is the default level of each.
+"""
 
 import ssl
 import subprocess
@@ -61,6 +64,7 @@ def staged(stage: Stage, version: str, scale: float, parent: str | Path | None) 
 
 def open_doors(stage: Stage, broker: Broker, directory: Path) -> Doors:
     if isinstance(broker, KafkaBroker):
+        broker.log_level = "INFO"
         broker.jvm_flags = (*broker.jvm_flags, FIXED_COMPILER_THREADS)
         metrics_port = add_jmx_exporter(broker) if stage.is_scraped else 0
     else:
