@@ -1,17 +1,19 @@
 """The rows of `make bench-apis`: each API has them, each of them runs, and their verdict."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from benchmarks.apis.contest import KAFKA, KSTORE, TINY, Result
+from benchmarks.apis.loads import kafka_exporter, new_partitions
 from benchmarks.apis.page import PAGE, with_worst_row
 from benchmarks.apis.report import has_passed, report
 from benchmarks.apis.rows import state
 from benchmarks.apis.rows.catalog import ROWS, WHY_NO_ROW, WHY_NOT_WIDE
 from benchmarks.apis.rows.row import Row
 from benchmarks.apis.scene import Scene
-from benchmarks.apis.stage import staged
+from benchmarks.apis.stage import Stage, staged
 from benchmarks.apis.timing import Sample
 from benchmarks.apis.wire import RefusedError
 from kstore.protocol.api_keys import Api
@@ -77,6 +79,27 @@ def test_refusal_in_a_partition_is_found(scene: Scene) -> None:
         scene.repeat(scene.list_offsets({"forbidden": 1}, -1))()
         with pytest.raises(RefusedError, match="TOPIC_AUTHORIZATION_FAILED"):
             scene.journal.check(scene.journal.take())
+
+
+@pytest.mark.full
+def test_exporter_asks_for_one_partition_at_a_time(tmp_path: Path) -> None:
+    with staged(Stage(), "kstore", TINY.scale, tmp_path) as scene, scene.turn():
+        step = kafka_exporter.scrape(scene)
+        scene.journal.take()
+        step()
+        exchanges = scene.journal.take()
+        scene.journal.check(exchanges)
+        partitions = sum(scene.many_topics().values())
+    ends = [request.decode(response).topics for request, response in exchanges if request.api == Api.LIST_OFFSETS]
+    assert len(ends) > 2 * partitions
+    assert {(len(topics), len(topics[0].partitions)) for topics in ends} == {(1, 1)}
+
+
+def test_report_has_the_longest_wait_of_all_runs() -> None:
+    samples = [Sample(1, 0, 1, wait_s) for wait_s in (0.005, 0.4, 0.005)]
+    text = report([Result(new_partitions.LOADS[0], {KSTORE: samples})])
+    assert "| 400 |" in text
+    assert "Loads that miss a goal: metadata-storm-new (wait)." in text
 
 
 def result(name: str, *ratios: float) -> Result:

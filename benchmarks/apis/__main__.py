@@ -6,7 +6,7 @@ import sys
 from collections.abc import Collection
 
 from benchmarks.apis.contest import FULL, SHORT, TINY, Contest, Plan, Result, say
-from benchmarks.apis.loads import repeated, restarts
+from benchmarks.apis.loads import new_partitions, repeated, restarts
 from benchmarks.apis.loads.load import Load
 from benchmarks.apis.page import PAGE, renew_page
 from benchmarks.apis.producer import small_producer
@@ -16,7 +16,8 @@ from benchmarks.apis.rows.row import Row
 from benchmarks.growth.site import allow_all_open_files, kstore_version
 from tests.judge import home
 
-CASES = [*ROWS, *repeated.LOADS, *restarts.LOADS]
+WITH_OWN_BROKERS = [*new_partitions.LOADS, *restarts.LOADS]
+CASES = [*ROWS, *repeated.LOADS, *WITH_OWN_BROKERS]
 
 
 def names_of(case: Row | Load) -> set[str]:
@@ -67,7 +68,7 @@ def measure(contest: Contest, names: Collection[str]) -> None:
         contest.measure_rows(rows)
     if loads := list(filter(is_wanted, repeated.LOADS)):
         contest.measure_repeated_loads(loads)
-    for load in filter(is_wanted, restarts.LOADS):
+    for load in filter(is_wanted, WITH_OWN_BROKERS):
         contest.measure_restart_load(load)
 
 

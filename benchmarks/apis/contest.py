@@ -17,7 +17,7 @@ from benchmarks.apis.rows import state
 from benchmarks.apis.rows.row import Row
 from benchmarks.apis.scene import Scene, Step, agree_on_versions
 from benchmarks.apis.stage import Stage, staged
-from benchmarks.apis.timing import Runner, Sample
+from benchmarks.apis.timing import Runner, Sample, wait_until_quiet
 from benchmarks.apis.wire import RefusedError
 from benchmarks.side_by_side.partitions.contest import COLD_COMPILER_PART, WARM_COMPILER_PART, WARM_RUNS
 from benchmarks.side_by_side.statistics import ratio_of_pairs
@@ -60,6 +60,10 @@ class Result(NamedTuple):
 
     def median(self, side: str) -> Sample:
         return Sample(*map(median, zip(*self.samples[side], strict=True)))
+
+    def longest_wait_s(self, side: str) -> float:
+        """The longest of all runs. A median would hide a stall that happens once."""
+        return max(each.longest_wait_s for each in self.samples[side])
 
     @property
     def ratio(self) -> float | None:
@@ -122,7 +126,7 @@ class Contest(NamedTuple):
         with self._staged(repeated.STAGE, self.directory) as runners:
             for load in loads:
                 times = (self.plan.load_s, self.plan.load_warm_up_s)
-                self._compare(load, runners, partial(warmed, load.prepare, load.traffic, *times))
+                self._compare(load, runners, partial(warmed, partial(prepare_and_rest, load), load.traffic, *times))
 
     def measure_restart_load(self, load: RestartLoad) -> None:
         with self._staged(load.stage, self.directory, is_warmed=False) as runners:
@@ -164,6 +168,13 @@ class Contest(NamedTuple):
             self.on_result(Result(case, {}, f"{side}: {type(error).__name__}: {error}"))
         else:
             self.on_result(Result(case, samples))
+
+
+def prepare_and_rest(load: RepeatedLoad, scene: Scene) -> Step:
+    """The work for the load's new partitions would count in some of its runs. `new_partitions.py` measures it."""
+    step = load.prepare(scene)
+    wait_until_quiet([scene.broker.pid])
+    return step
 
 
 def small_records(scene: Scene) -> Step:

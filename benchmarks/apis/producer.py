@@ -23,11 +23,12 @@ RETRY_PAUSE_S = 0.02
 
 
 class Traffic(NamedTuple):
-    """Records with random keys. Broker 1 leads all partitions."""
+    """Records with random keys. Broker 1 leads all partitions. The first request of a newcomer counts as a wait too."""
 
     topic: str
     partitions: int
     records_per_s: int
+    is_newcomer: bool = False
 
 
 SMALL = Traffic("small", 12, 100)
@@ -74,7 +75,8 @@ def serve(pipe: Connection) -> None:
         port, traffic = pipe.recv()
         with Client(port, client_id="small") as client:
             client.socket.settimeout(TIMEOUT_S)
-            send_records(client, traffic, 1)
+            if not traffic.is_newcomer:
+                send_records(client, traffic, 1)
             pipe.send("sending")
             longest_wait_s = send_until_stopped(client, traffic, pipe)
         pipe.recv()

@@ -27,7 +27,7 @@ def cpu_cells(result: Result) -> list[str]:
 
 def wait_cells(result: Result) -> list[str]:
     sides = (KAFKA, KSTORE)
-    return [f"{1000 * result.median(side).longest_wait_s:.0f}" if side in result.samples else "" for side in sides]
+    return [f"{1000 * result.longest_wait_s(side):.0f}" if side in result.samples else "" for side in sides]
 
 
 def progress_line(result: Result) -> str:
@@ -80,7 +80,7 @@ def costlier_rows(results: Iterable[Result], *, is_regular: bool) -> list[str]:
 
 def missed_goals(result: Result) -> list[str]:
     ours = result.median(KSTORE)
-    figures = {"CPU": result.ratio or 0, "wait": 1000 * ours.longest_wait_s, "memory": ours.peak_mb}
+    figures = {"CPU": result.ratio or 0, "wait": 1000 * result.longest_wait_s(KSTORE), "memory": ours.peak_mb}
     return [
         name for (name, value), goal in zip(figures.items(), result.case.goals, strict=True) if goal and value > goal
     ]

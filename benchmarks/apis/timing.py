@@ -11,6 +11,8 @@ from benchmarks.growth.meter import compiler_cpu_s, cpu_s
 # The work after the last response has ended when the broker uses less than this share of a core in an interval.
 SETTLED_SHARE, SETTLED_INTERVAL_S = 0.3, 0.01
 MAX_SETTLING_S = 2.0
+# The background work for new partitions has ended when it uses less than this share of a core for a second.
+QUIET_SHARE, MAX_QUIETING_S = 0.1, 120.0
 # The cost of an idle broker is an estimate, so it may take at most this part from a run.
 MAX_IDLE_PART = 0.5
 
@@ -82,9 +84,17 @@ class Runner:
 
 
 def wait_until_settled(pids: Sequence[int]) -> None:
-    deadline = time.monotonic() + MAX_SETTLING_S
+    wait_for_low_usage(pids, SETTLED_SHARE, SETTLED_INTERVAL_S, MAX_SETTLING_S)
+
+
+def wait_until_quiet(pids: Sequence[int]) -> None:
+    wait_for_low_usage(pids, QUIET_SHARE, 1, MAX_QUIETING_S)
+
+
+def wait_for_low_usage(pids: Sequence[int], share: float, interval_s: float, max_s: float) -> None:
+    deadline = time.monotonic() + max_s
     while time.monotonic() < deadline:
         before = usage_of(pids)
-        time.sleep(SETTLED_INTERVAL_S)
-        if usage_of(pids).since(before).cpu_s < SETTLED_SHARE * SETTLED_INTERVAL_S:
+        time.sleep(interval_s)
+        if usage_of(pids).since(before).cpu_s < share * interval_s:
             return

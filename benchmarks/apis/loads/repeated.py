@@ -8,10 +8,11 @@ from contextlib import ExitStack, suppress
 from functools import partial
 
 from benchmarks.apis.events import event_batch, now_ms
+from benchmarks.apis.loads import kafka_exporter
 from benchmarks.apis.loads.load import Goals, RepeatedLoad
 from benchmarks.apis.login import SCRAM, login_requests
 from benchmarks.apis.producer import KEYED
-from benchmarks.apis.scene import EARLIEST, LATEST, Scene, Step
+from benchmarks.apis.scene import EARLIEST, LATEST, Fields, Scene, Step
 from benchmarks.apis.stage import HOST, Stage
 from benchmarks.apis.wire import Frame, together
 from benchmarks.side_by_side.partitions.scrape import FRESH_PAGE_AFTER_S, scrape
@@ -41,13 +42,17 @@ def scrapes(scene: Scene, topics: int, groups: int) -> Step:
 
 
 def metadata_storm(scene: Scene) -> Step:
-    """sarama and pattern subscribers ask for all topics, all at once after a restart."""
     scene.many_topics()
+    return storm_of_metadata(scene)
+
+
+def storm_of_metadata(scene: Scene) -> Step:
+    """sarama and pattern subscribers ask for all topics, all at once after a restart."""
     return partial(together, [scene.connect() for _ in range(scene.scaled(200))], [all_metadata(scene)])
 
 
-def lag_exporter(scene: Scene, asks_for_all: bool) -> Step:
-    """By default kafka_exporter asks each group for all partitions."""
+def lag_monitor(scene: Scene) -> Step:
+    """A monitor that names all partitions in one request, and asks each group for its own offsets."""
     topics = scene.many_topics()
     groups = list(scene.many_groups(100, topics))
     return scene.sequence(
@@ -55,8 +60,22 @@ def lag_exporter(scene: Scene, asks_for_all: bool) -> Step:
         *(scene.list_offsets(topics, end, LIST_OFFSETS) for end in (LATEST, EARLIEST)),
         scene.frame(Api.LIST_GROUPS, 2),
         scene.frame(Api.DESCRIBE_GROUPS, 2, groups=groups),
-        *(scene.fetch_offsets([group], topics if asks_for_all else None, OFFSET_FETCH) for group in groups),
+        *(scene.fetch_offsets([group], None, OFFSET_FETCH) for group in groups),
     )
+
+
+def lz4_small(scene: Scene) -> Step:
+    """Keyed producers send such small batches."""
+    partitions = scene.scaled(30)
+    scene.create(["lz4"], partitions)
+    batches = [{"index": index, "records": event_batch(3, seed=index, compression=LZ4)} for index in range(partitions)]
+    return four_producers(scene, "lz4", batches)
+
+
+def four_producers(scene: Scene, topic: str, batches: list[Fields]) -> Step:
+    data = [{"name": topic, "partition_data": batches}]
+    request = scene.frame(Api.PRODUCE, PRODUCE, acks=-1, timeout_ms=MINUTE_MS, topic_data=data)
+    return partial(together, [scene.connect() for _ in range(4)], [request])
 
 
 def admin_page(scene: Scene) -> Step:
@@ -99,9 +118,7 @@ def recompress_gzip(scene: Scene) -> Step:
     partitions = scene.scaled(60)
     scene.create(["gzip"], partitions, {"compression.type": "gzip"})
     batches = [{"index": index, "records": event_batch(70, seed=index)} for index in range(partitions)]
-    data = [{"name": "gzip", "partition_data": batches}]
-    request = scene.frame(Api.PRODUCE, PRODUCE, acks=-1, timeout_ms=MINUTE_MS, topic_data=data)
-    return partial(together, [scene.connect() for _ in range(4)], [request])
+    return four_producers(scene, "gzip", batches)
 
 
 def reconnect_storm(scene: Scene) -> Step:
@@ -155,21 +172,17 @@ LOADS = [
     ),
     RepeatedLoad("metadata-storm", "200 clients ask for 5,000 partitions", Goals(0.2, 100), metadata_storm),
     RepeatedLoad(
-        "lag-exporter-all",
-        "both ends of 5,000 partitions; 100 groups are asked for all of them",
-        Goals(0.5, 50),
-        partial(lag_exporter, asks_for_all=True),
-    ),
-    RepeatedLoad(
         "lag-exporter",
-        "both ends of 5,000 partitions, and the offsets of 100 groups",
-        Goals(0.6, 50),
-        partial(lag_exporter, asks_for_all=False),
+        "a scrape of kafka_exporter: 5,000 partitions and 100 groups, in 20,000 requests",
+        Goals(0.4, 50),
+        kafka_exporter.scrape,
     ),
+    RepeatedLoad("lag-monitor", "the same offsets in 100 wide requests", Goals(0.6, 50), lag_monitor),
     RepeatedLoad("admin-page", "metadata, configurations and sizes of 500 topics", Goals(wait_ms=100), admin_page),
     RepeatedLoad("wide-commits", "20 consumers commit 100 offsets each", Goals(0.6, 50), wide_commits),
     RepeatedLoad("offsets-for-times", "a search by time in 1,000 partitions", Goals(0.6, 50), offsets_for_times),
     RepeatedLoad("wide-replay", "4 consumers fetch a record of 1,000 partitions", Goals(wait_ms=100), wide_replay),
+    RepeatedLoad("lz4-small", "4 producers send 30 batches of 3 records", Goals(wait_ms=100), lz4_small),
     RepeatedLoad("recompress-gzip", "4 producers send 60 batches of 15 KB", Goals(wait_ms=100), recompress_gzip),
     RepeatedLoad("reconnect-storm", "500 clients log in with TLS and SCRAM", Goals(wait_ms=100), reconnect_storm),
 ]
