@@ -10,10 +10,11 @@ one, before they append a producer's first batch.
 
 from asyncio.tasks import sleep
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from functools import cache
 
 from kstore._native.network.connection import PENDING, Request
 from kstore._native.partition_set import PartitionSet
+from kstore._native.requests.addition import PartitionResult, ProducerAdditionCore, TopicResult
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import (
@@ -26,25 +27,15 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse
+from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import CLUSTER_ACTION, WRITE_TOPIC, WRITE_TRANSACTIONAL_ID
 from kstore.server.context import Context
-from kstore.server.responses.pending_response import PendingResponse
 from kstore.server.responses.respond import respond, run_for
 from kstore.server.responses.transaction_errors import transaction_error_code
 
 MANY_FROM = 4
 FENCED_FROM = 2
 TRANSACTIONS_PER_TURN = 100
-
-
-class PartitionResult(NamedTuple):
-    partition_index: int
-    partition_error_code: int
-
-
-class TopicResult(NamedTuple):
-    name: str
-    results_by_partition: list[PartitionResult]
 
 
 Results = list[AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult]
@@ -54,16 +45,10 @@ Codes = dict[TopicPartition, int]
 def handle(context: Context, request: Request) -> object:
     asked = AddPartitionsToTxnRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if request.api_version < MANY_FROM:
-        return add_for_producer(context, request, asked)
+        return ProducerAddition(context, request, asked).start()
     if denial := context.authorizer.denial(request, CLUSTER_ACTION):
         return respond(request, AddPartitionsToTxnResponse(error_code=denial.code))
     return Additions(context, request, asked.transactions).start()
-
-
-def results_of(partitions: PartitionSet, code: int, other_codes: Codes | None = None) -> Results:
-    """The codec takes the rows in place of the structs."""
-    rows: list[Any] = partitions.results(TopicResult, PartitionResult, code, other_codes)
-    return rows
 
 
 def unknown_partitions(context: Context, partitions: PartitionSet) -> Codes:
@@ -74,36 +59,28 @@ def unknown_partitions(context: Context, partitions: PartitionSet) -> Codes:
 # --- the request of a producer ---
 
 
-def add_for_producer(context: Context, request: Request, asked: AddPartitionsToTxnRequest) -> object:
-    transactional_id = asked.v3_and_below_transactional_id
-    partitions = PartitionSet.of_topics(asked.v3_and_below_topics, "partitions")
+class ProducerAddition(ProducerAdditionCore):
+    __slots__ = ()
 
-    def answer(error: KafkaError | None, other_codes: Codes | None = None) -> AddPartitionsToTxnResponse:
-        code = NONE if error is None else transaction_error_code(error, request.api_version, fenced_from=FENCED_FROM)
-        return AddPartitionsToTxnResponse(results_by_topic_v3_and_below=results_of(partitions, code, other_codes))
+    producer_type = ProducerEpoch
+    internal_topics = INTERNAL_TOPICS
+    response_program = staticmethod(cache(AddPartitionsToTxnResponse.program))
 
-    if denial := context.authorizer.denial(request, WRITE_TRANSACTIONAL_ID, transactional_id):
-        return respond(request, answer(denial))
-    if codes := unknown_partitions(context, partitions) | denied_partitions(context, request, partitions):
-        return respond(request, answer(OperationNotAttemptedError("other partitions are refused"), codes))
-    producer = ProducerEpoch(asked.v3_and_below_producer_id, asked.v3_and_below_producer_epoch)
-    pending, max_wait_ms = PendingResponse(request, answer), context.config.add_partitions_to_txn_retry_backoff_max_ms
-    context.transactions.decide(
-        transactional_id,
-        pending,
-        lambda shard, monotonic_ms: shard.add_partitions(
-            pending, transactional_id, producer, partitions, monotonic_ms, max_wait_ms=max_wait_ms
-        ),
-    )
-    return pending.response_or_pending()
+    def refuse(self) -> bytes | None:
+        if denial := self.context.authorizer.denial(self.request, WRITE_TRANSACTIONAL_ID, self.transactional_id):
+            return self.response(denial.code, None)
+        codes = unknown_partitions(self.context, self.partitions) | self._denied_partitions()
+        return self.response(OperationNotAttemptedError.code, codes) if codes else None
 
+    def _denied_partitions(self) -> Codes:
+        """A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic."""
+        topics = set(self.partitions.topic_names())
+        denials = self.context.authorizer.denials(self.request, WRITE_TOPIC, sorted(topics - INTERNAL_TOPICS))
+        denied = (topics & INTERNAL_TOPICS).union(denials)
+        return {key: TopicAuthorizationError.code for key in self.partitions if key.topic in denied} if denied else {}
 
-def denied_partitions(context: Context, request: Request, partitions: PartitionSet) -> Codes:
-    """A client adds the partition of a group with AddOffsetsToTxn, and never names an internal topic."""
-    topics = set(partitions.topic_names())
-    denials = context.authorizer.denials(request, WRITE_TOPIC, sorted(topics - INTERNAL_TOPICS))
-    denied = (topics & INTERNAL_TOPICS).union(denials)
-    return {key: TopicAuthorizationError.code for key in partitions if key.topic in denied} if denied else {}
+    def error_code(self, error: KafkaError) -> int:
+        return transaction_error_code(error, self.request.api_version, fenced_from=FENCED_FROM)
 
 
 # --- the request of a broker ---
@@ -149,7 +126,8 @@ class Addition:
         self._finish(NONE if result is None else result.code)
 
     def _finish(self, code: int, other_codes: Codes | None = None) -> None:
-        self.results = results_of(self._partitions, code, other_codes)
+        rows = self._partitions.results(TopicResult, PartitionResult, code, other_codes)
+        self.results = as_structs(AddPartitionsToTxnResponse.AddPartitionsToTxnTopicResult, rows)
         self._additions.on_finished()
 
 
