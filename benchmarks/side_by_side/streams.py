@@ -26,7 +26,7 @@ from tests.judge.wire_client import WireClient
 NAME = "streams"
 ORDERS_PER_SECOND = 200
 PARTITIONS_PER_TOPIC = 100
-CLIENT_WARM_UP_S = 10
+CLIENT_WARM_UP_S = 15
 
 
 class StreamsScale(NamedTuple):
