@@ -14,6 +14,7 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 
 from kstore._native.storage.new_files import open_file
+from kstore._native.storage.offset_lines import format_offset_lines
 from kstore._native.system import calls
 from kstore.errors import CorruptIndexError, CorruptRecordError
 from kstore.log.storage.file_checksum import Checksum, read_checksum, write_checksum
@@ -148,8 +149,16 @@ def read_file(path: str) -> bytes | None:
 
 def write_offsets(path: str, offsets: Mapping[TopicPartition, int]) -> None:
     """Writes one offset for each partition."""
-    entries = (f"{topic} {partition} {offset}" for (topic, partition), offset in offsets.items())
-    replace_file(path, format_entries(entries))
+    lines = format_offset_lines(offsets if isinstance(offsets, dict) else dict(offsets))
+    replace_file(path, b"%d\n%d\n%b" % (VERSION, len(offsets), lines))
+
+
+def has_checksum(path: str) -> bool:
+    """True if kstore's checksum covers the whole file. `read_file` then notices any damage."""
+    try:
+        return 0 < read_checksum(path).size == os.path.getsize(path)
+    except OSError:
+        return False
 
 
 def read_offsets(path: str) -> dict[TopicPartition, int]:

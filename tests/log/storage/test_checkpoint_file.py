@@ -74,3 +74,11 @@ def test_torn_temporary_file_of_a_crash_is_overwritten(tmp_path: Path) -> None:
 
 def test_entries_survive_formatting() -> None:
     assert parse_entries(format_entries(["1 2", "3 4"]), "here") == ["1 2", "3 4"]
+
+
+def test_offsets_of_any_size_are_written_in_decimal(tmp_path: Path) -> None:
+    numbers = [0, 9, 10, 2**31 - 1, 2**63 - 1, -1, -(2**63)]
+    offsets = {TopicPartition("x" * 249 * (index % 2) + "é", index): number for index, number in enumerate(numbers)}
+    write_offsets(str(tmp_path / "file"), offsets)
+    lines = [f"{key.topic} {key.partition} {number}" for key, number in offsets.items()]
+    assert (tmp_path / "file").read_text() == "\n".join(["0", "7", *lines, ""])

@@ -1,0 +1,3 @@
+from kstore.model import TopicPartition
+
+def format_offset_lines(offsets: dict[TopicPartition, int]) -> bytes: ...
