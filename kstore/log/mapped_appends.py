@@ -67,10 +67,15 @@ class MappedAppends:
         self._mapped = 0
         self._due_ms = 0
 
-    def tend(self, logs: Iterable[PartitionLog], monotonic_ms: int) -> None:
-        """Begins and ends mappings, and sets the time of their files, once in a round."""
-        if monotonic_ms < self._due_ms:
-            return
+    def is_due(self, monotonic_ms: int) -> bool:
+        return monotonic_ms >= self._due_ms
+
+    def tend(self, logs: Iterable[PartitionLog], monotonic_ms: int) -> list[PartitionLog]:
+        """Begins and ends mappings, and sets the time of their files.
+
+        Returns the logs that the next round has to get even if they do not change.
+        """
+        watched = []
         self._due_ms = monotonic_ms + ROUND_MS
         marks, self._marks = self._marks, {}
         touched, self._touched = self._touched, {}
@@ -86,6 +91,8 @@ class MappedAppends:
             now = Mark(monotonic_ms, records.size_in_bytes, records.appends)
             mark = self._marks[records] = marks.get(records, now)
             is_wanted = judge(mark, now) if may_map(log) else False
+            if is_wanted is not False or records.is_mapped:
+                watched.append(log)
             if is_wanted is None:
                 continue
             if is_wanted and not records.is_mapped:
@@ -96,6 +103,7 @@ class MappedAppends:
                 ends += 1
                 end_mapping(log, records)
             self._marks[records] = now
+        return watched
 
     def _begin(self, records: FileRecords) -> None:
         if self._mapped < MAX_MAPPED:

@@ -36,7 +36,7 @@ SPACE_CHECK_MS = 500
 MOST_CLEANERS = 64
 # Checkpoints and deletions that are completed in one turn of the event loop.
 WORK_AT_ONCE = 256
-CLEANER_CHECK_MS = 250
+CLEANER_CHECK_MS = 500
 # Tasks wake at multiples of this time. A wake-up with cold caches costs more than most tasks, so they share one.
 BEAT_MS = 250
 

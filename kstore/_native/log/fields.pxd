@@ -1,4 +1,4 @@
-from libc.stdint cimport int32_t
+from libc.stdint cimport int32_t, int64_t
 
 from kstore._native.storage.writeback cimport WritebackCore
 
@@ -13,6 +13,8 @@ cdef class LogDirCore:
     cdef public object failure
     cdef public DiskSpaceCore space
     cdef public WritebackCore writeback
+    cdef public dict changed_partitions
+    cdef public int64_t change_round
 
     cdef inline bint is_congested(self) noexcept:
         return self.writeback is not None and self.writeback.queue.is_congested

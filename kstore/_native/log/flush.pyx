@@ -127,6 +127,7 @@ def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
         if records.is_missing:
             log.on_missing_file(records)
     log.last_flush_ms = now_ms
+    LogCore.note_change(log)
     if isinstance(log._active._records, FileRecords):
         (<FileRecords>log._active._records).count_flush(may_add_zeros(log), now_ms)
     if job.truncations == log._truncations and job.offset > log.recovery_point:

@@ -199,7 +199,18 @@ cdef class LogCore:
             self.log_dir.check()
         return 0
 
+    cpdef int note_change(self) except -1:
+        """Puts the log onto the agendas of the background work (rule work-when-due).
+
+        Every change of its offsets, segments, configuration or cleaner notes has to call it.
+        """
+        if self.noted_round != self.log_dir.change_round:
+            self.log_dir.changed_partitions[self.topic_partition] = None
+            self.noted_round = self.log_dir.change_round
+        return 0
+
     cdef int report_change(self) except -1:
+        LogCore.note_change(self)
         if change_hook is not None:
             change_hook(self)
         return 0

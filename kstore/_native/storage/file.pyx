@@ -25,6 +25,7 @@ cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 
 # Directories on file systems that bypass the page cache, each with a slash at its end.
 cdef tuple uncached_directories = ()
+cdef int64_t handle_count = 0
 
 
 @cython.final
@@ -37,12 +38,19 @@ cdef class FileHandle:
     """
 
     def __cinit__(self):
+        global handle_count
+        handle_count += 1
         self.fd = -1
 
     def __dealloc__(self):
         if self.fd >= 0 and not (self.queued is not None and self.queued.take_over(self.fd)):
             with nogil:
                 close(self.fd)
+
+
+def count_opened_files():
+    """The number of handles that this process has ever opened, or tried to."""
+    return handle_count
 
 
 def open_to_write(str path not None):

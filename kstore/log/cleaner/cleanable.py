@@ -39,13 +39,14 @@ class LogFacts(NamedTuple):
 
 class Cleanable(NamedTuple):
     """The dirty part [first_dirty_offset, end_offset) can be cleaned. `is_overdue` is true if it has records older than
-    max.compaction.lag.ms."""
+    max.compaction.lag.ms. Unless the log changes, all this holds until the time `changes_ms`."""
 
     first_dirty_offset: int
     end_offset: int
     clean_bytes: int
     dirty_bytes: int
     is_overdue: bool
+    changes_ms: int = LONG_MAX
 
     @property
     def ratio(self) -> float:
@@ -116,10 +117,14 @@ def cleanable(facts: LogFacts, *, min_lag_ms: int, max_lag_ms: int, now_ms: int)
     first_times = [each.first_timestamp for each in dirty if each.first_timestamp >= 0]
     # A timestamp from the future says nothing of the age, so it does not put the compaction off.
     overdue = max_lag_ms < LONG_MAX and any(not now_ms - max_lag_ms <= each <= now_ms for each in first_times)
+    lag_ends = [each.largest_timestamp + min_lag_ms for each in dirty if min_lag_ms > 0]
+    if max_lag_ms < LONG_MAX:
+        lag_ends += [each + max_lag_ms + 1 for each in first_times]
     return Cleanable(
         dirty_offset,
         end_offset,
         sum(each.size for each in facts.segments if each.base_offset < dirty_offset),
         sum(each.size for each in dirty if each.base_offset < end_offset),
         overdue,
+        min((each for each in lag_ends if each > now_ms), default=LONG_MAX),
     )

@@ -7,13 +7,14 @@ LogCleanerManager.scala).
 """
 
 import logging
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from errno import ENOENT
 from functools import cache
 from typing import TYPE_CHECKING, TypeVar
 
 from kstore.errors import CorruptRecordError, DiskWaitError, KafkaError, KafkaStorageError, KstoreError, NotCachedError
 from kstore.late_imports import load
+from kstore.log.agenda import Agenda
 from kstore.log.cleaner import deleted_head
 from kstore.log.cleaner.cleanable import Cleanable, Task, cleanable_part
 from kstore.log.cleaner.config import CleanerConfig
@@ -26,6 +27,7 @@ from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, CleaningStats, SyncFail
 from kstore.log.cleaner.throttle import Throttle
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.delay import Delay
+from kstore.log.storage.log_dir import LogDir
 from kstore.model import LONG_MAX, TopicPartition
 
 if TYPE_CHECKING:
@@ -121,8 +123,11 @@ class LogCleaner:
         logs: Mapping[TopicPartition, PartitionLog],
         config: CleanerConfig | None,
         moving: Container[TopicPartition] = (),
+        dirs: Iterable[LogDir] | None = None,
     ) -> None:
+        """`dirs` are the directories in which logs may appear. By default they are those of the present logs."""
         self.logs = logs
+        self._agenda = Agenda(logs, {log.log_dir for log in logs.values()} if dirs is None else dirs)
         self.config = config or CleanerConfig()
         self.throttle = Throttle(self.config.io_max_bytes_per_second)
         self.confirmations = Confirmations()
@@ -135,13 +140,14 @@ class LogCleaner:
         self.holds = Holds()
         # Set by `LogManager.hold_retention`.
         self.holds_retention = False
-        self._schedules: dict[PartitionLog, LogSchedule] = {}
+        self._schedules: dict[TopicPartition, LogSchedule] = {}
+        # The dirty ratios of the last search, without the zeros.
+        self._dirty_ratios: dict[TopicPartition, float] = {}
         self._turns = Turns()
         # Logs with an unfinished copy in another directory are not cleaned. The copy could miss a tombstone that is
         # already deleted in the log.
         self._moving = moving
         self.stats: CleaningStats | None = None
-        self.max_dirty_ratio = 0.0
         self.last_run_ms = -1
         self._stopping = False
         # The pause before the next search, after one without a result or after an error.
@@ -152,6 +158,10 @@ class LogCleaner:
         self.config = config
         self.throttle.bytes_per_second = config.io_max_bytes_per_second
         self.end_rest()
+
+    @property
+    def max_dirty_ratio(self) -> float:
+        return max(self._dirty_ratios.values(), default=0.0)
 
     def end_rest(self) -> None:
         self._rest = None
@@ -197,15 +207,17 @@ class LogCleaner:
         return None if task is None else self._start(log, task, now_ms, monotonic_ms)
 
     def deadlines(self, log: PartitionLog) -> Deadlines:
-        return deadlines_of(log, self._schedule_of(log).next_horizon if log in self._schedules else LONG_MAX)
+        schedule = self._schedules.get(log.topic_partition)
+        return deadlines_of(log, schedule.next_horizon if schedule is not None and schedule.log is log else LONG_MAX)
 
     def _is_resting(self, now_ms: int, monotonic_ms: int) -> bool:
         return self._rest is not None and not self._rest.is_over(now_ms, monotonic_ms)
 
     def _schedule_of(self, log: PartitionLog) -> LogSchedule:
-        if log not in self._schedules:
-            self._schedules[log] = LogSchedule(log)
-        return self._schedules[log]
+        schedule = self._schedules.get(log.topic_partition)
+        if schedule is None or schedule.log is not log:
+            schedule = self._schedules[log.topic_partition] = LogSchedule(log)
+        return schedule
 
     def _search(self, now_ms: int, monotonic_ms: int, only_with_max_lag: bool) -> None:
         self.last_run_ms = monotonic_ms
@@ -213,19 +225,35 @@ class LogCleaner:
             if not self.is_here(log) or log.segments.first.base_offset != base_offset:
                 del self._failed_at[log]
                 self.uncleanable.pop(log, None)
-        self._schedules = {log: schedule for log, schedule in self._schedules.items() if self.is_here(log)}
-        self.max_dirty_ratio = 0.0
+        logs, gone = self._agenda.due_and_gone(now_ms, monotonic_ms)
+        for key in gone:
+            self._schedules.pop(key, None)
+            self._dirty_ratios.pop(key, None)
         due: dict[PartitionLog, Cleanable] = {}
-        for log in self.logs.values():
-            if only_with_max_lag and log.config.compact and log.config.max_compaction_lag_ms == LONG_MAX:
-                continue
-            if trimming_task(log, now_ms) is not None:
-                due[log] = NOTHING_DIRTY
-            if log.config.compact and (part := self._if_free(log, cleanable_part, now_ms)) is not None:
-                self.max_dirty_ratio = max(self.max_dirty_ratio, part.ratio)
-                if self._schedule_of(log).is_due(part, now_ms):
-                    due[log] = part
+        for log in logs:
+            self._dirty_ratios.pop(log.topic_partition, None)
+            if (schedule := self._schedules.get(log.topic_partition)) is not None and schedule.log is not log:
+                del self._schedules[log.topic_partition]
+            is_left_alone = only_with_max_lag and log.config.compact and log.config.max_compaction_lag_ms == LONG_MAX
+            if not is_left_alone and (part := self._due_part(log, now_ms)) is not None:
+                due[log] = part
         self._turns.renew(due)
+
+    def _due_part(self, log: PartitionLog, now_ms: int) -> Cleanable | None:
+        """The part to clean, if the log needs a cleaning. Otherwise the log is postponed until it may need one."""
+        trimmed = None if trimming_task(log, now_ms) is None else NOTHING_DIRTY
+        due_ms = deleted_head.due_ms(log)
+        if log.config.compact:
+            if (part := self._if_free(log, cleanable_part, now_ms)) is None:
+                return trimmed
+            if part.ratio:
+                self._dirty_ratios[log.topic_partition] = part.ratio
+            if self._schedule_of(log).is_due(part, now_ms):
+                return part
+            due_ms = min(due_ms, self._schedule_of(log).next_due_ms(part, now_ms))
+        if due_ms > now_ms:
+            self._agenda.postpone(log, due_ms)
+        return trimmed
 
     def _take_turn(self, now_ms: int, monotonic_ms: int) -> CleaningWork | None:
         while self._turns:
@@ -274,8 +302,11 @@ class LogCleaner:
         return self.is_here(log) and log.log_dir.failure is None and not is_busy
 
     def on_repaired(self, log: PartitionLog) -> None:
-        for known in (self.uncleanable, self._failed_at, self._schedules):
-            known.pop(log, None)
+        self.uncleanable.pop(log, None)
+        self._failed_at.pop(log, None)
+        if self.is_here(log):
+            self._schedules.pop(log.topic_partition, None)
+        log.note_change()
         self.end_rest()
 
     def is_here(self, log: PartitionLog) -> bool:

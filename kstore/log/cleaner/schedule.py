@@ -47,10 +47,10 @@ class Turns:
 class LogSchedule:
     """The cleanings that one compacted log needs, by the results of its last one."""
 
-    __slots__ = ("_asked_ms", "_held_offset", "_log", "_partial_runs", "_question", "_revisit_ms", "next_horizon")
+    __slots__ = ("_asked_ms", "_held_offset", "_partial_runs", "_question", "_revisit_ms", "log", "next_horizon")
 
     def __init__(self, log: PartitionLog) -> None:
-        self._log = log
+        self.log = log
         notes = log.cleaner_notes if log.cleaner_notes.clean_offset == log.first_dirty_offset else NO_NOTES
         # The earliest delete horizon in the log, as far as it is known.
         self.next_horizon = notes.next_horizon
@@ -67,34 +67,38 @@ class LogSchedule:
     def is_due(self, part: Cleanable, now_ms: int) -> bool:
         return self._is_dirty(part) or self._should_revisit(part, now_ms)
 
+    def next_due_ms(self, part: Cleanable, now_ms: int) -> int:
+        """The earliest time at which a log that is not due may become so without a change."""
+        return min(part.changes_ms, self._revisit_ms + 1 if self._revisit_ms >= now_ms else LONG_MAX)
+
     def _is_dirty(self, part: Cleanable) -> bool:
-        log = self._log
+        log = self.log
         # The checkpoint lies inside a segment if a cleaning has ended at a full map.
         is_inside = log.first_dirty_offset > log.log_start_offset and log.first_dirty_offset not in log.segments
         return part.should_clean(0.0 if self._partial_runs or is_inside else log.config.min_cleanable_dirty_ratio)
 
     def _should_revisit(self, part: Cleanable, now_ms: int) -> bool:
-        has_clean_part = min(part.first_dirty_offset, part.end_offset) > self._log.log_start_offset
+        has_clean_part = min(part.first_dirty_offset, part.end_offset) > self.log.log_start_offset
         return has_clean_part and now_ms > self._revisit_ms
 
     def awaits_answer(self, confirmations: Confirmations, now_ms: int, monotonic_ms: int, backoff_ms: int) -> bool:
         """Asks the other replicas if the next cleaning could remove a tombstone or marker (rule all-have-it)."""
-        should_ask = confirmations.is_required and now_ms >= self.next_horizon and self._log.first_dirty_offset > 0
+        should_ask = confirmations.is_required and now_ms >= self.next_horizon and self.log.first_dirty_offset > 0
         if should_ask and self._question is None and monotonic_ms - self._asked_ms >= backoff_ms:
-            self._question = confirmations.ask(self._log, self._log.first_dirty_offset)
+            self._question = confirmations.ask(self.log, self.log.first_dirty_offset)
             self._asked_ms = monotonic_ms
         return self._question is not None and self._question.is_confirmed is None
 
     def _take_confirmed_offset(self) -> int:
         question, self._question = self._question, None
-        if question is None or not question.is_confirmed or question.truncations != self._log.truncations:
+        if question is None or not question.is_confirmed or question.truncations != self.log.truncations:
             return 0
         self._asked_ms = -LONG_MAX
         return question.offset
 
     def take_task(self, limits: Limits, now_ms: int, *, has_replicas: bool, is_forced: bool = False) -> Task | None:
         """The cleaning to begin now, if any. Raises OSError, CorruptRecordError."""
-        part = cleanable_part(self._log, now_ms, limits.end_offset)
+        part = cleanable_part(self.log, now_ms, limits.end_offset)
         # Rule own-run-first: a fetched batch may bring an expired horizon, while its old value is still here.
         expiry_end_offset = min(part.first_dirty_offset, limits.clean_offset)
         if has_replicas:
@@ -103,10 +107,10 @@ class LogSchedule:
             if not self._should_revisit(part, now_ms):
                 return None
             if now_ms < self.next_horizon:  # only a look for horizons, free markers and small segments
-                part = cleanable_part(self._log, now_ms, part.first_dirty_offset)
+                part = cleanable_part(self.log, now_ms, part.first_dirty_offset)
             elif expiry_end_offset <= self._held_offset:  # the replicas or readers allow no more than last time
                 return None
-        if part.end_offset <= self._log.log_start_offset:
+        if part.end_offset <= self.log.log_start_offset:
             return None
         # A scratch file that fails is tried again after 1, 2, 4 ... runs, because each attempt may write much.
         may_spill = self._partial_runs.bit_count() <= 1
@@ -119,9 +123,9 @@ class LogSchedule:
         self._held_offset = task.expiry_end_offset if is_held else 0
         if stats.has_worked and not is_held:
             # Tombstones alone cause one cleaning per delete.retention.ms at most, because each reads the log.
-            earliest_ms = began_ms + self._log.config.delete_retention_ms
+            earliest_ms = began_ms + self.log.config.delete_retention_ms
             self._revisit_ms = earliest_ms if stats.leaves_work else max(earliest_ms, stats.next_horizon)
-        log = self._log
+        log = self.log
         log.first_dirty_offset = max(stats.end_offset, task.first_dirty_offset)
         notes = log.cleaner_notes._replace(clean_offset=log.first_dirty_offset)
         log.store_cleaner_notes(notes._replace(next_horizon=self.next_horizon, revisit_ms=self._revisit_ms))

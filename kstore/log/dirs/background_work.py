@@ -77,21 +77,21 @@ class FlushQueue:
             self._waiting[log] = None
             self._waiting.move_to_end(log, last=False)
 
-    def add_forgotten(self, logs: Iterable[PartitionLog]) -> None:
-        """Adds the logs for which `flush.messages` has wanted a flush since the last call, without one.
+    def add_forgotten(self, wanting: Iterable[PartitionLog]) -> None:
+        """Takes the logs for which `flush.messages` wants a flush, and adds those that had none since the last call.
 
         No request flushes them after a failed flush or a change of the key, and their records would stay hidden.
         """
-        before, self._wanting = self._wanting, {log: log.recovery_point for log in logs if log.must_flush}
+        before, self._wanting = self._wanting, {log: log.recovery_point for log in wanting}
         self.add(log for log, point in self._wanting.items() if before.get(log) == point)
 
     def take(self, count: int) -> list[PartitionLog]:
         return [self._waiting.popitem(last=False)[0] for _ in range(min(count, len(self._waiting)))]
 
-    def begin_round(self, logs: Iterable[PartitionLog]) -> bool:
-        """Adds all logs with unflushed records. True if the previous round has not ended."""
+    def begin_round(self, unflushed: Iterable[PartitionLog]) -> bool:
+        """Adds the logs with unflushed records. True if the previous round has not ended."""
         was_open = self._round is not None
-        self._round = {log: log.log_end_offset for log in logs if log.unflushed_messages}
+        self._round = {log: log.log_end_offset for log in unflushed}
         self.add(self._round)
         return was_open
 

@@ -91,6 +91,16 @@ class Checkpoints:
             None if checkpoint.is_equal_to(offsets) else CheckpointWork(log_dir, checkpoint.begin_replacement(offsets))
         )
 
+    def begin_regular_write(self, log_dir: LogDir, name: str) -> CheckpointWork | None:
+        """As `begin_write`, but visits no log if none has changed since the file was up to date."""
+        checkpoint, change_round = log_dir.checkpoints[name], log_dir.collect_changes()
+        if checkpoint.current_round == change_round:
+            return None
+        work = self.begin_write(log_dir, name)
+        if work is None:
+            checkpoint.current_round = change_round
+        return work
+
     def write(self, log_dir: LogDir, name: str) -> None:
         """Replaces a file in this thread, if it would change. Raises OSError."""
         checkpoint = log_dir.checkpoints[name]

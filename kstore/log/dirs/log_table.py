@@ -120,6 +120,7 @@ class LogTable:
             gone = [tp for tp, log in self.logs.items() if log.log_dir is log_dir]
             for topic_partition in gone:
                 log = self.logs.pop(topic_partition)
+                log.note_change()
                 self.offline[topic_partition] = log_dir.failure
                 for segment in log.segments:
                     segment.drop_handles()
@@ -260,7 +261,9 @@ class LogTable:
 
     def replace(self, log: PartitionLog) -> None:
         """Serves a partition from this log instead of the one in another directory."""
+        self.logs[log.topic_partition].note_change()
         self.logs[log.topic_partition] = log
+        log.note_change()
         self._counts = None
 
     def prepare_creation(self, keys: Iterable[TopicPartition]) -> list[CheckpointWork]:
@@ -342,6 +345,7 @@ class LogTable:
         log = self.logs.pop(topic_partition, None)
         if log is None:
             return
+        log.note_change()
         self._counts = None
         self.offline[topic_partition] = reason
         self.not_loaded[topic_partition] = log.log_dir, log.directory
@@ -362,6 +366,7 @@ class LogTable:
         self.moves.give_up(topic_partition, now_ms=now_ms)
         self.without_space.discard(topic_partition)
         if (place := self.not_loaded.pop(topic_partition, None)) is not None:
+            place[0].changed_partitions[topic_partition] = None  # The checkpoints still have its entries.
             if rename_for_delete(*place, topic_partition):
                 self._deleted.add_directory(*place, now_ms)
             return True
@@ -369,6 +374,7 @@ class LogTable:
         if log is None:
             return False
         del self.logs[topic_partition]
+        log.note_change()
         self._counts = None
         try:
             has_files = rename_for_delete(log.log_dir, log.directory, topic_partition)

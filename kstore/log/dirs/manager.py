@@ -13,9 +13,11 @@ from functools import cache, partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
+from kstore._native.storage.file import count_opened_files
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
 from kstore.isolation import isolated
 from kstore.late_imports import load
+from kstore.log.agenda import Agenda
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import (
     FlushQueue,
@@ -25,7 +27,7 @@ from kstore.log.dirs.background_work import (
     UnlinkWork,
     Work,
 )
-from kstore.log.dirs.idle_segments import IdleSegments
+from kstore.log.dirs.idle_segments import roll_idle_segments
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.dirs.log_table import LogTable
 from kstore.log.dirs.parallel import run_all
@@ -40,7 +42,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import replace_file
-from kstore.log.storage.delay import Delays
+from kstore.log.storage.delay import renewed
 from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION
 from kstore.log.storage.log_dir import CHECKPOINTS, DeletedFiles, LogDir
 from kstore.model import LONG_MAX
@@ -86,6 +88,16 @@ def _take_unlinks(log_dir: LogDir, is_due: Callable[[DeletedFiles], bool]) -> li
 def _may_have_old_data(log: PartitionLog) -> bool:
     has_limit = log.config.compact or max(log.config.retention_ms, log.config.retention_bytes) >= 0
     return has_limit or log.log_start_offset > log.segments.first.base_offset
+
+
+def _flush_due_ms(log: PartitionLog, now_ms: int, monotonic_ms: int) -> int:
+    """The time at which `flush.ms` is over. After a clock was set back to before the last flush, that is at once."""
+    if not log.unflushed_messages or log.config.flush_ms == LONG_MAX:
+        return LONG_MAX
+    if now_ms < log.last_flush_ms:
+        return now_ms
+    log.flush_delay = renewed(log.flush_delay, log.last_flush_ms, log.config.flush_ms)
+    return log.flush_delay.earliest_end_ms(now_ms, monotonic_ms)
 
 
 class LogManager(LogTable):
@@ -141,10 +153,16 @@ class LogManager(LogTable):
         self._to_retain: deque[PartitionLog] = deque()
         self._holds_retention = False
         self._retention_rolls = False
-        self._flush_delays: Delays[PartitionLog] = Delays()
-        self._idle_segments = IdleSegments()
+        self._retention_agenda = Agenda(self.logs, self.dirs)
+        self._roll_agenda = Agenda(self.logs, self.dirs)
+        self._flush_round_agenda = Agenda(self.logs, self.dirs)
+        self._flush_ms_agenda = Agenda(self.logs, self.dirs)
+        self._flush_messages_agenda = Agenda(self.logs, self.dirs)
+        self._mapping_agenda = Agenda(self.logs, self.dirs)
         self.mapped_appends: MappedAppends | None = None
         self._to_release: list[PartitionLog] = []
+        # The counts of opened files and of changes when unused files were last closed.
+        self._counts_at_sweep: tuple[int, ...] = ()
         self._rarely = RateLimitedLogger(logger)
         self._intervals = {
             "flush": flush_checkpoint_ms,
@@ -162,7 +180,7 @@ class LogManager(LogTable):
 
     def add_cleaner(self) -> None:
         if not self.has_cleaner:
-            self.cleaner = cleaner_class()(self.logs, self._cleaner_config, self.moves.futures)
+            self.cleaner = cleaner_class()(self.logs, self._cleaner_config, self.moves.futures, self.dirs)
             self.has_cleaner = True
 
     def stop_cleaner(self) -> None:
@@ -183,20 +201,22 @@ class LogManager(LogTable):
             for log in self.logs.values():
                 with isolated("%s: expiring producers", log.topic_partition):
                     log.remove_expired_producers(now_ms)
-        if self._is_due("retention", monotonic_ms):
-            self._to_retain = self._to_retain or deque(self.logs.values())
+        if self._is_due("retention", monotonic_ms) and not self._to_retain:
+            self._to_retain = deque(self._retention_agenda.due_logs(now_ms, monotonic_ms))
         work += self.continue_retention(now_ms)
         if self._is_due("full_disk", monotonic_ms):
             work += self._free_space(now_ms)
         if self._is_due("idle_segments", monotonic_ms):
             rolls = not self.has_cleaner or self.cleaner.config.enable
-            self._idle_segments.roll_due(self.logs.values(), now_ms, monotonic_ms, rolls=rolls)
-        if self.mapped_appends is not None:
-            self.mapped_appends.tend(self.logs.values(), monotonic_ms)
+            logs = self._roll_agenda.due_logs(now_ms, monotonic_ms)
+            roll_idle_segments(logs, self._roll_agenda, now_ms, monotonic_ms, rolls=rolls)
+        if self.mapped_appends is not None and self.mapped_appends.is_due(monotonic_ms):
+            logs = self._mapping_agenda.due_logs(now_ms, monotonic_ms)
+            self._mapping_agenda.keep_only(self.mapped_appends.tend(logs, monotonic_ms))
         if self._is_due("descriptors", monotonic_ms):
-            self._to_release = list(self.logs.values())
+            self._begin_sweep()
         self._release_descriptors()
-        is_round_late = self._is_due("flush", monotonic_ms) and self._to_flush.begin_round(self.logs.values())
+        is_round_late = self._is_due("flush", monotonic_ms) and self._begin_flush_round(now_ms, monotonic_ms)
         work += self._syncs()
         work += self._flushes(now_ms, monotonic_ms)
         if self._to_flush.end_round() or is_round_late:
@@ -237,7 +257,7 @@ class LogManager(LogTable):
         logs = [self._to_retain.popleft() for _ in range(count)]
         if self._retention_rolls:
             self._retention_rolls = bool(self._to_retain)
-            IdleSegments().roll_due(filter(self._may_delete, logs), now_ms, 0)  # by the wall clock alone
+            roll_idle_segments(filter(self._may_delete, logs), self._roll_agenda, now_ms, None)
         return self._delete_old_segments(logs, now_ms)
 
     def _is_due(self, name: str, monotonic_ms: int) -> bool:
@@ -301,6 +321,7 @@ class LogManager(LogTable):
             with isolated("%s: retention", log.topic_partition):
                 try:
                     log.delete_old_segments(now_ms, wait=False)
+                    self._retention_agenda.postpone(log, log.retention_due_ms)
                 except NotCachedError as error:
                     work.append(RetentionWork(log, error.warmup, self._may_delete))
                 except KafkaError as error:  # damage in one log must not stop the retention of others
@@ -314,6 +335,12 @@ class LogManager(LogTable):
         """
         is_cleaned = self.has_cleaner and log in self.cleaner.in_progress
         return self.logs.get(log.topic_partition) is log and not is_cleaned
+
+    def _begin_sweep(self) -> None:
+        """Lets the next ticks close unused files. There are none if no file was opened and no log has changed."""
+        counts = (count_opened_files(), *(log_dir.collect_changes() for log_dir in self.dirs))
+        if counts != self._counts_at_sweep:
+            self._to_release, self._counts_at_sweep = list(self.logs.values()), counts
 
     def _release_descriptors(self) -> None:
         """Closes unused files of some logs; of all logs if the process has run out of descriptors."""
@@ -346,6 +373,12 @@ class LogManager(LogTable):
                         self._rarely.log("prepare", logging.ERROR, "%s", error)
         return work
 
+    def _begin_flush_round(self, now_ms: int, monotonic_ms: int) -> bool:
+        """Queues all logs with unflushed records. True if the previous round has not ended."""
+        unflushed = [log for log in self._flush_round_agenda.due_logs(now_ms, monotonic_ms) if log.unflushed_messages]
+        self._flush_round_agenda.keep_only(unflushed)
+        return self._to_flush.begin_round(unflushed)
+
     def _flushes(self, now_ms: int, monotonic_ms: int) -> list[Work]:
         for log_dir in self.dirs:
             if log_dir.unflushed_partitions:
@@ -353,10 +386,16 @@ class LogManager(LogTable):
                 self._to_flush.add_first(self.logs[tp] for tp in log_dir.unflushed_partitions if tp in self.logs)
                 log_dir.unflushed_partitions.clear()
         if self._is_due("flush_ms", monotonic_ms) and any(log_dir.has_flush_interval for log_dir in self.dirs):
-            self._flush_delays.begin_round()
-            self._to_flush.add(log for log in self.logs.values() if self._is_flush_due(log, now_ms, monotonic_ms))
+            for log in self._flush_ms_agenda.due_logs(now_ms, monotonic_ms):
+                if (due_ms := _flush_due_ms(log, now_ms, monotonic_ms)) <= now_ms:
+                    self._to_flush.add([log])
+                else:
+                    self._flush_ms_agenda.postpone(log, due_ms)
         if self._is_due("forgotten_flushes", monotonic_ms):
-            self._to_flush.add_forgotten(log for log in self.logs.values() if log.log_dir.failure is None)
+            logs = self._flush_messages_agenda.due_logs(now_ms, monotonic_ms)
+            wanting = [log for log in logs if log.must_flush and log.log_dir.failure is None]
+            self._flush_messages_agenda.keep_only(wanting)
+            self._to_flush.add_forgotten(wanting)
         return self.continue_flushes()
 
     @property
@@ -384,17 +423,9 @@ class LogManager(LogTable):
                     self._rarely.log("flush", logging.ERROR, "%s: flush failed: %s", log.topic_partition, error)
         return work
 
-    def _is_flush_due(self, log: PartitionLog, now_ms: int, monotonic_ms: int) -> bool:
-        """True if `flush.ms` is over. After a clock was set back to before the last flush, that is at once."""
-        if not log.unflushed_messages or log.config.flush_ms == LONG_MAX:
-            return False
-        return now_ms < log.last_flush_ms or self._flush_delays.is_over(
-            log, began_ms=log.last_flush_ms, length_ms=log.config.flush_ms, now_ms=now_ms, monotonic_ms=monotonic_ms
-        )
-
     def _changed(self, name: str) -> list[Work]:
         """Work that replaces one checkpoint file, in the directories where its content has changed."""
-        pieces = [self._checkpoints.begin_write(log_dir, name) for log_dir in self.live_dirs]
+        pieces = [self._checkpoints.begin_regular_write(log_dir, name) for log_dir in self.live_dirs]
         return [piece for piece in pieces if piece is not None]
 
     def _deletions(self, now_ms: int, monotonic_ms: int) -> list[Work]:

@@ -86,6 +86,7 @@ def sync_segments(log: LogState) -> None:
     except OSError as error:
         raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error
     log.recovery_point = log.log_end_offset
+    log.note_change()
 
 
 def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | None:

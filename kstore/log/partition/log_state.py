@@ -18,23 +18,26 @@ from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
 from kstore.log.producers.producer_entry import CompletedTxn
 from kstore.log.segment.segment import Segment
+from kstore.log.storage.delay import Delay
 from kstore.model import LONG_MAX
 
 
 class LogState(LogCore):
     __slots__ = (
+        "_first_dirty_offset",
         "_truncations",
         "cleaner_notes",
         "copy_mark",
         "directory",
         "doubtful_gaps",
         "durability",
-        "first_dirty_offset",
+        "flush_delay",
         "future_segments",
         "gap_offset",
         "generation",
         "last_flush_ms",
         "recovered_from_crash",
+        "retention_due_ms",
         "rewrite_lock",
         "segments",
     )
@@ -73,6 +76,8 @@ class LogState(LogCore):
         # All records below it are fsynced, with the indexes of sealed segments. Only a completed flush raises it.
         self.recovery_point = loaded.recovery_point
         self.last_flush_ms = options.now_ms
+        # The wait for `flush.ms` since then (`dirs/manager.py`).
+        self.flush_delay: Delay | None = None
         # Changed by `flush`, `rolling` and `partition_log`.
         self.durability = Durability(loaded.log_end_offset if loaded.is_durable else -1)
         # True if the next append must call `prepare_append`, also in the same leader epoch. Only that clears it.
@@ -83,12 +88,13 @@ class LogState(LogCore):
         self._truncations = 0
         # Held while a compaction publishes a finished segment, and while a truncation discards such segments.
         self.rewrite_lock = Lock()
-        # Records below it are compacted; -1 if the log was never compacted. Changed by the cleaner and by truncation.
-        self.first_dirty_offset = -1
+        self._first_dirty_offset = -1
         # Changed by `store_cleaner_notes`.
         self.cleaner_notes = loaded.cleaner_notes
         # Base offsets of the segments in which the last run of retention found a timestamp from the future.
         self.future_segments: tuple[int, ...] = ()
+        # The last run of retention has found that another one is needless before this time, unless the log changes.
+        self.retention_due_ms = 0
         # True if the last records may be lost.
         self.recovered_from_crash = loaded.recovered_from_crash
         # The base offset of a segment that was removed by hand, or -1 (`gaps`).
@@ -113,6 +119,17 @@ class LogState(LogCore):
         self._active.set_roll_limits(config.segment_bytes, config.max_segment_ms)
         if config.flush_ms < LONG_MAX:
             self.log_dir.has_flush_interval = True
+        self.note_change()
+
+    @property
+    def first_dirty_offset(self) -> int:
+        """Records below it are compacted. It is -1 if the log was never compacted."""
+        return self._first_dirty_offset
+
+    @first_dirty_offset.setter
+    def first_dirty_offset(self, offset: int) -> None:
+        self._first_dirty_offset = offset
+        self.note_change()
 
     @property
     def size_in_bytes(self) -> int:
@@ -158,6 +175,7 @@ class LogState(LogCore):
         # Kafka also raises the recovery point. Here it stays, because neither the new log start nor the bytes below it
         # may be on disk, and recovery would not check them after a power loss.
         self.log_start_offset = offset
+        self.note_change()
         self.leader_epoch_cache.truncate_from_start(offset)
         self.producer_state.on_log_start_offset(offset)
         self._update_first_unstable_offset()

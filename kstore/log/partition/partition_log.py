@@ -32,7 +32,7 @@ from kstore.log.partition.gaps import NO_GAP
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import load
 from kstore.log.partition.log_state import LogState
-from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments
+from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments, next_expiry_ms
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
 from kstore.log.segment.segment import Segment, create_segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
@@ -251,6 +251,7 @@ class PartitionLog(LogState):
     def store_cleaner_notes(self, notes: CleanerNotes) -> None:
         if notes != self.cleaner_notes:
             self.cleaner_notes = notes
+            self.note_change()
             write_notes(self.directory, notes)
 
     def replace_segments(self, base_offsets: list[int], new: list[Segment], *, now_ms: int) -> None:
@@ -267,6 +268,7 @@ class PartitionLog(LogState):
     def on_segment_changed(self, segment: Segment) -> None:
         """Takes a sealed segment that is new, or has other damaged ranges or files."""
         self.segments.add(segment)
+        self.note_change()
         self._has_aborted |= segment.txn_index.exists
         self.reset_positions()
 
@@ -317,6 +319,7 @@ class PartitionLog(LogState):
         queues or cursors must be flushed. `RetentionWork` then does both without the lock, and repeats the call.
         """
         self.log_dir.check()
+        self.retention_due_ms = now_ms
         config = self.config
         segments = list(self.segments)
         ends = [segment.base_offset for segment in segments[1:]] + [self.log_end_offset]
@@ -343,10 +346,12 @@ class PartitionLog(LogState):
             raise
         except OSError as error:
             raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
-        for segment in segments:
-            if segment.is_time_confirmed is False and segment.health.checked_ms is None:
-                self.request_check(segment.base_offset)
+        doubtful = [each for each in segments if each.is_time_confirmed is False and each.health.checked_ms is None]
+        for segment in doubtful:
+            self.request_check(segment.base_offset)
         self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
+        if not (verdict.segments or doubtful or self.future_segments):
+            self.retention_due_ms = next_expiry_ms(facts, config.retention_ms if config.delete else -1, now_ms)
         if not verdict.segments or self.log_dir.keeps_segments:
             return 0
         if not wait and verdict.segments > verdict.by_log_start and self._find_readers():
@@ -407,6 +412,7 @@ class PartitionLog(LogState):
     def _remove_segments(self, segments: list[Segment], now_ms: int, *, keep_snapshot_at: int = -1) -> None:
         """Removes segments. Their files are renamed now and unlinked later, because readers may use them."""
         names: list[str] = []
+        self.note_change()
         self.durability.on_names_changed()
         try:
             for segment in segments:
@@ -603,6 +609,7 @@ class PartitionLog(LogState):
 
     def _after_truncation(self, end_offset: int, log_start_offset: int, now_ms: int) -> None:
         self._unsynced = True  # The epoch file may have stale entries now.
+        self.note_change()
         self.durability.on_names_changed()
         self.durability.txn_index_base = -1
         self.durability.truncated_segment = self._active
@@ -665,6 +672,7 @@ class PartitionLog(LogState):
         this log then makes the same files durable.
         """
         self.recovery_point = closed.recovery_point
+        self.note_change()
         self.durability.on_names_changed()
         if closed.durability.is_blocking:
             self.durability.require_identity()

@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
+from kstore.model import LONG_MAX
+
 # A timestamp that is further ahead of the broker's clock counts as one from the future.
 CLOCK_SKEW_MS = 60_000
 
@@ -37,6 +39,12 @@ class Verdict(NamedTuple):
 def future_segments(segments: Sequence[SegmentFacts], now_ms: int) -> list[SegmentFacts]:
     """The segments with a timestamp from the future. Limits on the age keep them, and all segments after them."""
     return [segment for segment in segments if segment.size and segment.largest_timestamp > now_ms + CLOCK_SKEW_MS]
+
+
+def next_expiry_ms(segments: Sequence[SegmentFacts], retention_ms: int, now_ms: int) -> int:
+    """The first time after `now_ms` at which a segment becomes older than `retention_ms`, or LONG_MAX."""
+    times = (segment.largest_timestamp + retention_ms + 1 for segment in segments if retention_ms >= 0)
+    return min((each for each in times if each > now_ms), default=LONG_MAX)
 
 
 def deletable_segments(

@@ -72,6 +72,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
     log.segments.add(segment)
     log.durability.sealed.append(active)
     log._active = segment
+    log.note_change()
     # Write a producer snapshot at the new base offset, so that recovery can start there.
     log.producer_state.map_end_offset = new_offset
     take_snapshot(log.producer_state, log.log_dir)

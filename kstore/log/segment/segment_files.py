@@ -18,6 +18,7 @@ from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForM
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import SegmentHealth
 from kstore.log.segment.transaction_index import TransactionIndex
+from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
@@ -49,6 +50,7 @@ class SegmentFiles(SegmentCore):
         "is_removed",
         "is_time_confirmed",
         "max_index_bytes",
+        "roll_delay",
         "roll_jitter_ms",
         "suffix",
         "txn_index",
@@ -79,6 +81,8 @@ class SegmentFiles(SegmentCore):
         self.max_index_bytes = max_index_bytes
         self.roll_jitter_ms = roll_jitter_ms
         self.created_ms = now_ms
+        # The wait after which an idle active segment is rolled (`dirs/idle_segments.py`).
+        self.roll_delay: Delay | None = None
         # True if the segment is older than this process, or a copy. `created_ms` says nothing of its records then.
         self.was_loaded = not writable or bool(suffix)
         self.bytes_since_index_entry = 0

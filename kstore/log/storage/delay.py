@@ -3,10 +3,6 @@
 The code that begins a wait has only `now_ms`. The first check converts the rest of the wait to the monotonic clock.
 """
 
-from typing import Generic, TypeVar
-
-Key = TypeVar("Key")
-
 
 class Delay:
     __slots__ = ("_deadline_ms", "began_ms", "length_ms")
@@ -22,31 +18,23 @@ class Delay:
         return self.began_ms + self.length_ms
 
     def is_over(self, now_ms: int, monotonic_ms: int) -> bool:
+        return self._left_ms(now_ms, monotonic_ms) <= 0
+
+    def earliest_end_ms(self, now_ms: int, monotonic_ms: int) -> int:
+        """The wall-clock time at which the delay ends by the wall clock or by the monotonic clock."""
+        return min(self.due_ms, now_ms + self._left_ms(now_ms, monotonic_ms))
+
+    def _left_ms(self, now_ms: int, monotonic_ms: int) -> int:
         if self._deadline_ms is None:
             self._deadline_ms = monotonic_ms + min(self.due_ms - now_ms, self.length_ms)
-        return monotonic_ms >= self._deadline_ms
+        return self._deadline_ms - monotonic_ms
 
     def end(self) -> None:
         self.length_ms, self._deadline_ms = 0, None
 
 
-class Delays(Generic[Key]):
-    """One delay for each key, checked in rounds. A key is forgotten after a round that has not checked it."""
-
-    def __init__(self) -> None:
-        self._previous: dict[Key, Delay] = {}
-        self._current: dict[Key, Delay] = {}
-
-    def begin_round(self) -> None:
-        self._previous, self._current = self._current, {}
-
-    def is_over(self, key: Key, *, began_ms: int, length_ms: int, now_ms: int, monotonic_ms: int) -> bool:
-        """True if the delay of `key` has ended by the wall clock or by the monotonic clock.
-
-        A changed `began_ms` or `length_ms` restarts the delay.
-        """
-        delay = self._previous.pop(key, None)
-        if delay is None or (delay.began_ms, delay.length_ms) != (began_ms, length_ms):
-            delay = Delay(began_ms, length_ms)
-        self._current[key] = delay
-        return delay.is_over(now_ms, monotonic_ms) or now_ms >= delay.due_ms
+def renewed(delay: Delay | None, began_ms: int, length_ms: int) -> Delay:
+    """The same delay if it has this beginning and length. Otherwise a new one."""
+    if delay is not None and delay.began_ms == began_ms and delay.length_ms == length_ms:
+        return delay
+    return Delay(began_ms, length_ms)

@@ -103,6 +103,7 @@ class LogDir(LogDirCore):
     __slots__ = (
         "_deletions",
         "_rarely",
+        "change_readers",
         "checkpoints",
         "files_to_unlink",
         "has_flush_interval",
@@ -141,6 +142,11 @@ class LogDir(LogDirCore):
         self.partition_dirs_synced = 0
         self.unflushed_partitions: list[TopicPartition] = []
         self.files_to_unlink: list[DeletedFiles] = []
+        # The partitions that have noted a change since the last `collect_changes`, which counts `change_round` up.
+        self.changed_partitions: dict[TopicPartition, None] = {}
+        self.change_round = 1
+        # Each agenda of background work gets the changed partitions in a dict of its own.
+        self.change_readers: list[dict[TopicPartition, None]] = []
         self.has_flush_interval = False
         # True while a backup opens the segments. None is replaced or deleted then.
         self.keeps_segments = False
@@ -150,6 +156,15 @@ class LogDir(LogDirCore):
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}
+
+    def collect_changes(self) -> int:
+        """Passes the changed partitions on. Returns a number that stays the same as long as no log changes."""
+        if self.changed_partitions:
+            for reader in self.change_readers:
+                reader.update(self.changed_partitions)
+            self.change_round += 1
+            self.changed_partitions = {}
+        return self.change_round
 
     def charge(self, writer: object, size: int) -> bool:
         """Counts an append if the disk is congested. True if the writer has to wait before its next one."""

@@ -12,7 +12,7 @@ import os
 from collections.abc import Mapping, Sequence
 from threading import Lock
 
-from kstore.log.storage.checkpoint_file import read_offsets, write_offsets
+from kstore.log.storage.checkpoint_file import has_checksum, read_offsets, write_offsets
 from kstore.model import TopicPartition
 
 # More pending replacements are merged, because a full disk may refuse them for a long time.
@@ -26,28 +26,45 @@ class OffsetCheckpoint:
     Each replacement has a version. Only the latest one is written, so many partitions share one write.
     """
 
-    __slots__ = ("_is_known", "_lock", "_pending", "_version", "_written_version", "name", "offsets", "path")
+    __slots__ = (
+        "_is_known",
+        "_lock",
+        "_pending",
+        "_version",
+        "_written_version",
+        "current_round",
+        "has_checksum",
+        "name",
+        "offsets",
+        "path",
+    )
 
     def __init__(self, directory: str, name: str) -> None:
         self.name = name
         self.path = os.path.join(directory, name)
         self.offsets: Mapping[TopicPartition, int] = {}
+        # True if the file had kstore's checksum when it was last read or written.
+        self.has_checksum = False
         # Replacements that may not be written yet, the latest one last.
         self._pending: tuple[Replacement, ...] = ()
         # False until the file was read or written, because `offsets` may differ from it.
         self._is_known = False
         self._version = self._written_version = 0
         self._lock = Lock()
+        # The `change_round` of the log directory in which the file was found to be up to date, or 0.
+        self.current_round = 0
 
     def read(self) -> Mapping[TopicPartition, int]:
         """Reads the file and returns its offsets. Raises CorruptCheckpointError, OSError."""
         self.offsets = read_offsets(self.path)
+        self.has_checksum = has_checksum(self.path)
         self._is_known = True
         return self.offsets
 
     def distrust(self) -> None:
         """Makes the next checkpoint replace the file, because it is damaged."""
         self._is_known = False
+        self.current_round = 0
 
     def _contents(self) -> list[Mapping[TopicPartition, int]]:
         """All contents that the file may have now or later, the latest one last."""
@@ -68,6 +85,7 @@ class OffsetCheckpoint:
 
     def begin_replacement(self, offsets: Mapping[TopicPartition, int]) -> "Replacement":
         """A replacement of the file, for another thread. The caller must not change `offsets` afterwards."""
+        self.current_round = 0
         contents = self._contents()
         if self._pending and contents[-1] == offsets:
             return self._pending[-1]
@@ -82,6 +100,10 @@ class OffsetCheckpoint:
         else:
             self._pending += (replacement,)
         return replacement
+
+    def begin_update(self, offsets: Mapping[TopicPartition, int]) -> "Replacement":
+        """A replacement that changes only these entries."""
+        return self.begin_replacement({**self._contents()[-1], **offsets})
 
     def begin_lowering(self, topic_partition: TopicPartition, offset: int) -> "Replacement | None":
         """A replacement after which the entry of a partition is not above `offset`. None if that is certain already."""
@@ -101,6 +123,7 @@ class OffsetCheckpoint:
             if version > self._written_version:
                 latest = self._pending[-1]
                 write_offsets(self.path, latest.offsets)
+                self.has_checksum = has_checksum(self.path)
                 self.offsets = latest.offsets
                 self._is_known = True
                 self._written_version = latest.version
