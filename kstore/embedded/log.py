@@ -381,7 +381,7 @@ class Log(WritableLog):
             log.maybe_increment_log_start_offset(offset)
             deleted_head.note(log, now_ms)
             is_stored = log.stored_start_offset >= log.log_start_offset
-            return log.log_start_offset, None if is_stored else host.logs.begin_log_starts(log.log_dir)
+            return log.log_start_offset, None if is_stored else host.logs.begin_log_starts(log.log_dir, [log])
 
         start_offset, work = host.modify(delete)
         if work is not None:

@@ -12,11 +12,12 @@ from kstore.model import LONG_MAX
 
 def note(log: PartitionLog, now_ms: int) -> bool:
     """Starts the time if the log start has moved into a segment. True if that has written the notes."""
+    if due_ms(log) <= now_ms + log.config.segment_ms:
+        return False
     notes, segment = log.cleaner_notes, log.segments.floor(log.log_start_offset)
     if segment is None or segment.base_offset == log.log_start_offset or not segment.size:
         return False
-    is_trimmed = notes.deleted_offset == log.log_start_offset and notes.deleted_ms == TRIMMED
-    if is_trimmed or due_ms(log) <= now_ms + log.config.segment_ms:
+    if notes.deleted_offset == log.log_start_offset and notes.deleted_ms == TRIMMED:
         return False
     log.store_cleaner_notes(notes._replace(deleted_offset=log.log_start_offset, deleted_ms=now_ms))
     return True

@@ -406,10 +406,22 @@ class LogTable:
         work = self._checkpoints.begin_write(log_dir, name) if log_dir in self.live_dirs else None
         return [] if work is None else [work]
 
-    def begin_log_starts(self, log_dir: LogDir) -> LogStartsWork:
-        """Work that stores the log starts of a directory, after the high watermarks that a start compares them with."""
-        names = (HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT)
-        return LogStartsWork(log_dir, [work for name in names for work in self.begin_checkpoint(log_dir, name)])
+    def begin_log_starts(self, log_dir: LogDir, logs: Iterable[PartitionLog]) -> LogStartsWork:
+        """Work that stores the log starts of these logs of a directory. It visits no other log.
+
+        After a power cut a log may end below its start, and the next process has to tell that from a damaged file. It
+        does so by the file's checksum. Without one it needs the high watermarks, so they are written first then.
+        """
+        if log_dir not in self.live_dirs:
+            return LogStartsWork(log_dir, [])
+        checkpoint = log_dir.checkpoints[LOG_START_OFFSET_CHECKPOINT]
+        pieces = [] if checkpoint.has_checksum else self.begin_checkpoint(log_dir, HIGH_WATERMARK_CHECKPOINT)
+        starts = {
+            log.topic_partition: log.log_start_offset
+            for log in logs
+            if log.log_dir is log_dir and self.logs.get(log.topic_partition) is log
+        }
+        return LogStartsWork(log_dir, [*pieces, CheckpointWork(log_dir, checkpoint.begin_update(starts))])
 
     def logs_in(self, log_dir: LogDir) -> list[PartitionLog]:
         return logs_in(log_dir, self.logs)

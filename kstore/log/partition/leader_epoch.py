@@ -252,13 +252,11 @@ class LeaderEpochCache(LeaderEpochCacheCore):
 
     def truncate_from_start(self, start_offset: int) -> None:
         """Removes epochs that ended at `start_offset` or before. The epoch of `start_offset` now starts there."""
-        kept = [entry for entry in self.entries if entry.start_offset > start_offset]
-        removed = self.entries[: len(self.entries) - len(kept)]
-        if not removed:
-            return
-        if len(removed) == 1 and removed[0].start_offset == start_offset:
-            return
-        self._set([EpochEntry(removed[-1].epoch, start_offset), *kept])
+        entries, count = self.entries, 0
+        while count < len(entries) and entries[count].start_offset <= start_offset:
+            count += 1
+        if count > 1 or (count and entries[0].start_offset < start_offset):
+            self._set([EpochEntry(entries[count - 1].epoch, start_offset), *entries[count:]])
 
     def clear(self) -> None:
         if self.entries:

@@ -11,7 +11,8 @@ from kstore.model import TopicPartition
 class LoadOptions(NamedTuple):
     """Options for loading a log.
 
-    The offsets are those of the checkpoints. `high_watermark` is None if its checkpoint was not read.
+    The offsets are those of the checkpoints. `high_watermark` only serves to detect a damaged log start. It is None if
+    the log start needs no such check.
     """
 
     directory: Directory

@@ -8,7 +8,9 @@ import pytest
 
 from kstore.errors import KafkaStorageError
 from kstore.log.dirs.background_work import CheckpointWork
-from kstore.log.storage import offset_checkpoint
+from kstore.log.dirs.manager import LogManager
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage import checkpoint_file, offset_checkpoint
 from kstore.log.storage.checkpoint_file import read_offsets, write_offsets
 from kstore.model import TopicPartition
 from tests.log.build import NOW, batch, batches_of, checkpoint, create, fill, loaded, offsets_of
@@ -244,3 +246,42 @@ def test_no_checkpoint_is_written_into_a_directory_that_has_failed_since_it_was_
         piece.run()
         piece.complete(NOW + MINUTE)
         assert checkpoint(tmp_path, piece.replacement.checkpoint.name) == before
+
+
+def store_start(manager: LogManager, log: PartitionLog, offset: int) -> None:
+    log.maybe_increment_log_start_offset(offset)
+    work = manager.begin_log_starts(log.log_dir, [log])
+    work.run()
+    work.complete(NOW)
+
+
+def test_storing_a_log_start_keeps_the_others_and_writes_no_other_file(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    logs = [create(manager, partition) for partition in range(3)]
+    for log in logs:
+        fill(log, 5)
+    store_start(manager, logs[0], 2)
+    fill(logs[1], 5)
+    store_start(manager, logs[1], 7)
+    assert checkpoint(tmp_path, "log-start-offset-checkpoint") == {0: 2, 1: 7}
+    assert checkpoint(tmp_path, "replication-offset-checkpoint") == {0: 5, 1: 5, 2: 5}
+
+
+@pytest.mark.parametrize("has_attributes", [True, False])
+def test_deleted_records_stay_deleted_if_a_power_cut_takes_the_log_end_below_the_start(
+    tmp_path: Path, managers: MakeManager, monkeypatch: pytest.MonkeyPatch, has_attributes: bool
+) -> None:
+    if not has_attributes:
+        monkeypatch.setattr(checkpoint_file, "write_checksum", lambda *_: None)
+    manager = managers(tmp_path)
+    log = create(manager)
+    fill(log, 3)
+    log.flush(now_ms=NOW)
+    flushed_size = log.size_in_bytes
+    store_start(manager, log, 2)
+    fill(log, 3)
+    store_start(manager, log, 5)
+    manager.close_handles()
+    os.truncate(tmp_path / "topic-0" / f"{0:020}.log", flushed_size)
+    log = loaded(managers, tmp_path)
+    assert (log.log_start_offset, log.log_end_offset) == (5, 5)
