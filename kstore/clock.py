@@ -17,10 +17,10 @@ class Clock(Protocol):
     """A source of time. The argument `clock` accepts any object with these two methods, such as a `ManualClock`."""
 
     def now_ms(self) -> int:
-        """Milliseconds since the Unix epoch, for timestamps and retention."""
+        """Returns the milliseconds since the Unix epoch, for timestamps and retention."""
 
     def monotonic_ms(self) -> int:
-        """Milliseconds since an arbitrary start, for waits and time-outs. Never decreases."""
+        """Returns the milliseconds since an arbitrary moment, for waits and timeouts. The result never decreases."""
 
 
 class ManualClock:
@@ -48,7 +48,9 @@ class ManualClock:
         self._monotonic_ms += milliseconds
 
     def step_wall(self, milliseconds: "int | timedelta") -> None:
-        """Changes only the wall clock, as when it is set or the machine was suspended. Waits are not affected."""
+        """Moves only the wall clock, as happens when the system time is set or the machine resumes from suspend. This
+        does not affect waits.
+        """
         self._now_ms += _whole(milliseconds)
 
 

@@ -14,7 +14,7 @@ class KstoreError(Exception):
 
 
 class ConfigError(KstoreError):
-    """An invalid configuration. The message names the place, the key and the expected value."""
+    """The configuration is invalid. The message names the key, where it was set, and the expected value."""
 
 
 class DirectoryInUseError(ConfigError):
@@ -36,7 +36,7 @@ class FrozenThreadError(ClosedError):
 
 
 class ForkedError(ClosedError):
-    """The log, store, batch or broker belongs to the parent process of this fork. Only the parent can use it."""
+    """A forked child process has used a log, store, batch or broker that only its parent can use."""
 
 
 class ReentrantCallError(KstoreError):
@@ -44,7 +44,7 @@ class ReentrantCallError(KstoreError):
 
 
 class OffsetConflictError(KstoreError):
-    """Another writer got there first, so nothing was appended."""
+    """Nothing was appended, because another writer changed the log or the key first."""
 
     def __init__(self, message: str, *, expected: int, actual: int) -> None:
         super().__init__(message)
@@ -92,7 +92,9 @@ class NotCachedError(KstoreError):
 
 
 class KafkaError(KstoreError):
-    """An error that a client may see. Responses with a message field have `str(error)`."""
+    """An error that has a code in Kafka's protocol, so that a broker can send it to a client. If the response has a
+    field for a message, that field contains `str(error)`.
+    """
 
     code: ClassVar[int] = -1
     """The error code in Kafka's protocol. The default, -1, is UNKNOWN_SERVER_ERROR."""
@@ -112,7 +114,7 @@ class RetriableError(KafkaError):
 
 
 class OffsetOutOfRangeError(KafkaError):
-    """The log does not have the offset."""
+    """The offset is outside the range that the log contains."""
 
     code = 1
 
@@ -130,23 +132,25 @@ class LogTruncatedError(OffsetOutOfRangeError):
 
 
 class NoSuchRecordError(OffsetOutOfRangeError, IndexError):
-    """`log[offset]` has no record: it was deleted or compacted away, is a transaction marker, or is not written yet."""
+    """`log[offset]` found no record. The record was deleted, was removed by compaction or is not written yet, or the
+    offset holds a transaction marker.
+    """
 
 
 class CursorError(KstoreError):
-    """A cursor cannot go on without skipping records, or its file is damaged. The message says how to reset it."""
+    """A cursor cannot continue without skipping records, or its file is damaged. The message says how to reset it."""
 
 
 class QueueError(KstoreError):
-    """A queue cannot go on without skipping jobs, or its file is not that of a queue. The message says what helps."""
+    """A queue cannot continue without skipping jobs, or its file is not a queue file. The message says what to do."""
 
 
 class BackupError(KstoreError):
-    """A backup is refused or has failed, and the previous one is as it was. The message says why."""
+    """A backup was refused or has failed, and the message says why. The previous backup is unchanged."""
 
 
 class JobLostError(KstoreError):
-    """The worker no longer holds the job, so another one may do it too."""
+    """The worker no longer holds the job, so another worker may run it too."""
 
 
 class CorruptRecordError(RetriableError):
@@ -308,7 +312,7 @@ class UnsupportedVersionError(KafkaError):
 
 
 class TopicAlreadyExistsError(KafkaError):
-    """A topic with this name exists."""
+    """A topic with this name already exists."""
 
     code = 36
 
@@ -326,7 +330,7 @@ class InvalidReplicaAssignmentError(KafkaError):
 
 
 class InvalidConfigError(KafkaError):
-    """An unknown option, or an invalid value. The message says what is expected."""
+    """An option is unknown, or its value is invalid. The message says what is expected."""
 
     code = 40
 

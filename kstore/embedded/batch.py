@@ -51,7 +51,7 @@ class Filling(FillingCore):
 
 
 class Pending(PendingCore):
-    """The future offset of a record. Can be awaited."""
+    """The result of `Batch.append`. Call `result`, or await the object, to get the record's offset."""
 
     __slots__ = ()
 
@@ -63,7 +63,10 @@ class Pending(PendingCore):
         return self._filling.done
 
     def result(self, timeout_s: Duration | None = None) -> int:
-        """Waits until the record is in the log, and returns its offset. Raises the error of its batch, TimeoutError."""
+        """Waits until the record is in the log, and returns its offset.
+
+        If the record's batch could not be written, it raises that error. Raises TimeoutError after `timeout_s`.
+        """
         if not self._filling.done:
             self._batch._wait_for(self._filling, seconds_of("timeout_s", timeout_s))
         if self._filling.error is not None:
@@ -186,7 +189,7 @@ class Batch(BatchCore):
         return self._guard.refusal is not None
 
     def flush(self) -> None:
-        """Waits until all earlier appends are in the log. `Log.flush` then makes them durable.
+        """Waits until all earlier appends are in the log. To make them durable too, call `Log.flush` afterwards.
 
         Raises KstoreError if a batch could not be written.
         """
@@ -195,9 +198,9 @@ class Batch(BatchCore):
         self._raise()
 
     def close(self) -> None:
-        """Writes all records and ends the writer.
+        """Writes the remaining records, and stops the writer thread.
 
-        Safe to call twice. Raises KstoreError if a batch could not be written.
+        It is safe to call `close` twice. Raises KstoreError if a batch could not be written.
         """
         if not self._guard.is_forked:
             self._host.run_to_end(self._close)

@@ -34,9 +34,9 @@ logger = logging.getLogger(__name__)
 
 
 class Broker(Closable):
-    """A broker in this process.
+    """A broker that runs inside this process, and that Kafka clients can connect to.
 
-    It accepts connections when the constructor returns. `close` or the end of the process stops it.
+    It accepts connections as soon as the constructor returns, and runs until you call `close` or the process exits.
     """
 
     def __init__(
@@ -48,11 +48,14 @@ class Broker(Closable):
         config: Mapping[str, str] | None = None,
         clock: Clock | None = None,
     ) -> None:
-        """Starts a broker on `host` and `port` (0: a free one), with its data in `directory` (None: in memory, until it
-        is closed).
+        """Starts a broker that listens on `host` and `port`, and keeps its data in `directory`.
 
-        `config` has keys and values of Kafka's broker configuration. `clock` gives the time for timestamps and
-        retention. Raises DirectoryInUseError, ConfigError, OSError.
+        With `port=0`, the system chooses a free port. With `directory=None`, the data is kept in memory until the
+        broker is closed. `config` contains Kafka's broker keys and their values. `clock` provides the time for
+        timestamps and retention.
+
+        Raises DirectoryInUseError if another writer is using the directory, and ConfigError for an invalid
+        configuration. It can also raise OSError.
         """
         overrides = [f"{key}={value}" for key, value in (config or {}).items()]
         self._logs = OpenLogs()
@@ -80,7 +83,7 @@ class Broker(Closable):
 
     @property
     def bootstrap_servers(self) -> str:
-        """The address for clients: host:port."""
+        """The address that clients connect to, as host:port."""
         endpoint = self._host.app.listeners.endpoints[0]
         host = f"[{endpoint.host}]" if ":" in endpoint.host else endpoint.host or "127.0.0.1"
         return f"{host}:{endpoint.port}"
@@ -96,11 +99,13 @@ class Broker(Closable):
     def create(
         self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
-        """Creates a topic. `options` are Kafka's topic configuration with `_` for `.`. Their defaults are those of the
-        broker.
+        """Creates a topic.
 
-        Raises TopicAlreadyExistsError unless `exist_ok`, InvalidTopicError, InvalidPartitionsError,
-        InvalidConfigError.
+        `options` are Kafka's topic keys, with `_` in place of `.`. Options that you leave out get the broker's
+        defaults.
+
+        Raises TopicAlreadyExistsError if the topic exists, unless you pass `exist_ok=True`. An invalid name, partition
+        count or option raises InvalidTopicError, InvalidPartitionsError or InvalidConfigError.
         """
         configs = topic_configs(cast("dict[str, OptionValue]", options), keep=False)
         topics = self._host.app.context.topics
@@ -116,16 +121,16 @@ class Broker(Closable):
         self._host.run(topics.change(decide))
 
     def delete(self, topic: str) -> None:
-        """Deletes a topic. Raises UnknownTopicOrPartitionError."""
+        """Deletes a topic. Raises UnknownTopicOrPartitionError if the topic does not exist."""
         self._host.run(self._host.app.context.topics.change(lambda image: delete_topics([find_topic(image, topic)])))
 
     def log(
         self, topic: str, partition: int = 0, *, compression: str = "none", compression_level: int | None = None
     ) -> Log:
-        """The log of one partition. Clients can read its records at once. A missing topic is created, unless
-        `auto.create.topics.enable` is false.
+        """Returns the log of one partition. Clients can immediately read the records that you append to it.
 
-        Raises UnknownTopicOrPartitionError, KafkaStorageError if its disk has failed.
+        If the topic does not exist, the broker creates it, unless `auto.create.topics.enable` is false. Raises
+        UnknownTopicOrPartitionError if there is no such partition, and KafkaStorageError if its disk has failed.
         """
         own_codec = codec(compression)
         context = self._host.app.context
@@ -146,7 +151,7 @@ class Broker(Closable):
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
-        """The records of a topic for a data frame, like `LogStore.scan`."""
+        """Returns the records of a topic for a data frame, like `LogStore.scan`."""
         context = self._host.app.context
         known = range(len(self._host.do(lambda: find_topic(context.topics.image, topic)).partitions))
 
@@ -156,21 +161,23 @@ class Broker(Closable):
         return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
-        """The partition to which Kafka's producers send a record with this key."""
+        """Returns the partition to which Kafka's producers send a record with this key."""
         image = self._host.do(lambda: self._host.app.context.topics.image)
         return partition_of(key, len(find_topic(image, topic).partitions))
 
     def tend(self) -> None:
-        """Does the background work that is due, for tests that move the clock: flush.ms, retention, compaction,
-        deletions."""
+        """Runs the background work that is due: timed flushes, retention, compaction and deleting files. A test can
+        call it after moving the clock.
+        """
         self._host.tend()
 
     # --- the end ---
 
     def close(self) -> None:
-        """Stops the broker, flushes all logs and unlocks the directory, even if a step fails. Safe to call twice.
+        """Stops the broker, flushes all logs and unlocks the directory, even if one step fails.
 
-        Raises KstoreError if a batch could not be written, KafkaStorageError.
+        It is safe to call `close` twice. Raises KstoreError if a batch could not be written, and KafkaStorageError if
+        records could not be made durable.
         """
         self._host.run_to_end(self._close)
 

@@ -140,20 +140,24 @@ class Log(WritableLog):
         delete_finished: Reader | Iterable[Reader] | None = None,
         **options: "Unpack[LogOptions]",
     ) -> "Log | SharedLog | ReadonlyLog":
-        """Opens the log in the directory `path`, and creates it if it does not exist. None is a log in memory, which
-        exists until it is closed.
+        """Opens the log in the directory `path`, and creates it if it does not exist. With `path=None`, the log is kept
+        in memory until it is closed.
 
-        `compression` is none, gzip, snappy, lz4 or zstd. If `background` is false, there is no background thread, and
-        the program calls `tend`. `options` are Kafka's topic configuration with `_` for `.`. By default, records are
-        never deleted. With `readonly`, it writes nothing, so that Kafka or kstore may be using `path`, which
-        may also be the directory of a partition. If another writer has the directory, the call waits up to `wait_s`
-        for it, and without a limit for None.
+        `options` are Kafka's topic keys, with `_` in place of `.`; see `LogOptions`. By default, records are never
+        deleted. `compression` is "none", "gzip", "snappy", "lz4" or "zstd". With `background=False`, the log starts no
+        background thread, and your program must call `tend` instead.
 
-        With `shared`, several processes of one machine may have the log open. `delete_finished` names queues and
-        cursors: the background work then calls `delete_finished` with them.
+        Normally only one writer can have the log open. If another one is using the directory, the call waits up to
+        `wait_s` for it; None means no limit. With `shared=True`, several processes on one machine can have the log open
+        at the same time. With `readonly=True`, the log writes nothing, so you can open a directory that Kafka or kstore
+        is using. In that case `path` can also be the directory of a partition.
 
-        Raises DirectoryInUseError, InvalidConfigError, ConfigError if the directory is not that of a single log,
-        KafkaStorageError if the log is damaged, OSError.
+        `delete_finished` names queues and cursors. The background work passes them to the method `delete_finished`, so
+        that records are deleted once they are finished.
+
+        Raises DirectoryInUseError if the directory is still in use after the wait, InvalidConfigError for an invalid
+        option, ConfigError if the directory contains something other than a single log, and KafkaStorageError if the
+        log is damaged. It can also raise OSError.
         """
         if readonly:
             if shared or delete_finished is not None:
@@ -264,10 +268,10 @@ class Log(WritableLog):
             self._siblings.add_batch(batch)
 
     def flush(self) -> None:
-        """Makes all earlier appends durable.
+        """Makes all earlier appends durable, so that they survive a crash of the machine.
 
-        Raises KafkaStorageError if the fsync fails. The directory is then offline, because a failed fsync cannot be
-        repeated.
+        Raises KafkaStorageError if the fsync fails. The directory then goes offline, because it is not safe to retry a
+        failed fsync.
         """
         self._host.flush(self._partition)
 
@@ -401,7 +405,7 @@ class Log(WritableLog):
     def truncate_to(self, offset: int) -> int:
         """Removes the records from `offset` on, and returns the new end offset.
 
-        The batch with `offset` is removed completely, so the new end may be lower than `offset`. Raises
+        The whole batch that contains `offset` is removed, so the new end may be lower than `offset`. Raises
         OffsetOutOfRangeError if the log does not contain `offset`.
         """
 
@@ -430,10 +434,11 @@ class Log(WritableLog):
             host.wake_waiters(self._partition)
 
     def compact(self) -> None:
-        """Compacts the log now, the active segment included, and deletes the old files.
+        """Compacts the log now, including its active segment, and deletes the old files.
 
-        It obeys `min_compaction_lag_ms`, `delete_retention_ms`, open transactions and unfinished reads. Raises
-        InvalidConfigError without the cleanup policy "compact", CorruptRecordError, KafkaStorageError.
+        It respects `min_compaction_lag_ms` and `delete_retention_ms`, and keeps the records that open transactions and
+        unfinished reads still need. Raises InvalidConfigError if `cleanup_policy` does not include "compact". It can
+        also raise CorruptRecordError or KafkaStorageError.
         """
         self._host.compact(self._partition)
 
@@ -457,10 +462,11 @@ class Log(WritableLog):
         return isinstance(self._host, _Closed)
 
     def close(self) -> None:
-        """Writes its open batches. A log of `Log.open` is also flushed, and its directory unlocked.
+        """Writes the records of all open batches, and closes the log. If the log came from `Log.open`, it is also
+        flushed, and its directory is unlocked.
 
-        Safe to call twice. The log is closed even if a step fails. Raises KstoreError if a batch could not be written,
-        KafkaStorageError if records could not be made durable.
+        The log is closed even if one of these steps fails, and it is safe to call `close` twice. Raises KstoreError if
+        a batch could not be written, and KafkaStorageError if records could not be made durable.
         """
         self._owner.run_to_end(self._close_all)
 

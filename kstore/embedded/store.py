@@ -202,11 +202,14 @@ class LogStore(Closable):
         clock: Clock | None = None,
         background: bool = True,
     ) -> "LogStore | ReadonlyStore":
-        """Opens the store in the directory `path`, and creates it if it does not exist. None is a store in memory.
+        """Opens the store in the directory `path`, and creates it if it does not exist. With `path=None`, the store is
+        kept in memory.
 
-        With `readonly`, it writes nothing, so that Kafka or kstore may be using the directory. `background`
-        is as for `Log.open`. Raises DirectoryInUseError, ConfigError for a directory of a cluster with
-        more nodes, CorruptRecordError for damaged metadata, OSError.
+        With `readonly=True`, the store writes nothing, so you can open a directory that Kafka or kstore is using.
+        `background` has the same meaning as in `Log.open`.
+
+        Raises DirectoryInUseError if another writer is using the directory, ConfigError if it belongs to a cluster with
+        several nodes, and CorruptRecordError if its metadata is damaged. It can also raise OSError.
         """
         if readonly:
             load("kstore.embedded.readonly.store")
@@ -243,11 +246,12 @@ class LogStore(Closable):
     def create(
         self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
-        """Creates a topic, durably. `options` are Kafka's topic configuration with `_` for `.`. By default, records are
-        never deleted.
+        """Creates a topic, and makes the change durable.
 
-        Raises TopicAlreadyExistsError unless `exist_ok`, InvalidTopicError, InvalidPartitionsError,
-        InvalidConfigError.
+        `options` are Kafka's topic keys, with `_` in place of `.`. By default, records are never deleted.
+
+        Raises TopicAlreadyExistsError if the topic exists, unless you pass `exist_ok=True`. An invalid name, partition
+        count or option raises InvalidTopicError, InvalidPartitionsError or InvalidConfigError.
         """
         configs = topic_configs(cast("dict[str, OptionValue]", options))
 
@@ -263,7 +267,10 @@ class LogStore(Closable):
         self._check_retention(topic, options)
 
     def configure(self, topic: str, **options: "Unpack[LogOptions]") -> None:
-        """Changes options of a topic; the others stay. Raises UnknownTopicOrPartitionError, InvalidConfigError."""
+        """Changes the given options of a topic, and leaves its other options as they are.
+
+        Raises UnknownTopicOrPartitionError if the topic does not exist, and InvalidConfigError for an invalid option.
+        """
         configs: dict[str, str | None] = {**topic_configs(cast("dict[str, OptionValue]", options), keep=False)}
 
         def decide(image: ClusterImage) -> Sequence[Message]:
@@ -279,7 +286,11 @@ class LogStore(Closable):
                 warn_of_large_segments(f"topic {topic}", self.log(topic)._config)
 
     def grow(self, topic: str, partitions: int) -> None:
-        """Gives a topic more partitions. Raises UnknownTopicOrPartitionError, InvalidPartitionsError."""
+        """Adds partitions to a topic, so that it has `partitions` in total.
+
+        Raises UnknownTopicOrPartitionError if the topic does not exist, and InvalidPartitionsError for an invalid
+        count, such as one that adds no partition.
+        """
         self._host.change(
             lambda image: grow_topic(
                 find_topic(image, topic), count=partitions, assignments=None, placement=self._host.topics.placement()
@@ -287,7 +298,10 @@ class LogStore(Closable):
         )
 
     def delete(self, topic: str) -> None:
-        """Deletes a topic, and its files after `file.delete.delay.ms`. Raises UnknownTopicOrPartitionError."""
+        """Deletes a topic. Its files are removed after `file.delete.delay.ms`.
+
+        Raises UnknownTopicOrPartitionError if the topic does not exist.
+        """
         self._host.change(lambda image: delete_topics([find_topic(image, topic)]))
 
     # --- logs ---
@@ -295,9 +309,11 @@ class LogStore(Closable):
     def log(
         self, topic: str, partition: int = 0, *, compression: str = "none", compression_level: int | None = None
     ) -> Log:
-        """The log of one partition. `compression` has no effect if the topic has a `compression_type`.
+        """Returns the log of one partition. If the topic sets a codec in `compression_type`, that overrides
+        `compression`.
 
-        Raises UnknownTopicOrPartitionError, KafkaStorageError if its disk has failed.
+        Raises UnknownTopicOrPartitionError if the partition does not exist, and KafkaStorageError if its disk has
+        failed.
         """
         own_codec = codec(compression)
         found = self._host.do(lambda: self._host.replicas.get(topic, partition))
@@ -314,9 +330,10 @@ class LogStore(Closable):
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
-        """The records of a topic for a data frame, one partition after the other. See `Log.scan`.
+        """Returns the records of a topic for a data frame, one partition after another. See `Log.scan`.
 
-        `offset` and `until` are one offset for all partitions, or a mapping from some partitions to their offsets.
+        `offset` and `until` each take one offset for all partitions, or a mapping from some partitions to their
+        offsets.
         """
         known = range(len(find_topic(self._host.do(lambda: self._host.metadata.image), topic).partitions))
 
@@ -326,26 +343,26 @@ class LogStore(Closable):
         return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
-        """The partition to which Kafka's producers send a record with this key."""
+        """Returns the partition to which Kafka's producers send a record with this key."""
         image = self._host.do(lambda: self._host.metadata.image)
         return partition_of(key, len(find_topic(image, topic).partitions))
 
     def flush(self) -> None:
-        """Makes all earlier appends to all logs durable. Raises KafkaStorageError."""
+        """Makes all earlier appends to all logs durable. Raises KafkaStorageError if an fsync fails."""
         partitions: list[Partition] = self._host.do(lambda: list(self._host.partitions.values()))
         for partition in partitions:
             self._host.flush(partition)
 
     def tend(self) -> None:
-        """Does the background work that is due: flush_ms, retention, compaction, deletions, checkpoints."""
+        """Runs the background work that is due for all logs, like `Log.tend`."""
         self._host.tend()
 
     # --- the end ---
 
     def close(self) -> None:
-        """Flushes all logs and unlocks the directory, even if a step fails. Safe to call twice.
+        """Flushes all logs and unlocks the directory, even if one step fails. It is safe to call `close` twice.
 
-        Raises KstoreError if a batch could not be written, KafkaStorageError.
+        Raises KstoreError if a batch could not be written, and KafkaStorageError if records could not be made durable.
         """
         self._host.run_to_end(lambda: close_all(chain(self._logs.closes(), [self._host.close])))
 

@@ -105,10 +105,10 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     # --- appending ---
 
     def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
-        """Appends several records as one batch, all or none of them, and returns their offsets.
+        """Appends several records as one batch, and returns their offsets. Either all of them are appended, or none.
 
-        A message is a value, a Message, or the Record of another log. Raises as `append`; a batch may have
-        `max_message_bytes`.
+        Each message is a plain value, a `Message`, or a `Record` from another log. The whole batch must fit into
+        `max_message_bytes`. Raises the same errors as `append`.
         """
         return self._encode_all(messages, expected_offset)(self._append_batch)
 
@@ -145,7 +145,8 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         batch_bytes: int = BATCH_BYTES,
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Batch:
-        """Collects many small appends, of any thread, into few large batches. A record waits at most `linger_ms`.
+        """Returns a `Batch`, which collects small appends from any thread and writes them as a few large batches. A
+        record waits at most `linger_ms` for others to join it.
 
         with log.batch() as batch:
             pending = batch.append(b"value")
@@ -173,11 +174,14 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     # --- deleting records ---
 
     def delete_before(self, offset: int) -> int:
-        """Deletes the records before `offset`, and returns the new start offset. `tend` deletes their files; a shared
-        log does that at once, together with retention.
+        """Deletes the records before `offset`, and returns the new start offset.
 
-        The queues and cursors of the log are flushed first. The new start is durable, unless the disk is too full for
-        it. Raises OffsetOutOfRangeError for an offset after the end, KafkaStorageError.
+        Their files are removed later, by the background work or by `tend`. A shared log removes them at once, and
+        applies retention at the same time.
+
+        The call first flushes the log's queues and cursors. The new start offset is durable, unless the disk is too
+        full to store it. Raises OffsetOutOfRangeError if `offset` is after the end of the log, and KafkaStorageError if
+        the disk fails.
         """
         offset = offset_of("offset", offset)
         self._check_intact()
@@ -194,8 +198,10 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def delete_finished(self, *readers: Reader) -> int:
         """Deletes the records that all queues and cursors have finished, and returns the new start offset.
 
-        These are the ones in the directory, and the `readers`: at least one name, or path of a file. If one is missing
-        or damaged, nothing is deleted. That also holds for the policy "compact" without "delete".
+        It considers the `readers` that you name, and all other queues and cursors in the log's directory. Name at least
+        one, by its name or by the path of its file, unless you have named it in `Log.open`.
+
+        Nothing is deleted if one of them is missing or damaged, or if `cleanup_policy` is "compact" without "delete".
         """
         named = self._readers
         if readers or named is None:
@@ -254,7 +260,9 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         return file
 
     def tend(self) -> None:
-        """Does the background work that is due: flush_ms, retention, compaction, deletions, checkpoints."""
+        """Runs the background work that is due: timed flushes, retention, compaction, deleting files and writing
+        checkpoints. Call it regularly if you opened the log with `background=False`.
+        """
         if self._readers is not None:
             self.delete_finished()
         self._tend()

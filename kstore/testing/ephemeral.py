@@ -62,7 +62,7 @@ class Ephemeral(TopicHelpers):
 
     @property
     def brokers(self) -> dict[int, str]:
-        """Broker id -> host:port."""
+        """The host:port of each broker, by broker id."""
         return {node.id: _address(node.endpoints[0]) for node in self._nodes.all}
 
     @property
@@ -71,7 +71,9 @@ class Ephemeral(TopicHelpers):
         return ",".join(self.brokers.values())
 
     def listener(self, name: str) -> str:
-        """The bootstrap servers of another listener than the first."""
+        """Returns the bootstrap servers of the listener with this name. `bootstrap_servers` gives only the first
+        listener.
+        """
         found = [each for node in self._nodes.all for each in node.endpoints if each.listener == name.upper()]
         if not found:
             raise ValueError(f"{name!r} is not one of the listeners in the configuration")
@@ -99,19 +101,22 @@ class Ephemeral(TopicHelpers):
     # --- groups ---
 
     def committed_offsets(self, group: str) -> dict[tuple[str, int], int]:
-        """(topic, partition) -> the offset that the group reads next."""
+        """Returns the offset that the group will read next, for each (topic, partition) that it has committed."""
         from kstore.testing import coordinators
 
         return coordinators.committed_offsets(self._nodes, group)
 
     def configure_group(self, group: str, config: Config) -> None:
-        """Sets keys of a group, such as share.auto.offset.reset, before or after it has members."""
+        """Sets configuration keys of a group, such as `share.auto.offset.reset`. The group need not exist yet."""
         from kstore.testing import coordinators
 
         coordinators.configure_group(self._nodes, group, as_text(config))
 
     def wait_for_group(self, group: str, members: int = 1, *, timeout_s: float = CLIENT_TIMEOUT_S) -> list[str]:
-        """Waits until the group is stable with so many members, and returns their ids. Raises AssertionError."""
+        """Waits until the group is stable and has exactly this many members, and returns their ids.
+
+        Raises AssertionError if that takes more than `timeout_s`.
+        """
         from kstore.testing import coordinators
 
         try:
@@ -121,16 +126,16 @@ class Ephemeral(TopicHelpers):
         return [each.member_id for each in found.members]
 
     wait_for_group_async = in_thread(wait_for_group)
-    """`wait_for_group` for `await`."""
+    """The same as `wait_for_group`, for use with `await`."""
 
     # --- state ---
 
     def snapshot(self) -> Snapshot:
-        """Copies all data. The brokers restart for it."""
+        """Returns a copy of all data, which you can pass to `restore`. Taking it restarts the brokers."""
         return take_snapshot(self._nodes)
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Restarts the brokers with the data of a snapshot. Groups have their offsets, but no members."""
+        """Restarts the brokers with the data of a snapshot. Groups keep their offsets, but have no members."""
         restore_snapshot(self._nodes, snapshot)
 
     def reset(self) -> None:
@@ -142,7 +147,7 @@ class Ephemeral(TopicHelpers):
     # --- the end ---
 
     def close(self) -> None:
-        """Stops the brokers and deletes their data. Safe to call twice."""
+        """Stops the brokers and deletes their data. It is safe to call `close` twice."""
         _open.discard(self)
         self._nodes.close()
 
@@ -197,7 +202,7 @@ class EphemeralBroker(Ephemeral):
         self._refusals.clear()
 
     def heal(self) -> None:
-        """Undoes all faults, `stop_broker` and `advertise`. The data stays."""
+        """Undoes all faults, including `stop_broker`, and the effect of `advertise`. It keeps the data."""
         self.faults.clear()
         first = self._first_advertised
         if not self._node.is_running or self._node.advertised[0] != first:

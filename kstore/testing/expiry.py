@@ -27,13 +27,16 @@ if TYPE_CHECKING:
 
 
 class Expiry:
-    """The attribute `time` of brokers and clusters."""
+    """Makes a timeout expire now, so that a test need not wait for it. Use it through the attribute `time` of a broker
+    or a cluster.
+    """
 
     def __init__(self, nodes: Nodes) -> None:
         self._nodes = nodes
 
     def pass_retention(self, topic: str, *, seconds: float | None = None) -> int:
-        """Deletes the segments that retention would delete after `seconds`, by default after the topic's retention.ms.
+        """Deletes the segments that retention would delete `seconds` from now. By default, it acts as if the topic's
+        `retention.ms` had passed.
 
         Returns the number of deleted offsets.
         """
@@ -65,9 +68,10 @@ class Expiry:
         return log.log_start_offset - before
 
     def expire_member(self, group: str, member: str | None = None, *, timeout_s: float = CLIENT_TIMEOUT_S) -> str:
-        """Ends the session of one member when the group is stable, and returns its member id.
+        """Waits until the group is stable, makes the session of one member expire, and returns its member id.
 
-        `member` is its client id, group instance id or member id. It may be left out if there is only one.
+        `member` is a client id, a group instance id or a member id. You can leave it out if the group has only one
+        member.
         """
         named: list[str] = []
 
@@ -85,7 +89,7 @@ class Expiry:
         return named[0]
 
     def expire_offsets(self, group: str) -> int:
-        """Deletes the offsets that would expire after offsets.retention.minutes, and returns how many."""
+        """Deletes the offsets that would expire after `offsets.retention.minutes`, and returns their number."""
         before = committed_offsets(self._nodes, group)
         if not before:
             raise AssertionError(f"group {group!r} has no committed offsets")
@@ -96,7 +100,9 @@ class Expiry:
         return len(expired)
 
     def expire_locks(self, group: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> int:
-        """Waits until members of a share group hold records, and lets all their locks end. Returns how many."""
+        """Waits until members of a share group hold records, and then makes all their locks expire. Returns the number
+        of expired locks.
+        """
 
         def expire_on(node: Node) -> int:
             local = node.context.shares.sessions.groups.get(group)
@@ -110,7 +116,7 @@ class Expiry:
         return count
 
     def time_out_transaction(self, transactional_id: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
-        """Waits until a transaction is open, and lets it time out. Returns when its abort markers are written."""
+        """Waits until a transaction is open, and makes it time out. Returns once its abort markers are written."""
         access = transaction_shard(self._nodes, transactional_id)
 
         def time_out() -> bool:

@@ -60,7 +60,7 @@ def pytest_runtest_teardown() -> None:
 
 @pytest.fixture(scope="session")
 def kstore_options() -> dict[str, Any]:
-    """The options of all brokers and clusters. Override it in conftest.py, with the arguments of the marker."""
+    """The options for all brokers and clusters. Override it in conftest.py to return the marker's arguments."""
     return {}
 
 
@@ -75,7 +75,7 @@ def kstore_session_broker(kstore_options: dict[str, Any]) -> "Iterator[Ephemeral
 
 @pytest.fixture
 def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
-    """A Kafka-compatible broker without topics. With the marker `kstore` the test gets one of its own."""
+    """A Kafka-compatible broker without topics. A test with the marker `kstore` gets its own broker."""
     if options := _for_one_broker(_marked_options(request)):
         own: EphemeralBroker = request.getfixturevalue("new_kstore_broker")(**options)
         return own
@@ -106,7 +106,7 @@ def kstore_cluster(request: "pytest.FixtureRequest", kstore_options: dict[str, A
 
 @pytest.fixture
 def kstore_issuer() -> "Iterator[TokenIssuer]":
-    """An OAuth provider on loopback: new_kstore_broker(config=kstore_issuer.broker_config())."""
+    """A local OAuth provider. Use it as new_kstore_broker(config=kstore_issuer.broker_config())."""
     with testing.TokenIssuer() as issuer:
         yield issuer
 

@@ -18,9 +18,10 @@ TEXT_TYPES = date | time | Decimal | UUID
 
 
 class TopicRecord(NamedTuple):
-    """A record to write, to expect, or that was read.
+    """A record that a test writes, expects or has read.
 
-    A record that was read has all fields. Its key and values are bytes or None, and its headers a list of pairs.
+    In a record that was read, all fields are set. Its key, value and header values are bytes or None, and its headers
+    are a list of pairs.
     """
 
     value: Any
@@ -37,7 +38,7 @@ class TopicRecord(NamedTuple):
     """The offset of a record that was read."""
 
     def json(self) -> Any:
-        """The value, decoded as JSON."""
+        """Decodes the value as JSON."""
         return json.loads(self.value)
 
 

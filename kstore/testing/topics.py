@@ -50,7 +50,10 @@ class TopicHelpers:
     def create_topic(
         self, topic: str, *, partitions: int = BROKER_DEFAULT, replicas: int = BROKER_DEFAULT, **options: "OptionValue"
     ) -> None:
-        """Creates a topic. `options` are Kafka's topic configuration with `_` for `.`. Raises KafkaError."""
+        """Creates a topic. `options` are Kafka's topic keys, with `_` in place of `.`.
+
+        Raises a KafkaError if the broker refuses, for example because the topic exists.
+        """
         from kstore.embedded.options import topic_configs
 
         configs = topic_configs(options, keep=False)
@@ -67,9 +70,10 @@ class TopicHelpers:
         self._nodes.settle()
 
     def fill(self, topic: str, records: Iterable[object], *, partition: int | None = None) -> None:
-        """Appends values or TopicRecords, and returns when consumers can read them. Creates a missing topic.
+        """Appends values or TopicRecords, and returns once consumers can read them. It creates the topic if necessary.
 
-        Records without a partition go where Java's producer sends their key, and without a key to each in turn.
+        If you give no partition, a record with a key goes to the partition that Java's producer would choose. Records
+        without a key go to each partition in turn.
         """
         from kstore.embedded.message import Message
         from kstore.embedded.partitioner import partition_of
@@ -117,7 +121,8 @@ class TopicHelpers:
     ) -> None:
         """Appends each line of a JSON Lines file, or each row of a CSV file as a JSON object.
 
-        `key` names the field for the record's key. Raises ValueError with the line, before anything is written.
+        `key` names the field that becomes the record's key. If a line is invalid, the call writes nothing, and raises a
+        ValueError that names the line.
         """
         from pathlib import Path
 
@@ -134,7 +139,11 @@ class TopicHelpers:
         isolation: Isolation = READ_COMMITTED,
         timeout_s: float = CLIENT_TIMEOUT_S,
     ) -> list["TopicRecord"]:
-        """All records, by partition and offset. Waits for `at_least` of them, or raises AssertionError."""
+        """Returns all records of a topic, sorted by partition and offset.
+
+        It first waits until there are `at_least` records, and raises AssertionError if that takes more than
+        `timeout_s`.
+        """
         __tracebackhide__ = True
         found = self._wait_for_records(topic, partition, isolation, at_least, timeout_s)
         if len(found) < at_least:
@@ -153,9 +162,10 @@ class TopicHelpers:
         isolation: Isolation = READ_COMMITTED,
         timeout_s: float = CLIENT_TIMEOUT_S,
     ) -> None:
-        """Waits for as many records as expected. Raises AssertionError with the difference unless they are equal.
+        """Asserts that a topic contains exactly the `expected` values or records.
 
-        `quiet_s` is how long it then waits for a record too many.
+        It waits up to `timeout_s` for the expected number of records, and then for another `quiet_s` to catch any extra
+        record. If the records differ, it raises an AssertionError that shows the difference.
         """
         __tracebackhide__ = True
         from kstore.testing.comparison.difference import difference
@@ -171,9 +181,9 @@ class TopicHelpers:
             raise self._failure(f"{self._describe(topic, found)}, expected {len(wanted)}:\n{lines}", topic, isolation)
 
     read_async = in_thread(read)
-    """`read` for `await`."""
+    """The same as `read`, for use with `await`."""
     assert_topic_async = in_thread(assert_topic)
-    """`assert_topic` for `await`."""
+    """The same as `assert_topic`, for use with `await`."""
 
     def _failure(self, text: str, topic: str, isolation: Isolation) -> AssertionError:
         """With the probable causes: open transactions and refused requests."""

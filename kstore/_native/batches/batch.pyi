@@ -46,7 +46,7 @@ class RecordBatch:
 
     @property
     def file_position(self) -> int:
-        """Position of the batch in the file that it was read from; -1 if it is not from a file."""
+        """The byte position of the batch in the file that it was read from, or -1 if it is not from a file."""
 
     @property
     def size_in_bytes(self) -> int:
@@ -98,7 +98,9 @@ class RecordBatch:
 
     @property
     def has_delete_horizon(self) -> bool:
-        """True if the base timestamp is the delete horizon (KIP-534)."""
+        """True if `base_timestamp` holds the delete horizon: the time from which compaction may remove the batch's
+        tombstones and transaction markers (KIP-534).
+        """
 
     @property
     def last_offset_delta(self) -> int:
@@ -126,17 +128,19 @@ class RecordBatch:
 
     @property
     def last_sequence(self) -> int:
-        """Base sequence + last offset delta, wrapping to 0 after 2^31 - 1; -1 without a sequence."""
+        """The producer's sequence number for the last offset, or -1 if the batch has none. It is
+        `base_sequence + last_offset_delta`, and wraps to 0 after 2^31 - 1.
+        """
 
     @property
     def count(self) -> int:
-        """Number of records according to the header; 0 is legal in a compacted log."""
+        """The number of records, according to the header. It can be 0 in a compacted log."""
 
     def is_crc_valid(self) -> bool:
         """Returns True if the bytes of the batch match its checksum."""
 
     def ensure_valid(self) -> int:
-        """Raises CorruptRecordError with `offset` and `position` when the CRC does not match."""
+        """Verifies the checksum, and raises CorruptRecordError with `offset` and `position` if it does not match."""
 
     def stamp(self, base_offset: int, leader_epoch: int) -> int:
         """Sets base offset and leader epoch in place; the CRC covers neither.
@@ -169,8 +173,9 @@ class RecordBatch:
         """
 
     def control_record(self) -> tuple[int, int] | None:
-        """(type, coordinator epoch) of a control batch's first record; the epoch is -1 but for transaction
-        markers. None when the batch is empty."""
+        """Returns the type and the coordinator epoch of a control batch's first record, or None if the batch is empty.
+        The epoch is -1 unless the record is a transaction marker.
+        """
 
     def __buffer__(self, flags: int, /) -> memoryview:
         """The bytes of the batch, for reading."""

@@ -7,7 +7,7 @@ COMMIT_MARKER: Final = 1
 
 @final
 class Record:
-    """One record. Headers are (key, value) pairs; null keys and values are None."""
+    """A record that was read from a log. Headers are (name, value) pairs, and a null key or value is None."""
 
     def __init__(
         self,
@@ -31,10 +31,12 @@ class Record:
 
     @property
     def datetime(self) -> dt.datetime | None:
-        """The timestamp in UTC. None if the record has none."""
+        """The timestamp as a datetime in UTC, or None if the record has no timestamp."""
 
     def json(self, **options: object) -> Any:
-        """The value, decoded by `json.loads` with these options. None for a null value. Raises JSONDecodeError."""
+        """Decodes the value with `json.loads`, passing it the `options`. Returns None for a null value, and raises
+        JSONDecodeError if the value is not JSON.
+        """
 
     @property
     def key(self) -> bytes | None:

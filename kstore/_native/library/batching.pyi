@@ -31,10 +31,11 @@ class BatchCore:
         timestamp_ms: Time | None = None,
         not_before: Time | timedelta | None = None,
     ) -> Pending:
-        """Adds a record to the batch, which is written soon, and returns its Pending.
+        """Adds a record to the batch, which is written shortly afterwards. Returns a `Pending`, which gives the
+        record's offset once it is written.
 
-        Raises KstoreError if an earlier batch could not be written, MessageTooLargeError, RuntimeError if the writer
-        thread cannot be started.
+        Raises KstoreError if an earlier batch could not be written, MessageTooLargeError if the record is too large,
+        and RuntimeError if the writer thread cannot be started.
         """
 
     # The steps that `Batch` in `embedded/batch.py` adds:

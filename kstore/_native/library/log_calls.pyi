@@ -22,15 +22,19 @@ class LogCallsCore:
     ) -> int:
         """Appends a record and returns its offset.
 
-        A str is stored as UTF-8. `headers` are (name, value) pairs, or a mapping. `timestamp_ms` may be a datetime, and
-        is the current time by default. If the next offset is not `expected_offset`, OffsetConflictError is raised. Also
-        raises MessageTooLargeError, InvalidRecordError, KafkaStorageError. The log is then unchanged.
+        A str is stored as UTF-8. `headers` is a mapping or a list of (name, value) pairs. `timestamp_ms` defaults to
+        the current time, and can also be a datetime. `not_before` delays a job: queues do not hand out the record
+        before that time. It can also be a timedelta, which counts from now.
 
-        A queue hands the record out only from `not_before` on, which is a time, or a timedelta from now.
+        If you pass `expected_offset` and the record would get a different offset, the call raises OffsetConflictError.
+        It can also raise MessageTooLargeError, InvalidRecordError or KafkaStorageError. After any of these errors, the
+        log is unchanged.
         """
 
     def __getitem__(self, offset: int) -> Record:
-        """The record with this offset. A negative one counts back from the end of the records."""
+        """Returns the record at this offset. A negative offset counts back from the end, so `log[-1]` is the last
+        record.
+        """
 
     # The steps that `Log` in `embedded/log.py` adds or inherits:
 

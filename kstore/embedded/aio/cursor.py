@@ -19,7 +19,7 @@ from kstore.times import Duration, seconds_of
 
 
 class AsyncCursor:
-    """A `Cursor` with `await` and `async for`. Created by `AsyncLog.cursor`."""
+    """A `Cursor` for asyncio, which you use with `await` and `async for`. Created by `AsyncLog.cursor`."""
 
     def __init__(self, cursor: Cursor) -> None:
         self._cursor = cursor
@@ -50,7 +50,7 @@ class AsyncCursor:
         return CursorIterator(self._cursor, isolation, None, True, seconds_of("timeout_s", timeout_s))
 
     async def commit(self, record: Record | None = None, *, flush: bool = False) -> None:
-        """Stores the place after `record`, or after the last delivered one, like `Cursor.commit`."""
+        """Stores the position after `record`, or after the last record that was returned, like `Cursor.commit`."""
         place = self._cursor._place_to_commit(record)
         if place is None:
             return
@@ -61,7 +61,7 @@ class AsyncCursor:
             self._turn_began = perf_counter()
 
     async def reset(self, offset: int | None = None) -> None:
-        """Makes the next read begin at `offset`, or at the start of the log."""
+        """Moves the cursor to `offset`, or by default to the start of the log, like `Cursor.reset`."""
         await self._write(partial(self._cursor.reset, offset))
 
     def _store_at_once(self, place: Place) -> bool:

@@ -48,7 +48,7 @@ Result = TypeVar("Result")
 
 
 class AsyncReadonlyLog:
-    """Reads any log: `AsyncReadonlyLog(log)`."""
+    """Reads a log from asyncio. `AsyncReadonlyLog(log)` wraps an open log of any kind."""
 
     def __init__(self, log: "Log | SharedLog | ReadonlyLog") -> None:
         self._readable = log
@@ -76,14 +76,14 @@ class AsyncReadonlyLog:
 
     @property
     def end_offset(self) -> int:
-        """The end of the readable records: see `Log.end_offset`."""
+        """The offset that follows the last readable record, like `Log.end_offset`."""
         return self._readable.end_offset
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} of {self._readable!r}>"
 
     def __getitem__(self, offset: int) -> Coroutine[Any, Any, Record]:
-        """`await log[offset]` is the record with this offset."""
+        """`await log[offset]` returns the record at this offset."""
         return readers.run(self._readable.__getitem__, offset)
 
     # Without this line a plain `for` would call `__getitem__` for ever.
@@ -110,21 +110,24 @@ class AsyncReadonlyLog:
     def follow(
         self, offset: int | None = None, *, timeout_s: Duration | None = None, isolation: Isolation = READ_UNCOMMITTED
     ) -> AsyncIterator[Record]:
-        """Reads records and waits for new ones like `Log.follow`, with `async for`.
+        """Reads records and waits for new ones, like `Log.follow`. Use it with `async for`.
 
-        After a cancelled step, such as a timeout of `asyncio.wait_for`, the iterator goes on with the next record.
+        If a wait is cancelled, for example by a timeout of `asyncio.wait_for`, you can keep using the iterator. It
+        continues with the next record.
         """
         wait_s = seconds_of("timeout_s", timeout_s)
         return LogIterator(self._readable._following(offset, isolation), iter, follows=True, timeout_s=wait_s)
 
     def cursor(self, name: str | None = None, *, path: str | os.PathLike[str] | None = None) -> AsyncCursor:
-        """A reader that goes on where it last committed, like `Log.cursor`."""
+        """Opens a reader that continues from its last commit, like `Log.cursor`."""
         return AsyncCursor(self._readable.cursor(name, path=path))
 
     def queue(
         self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: "Unpack[QueueOptions]"
     ) -> AsyncQueue:
-        """The records as jobs, like `Log.queue`. The file is created by `async with`, or at the first call."""
+        """Returns a queue that hands out the records as jobs, like `Log.queue`. The queue creates its file when you
+        enter `async with`, or at its first call.
+        """
         return AsyncQueue(self._readable._new_queue(name, path, options), self.wait)
 
     async def scan(
@@ -136,15 +139,17 @@ class AsyncReadonlyLog:
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
-        """The records for a data frame, like `Log.scan`. Build the data frame in a thread."""
+        """Returns the records for a data frame, like `Log.scan`. Build the data frame in a thread, so that it does not
+        block the event loop.
+        """
         return await readers.run(self._readable.scan, offset, until, since=since, before=before, isolation=isolation)
 
     async def table(self) -> AsyncTable:
-        """The latest value of each key, like `Log.table`."""
+        """Returns a table with the latest value of each key, like `Log.table`."""
         return AsyncTable(await readers.run(self._readable.table))
 
     async def wait(self, offset: int) -> None:
-        """Waits for a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
+        """Waits until the log contains a record at `offset`. Raises ClosedError if the log is closed meanwhile."""
         log = self._readable
         if isinstance(log, LogInFiles):
             await wait_in_files(log, lambda: readers.run(log._has_news, offset, None, None), None)
@@ -152,13 +157,13 @@ class AsyncReadonlyLog:
             await wait_in_log(log, log._is_visible(offset, None, None), None)
 
     async def offset_for_timestamp(self, timestamp_ms: Time) -> int | None:
-        """The offset of the first record with this or a later timestamp. None if there is none."""
+        """Returns the offset of the first record with this timestamp or a later one, or None if there is none."""
         return await readers.run(self._readable.offset_for_timestamp, timestamp_ms)
 
     async def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
-        """Sends batches like `Log.send_slice`, for a non-blocking socket.
+        """Sends batches to a non-blocking socket, like `Log.send_slice`.
 
-        Raises ValueError for a blocking one, or one with TLS.
+        Raises ValueError if the socket is blocking or uses TLS.
         """
         if sock.gettimeout() != 0 or not is_plain(sock):
             raise ValueError("the socket must not block, and have no TLS of its own")
@@ -193,7 +198,9 @@ class AsyncReadonlyLog:
 
 
 class AsyncLog(AsyncReadonlyLog):
-    """Reads and writes a log: `AsyncLog(log)`, or `AsyncLog.open(path)`."""
+    """Reads and writes a log from asyncio. Open one with `AsyncLog.open(path)`, or wrap an open log with
+    `AsyncLog(log)`.
+    """
 
     def __init__(self, log: Log | SharedLog) -> None:
         super().__init__(log)
@@ -218,7 +225,7 @@ class AsyncLog(AsyncReadonlyLog):
         delete_finished: Reader | Iterable[Reader] | None = None,
         **options: "Unpack[LogOptions]",
     ) -> Opening[Self]:
-        """Opens or creates a log like `Log.open`, for `await` or `async with`."""
+        """Opens or creates a log, like `Log.open`. Use the result with `await` or `async with`."""
 
         def open_log() -> Any:
             return Log.open(  # type: ignore[call-overload, misc]
@@ -274,7 +281,7 @@ class AsyncLog(AsyncReadonlyLog):
         return await self._write(append)
 
     async def table(self) -> AsyncTable:
-        """The latest value of each key, like `Log.table`. Its `put` appends to this log."""
+        """Returns a table with the latest value of each key, like `Log.table`. Its `put` appends to this log."""
         return AsyncTable(await readers.run(self._log.table), self._writers)
 
     async def extend(self, messages: Iterable[Data | Message | Record], *, expected_offset: int | None = None) -> range:
@@ -322,9 +329,9 @@ class AsyncLog(AsyncReadonlyLog):
     def batch(
         self, *, linger_ms: Duration = 5, batch_bytes: int = BATCH_BYTES, buffer_bytes: int = BUFFER_BYTES
     ) -> "AsyncBatch":
-        """Collects appends into batches like `Log.batch`, with `async with`.
+        """Collects appends into batches, like `Log.batch`. Use it with `async with`.
 
-        The result of its `append` can be awaited.
+        To get a record's offset, await the result of the batch's `append`.
         """
         return AsyncBatch(self._log.batch(linger_ms=linger_ms, batch_bytes=batch_bytes, buffer_bytes=buffer_bytes))
 
@@ -360,7 +367,7 @@ class AsyncLog(AsyncReadonlyLog):
         await tenders.run(self._log.compact)
 
     async def tend(self) -> None:
-        """Does the background work that is due, like `Log.tend`."""
+        """Runs the background work that is due, like `Log.tend`."""
         await tenders.run(self._log.tend)
 
     def _flushed(self, running: "asyncio.Future[None]") -> None:
@@ -384,7 +391,7 @@ class AsyncBatch:
         await writers.run(self._batch.flush)
 
     async def close(self) -> None:
-        """Writes all records and ends the writer, like `Batch.close`."""
+        """Writes the remaining records and stops the writer thread, like `Batch.close`."""
         await closers.run_to_end(self._batch.close)
 
     async def __aenter__(self) -> Self:

@@ -21,9 +21,9 @@ CALLING_THREADS = 8
 
 
 class AsyncJob(JobRecord):
-    """A `Job` with `await` and `async with`. A cancellation within the block releases it.
+    """A `Job` for asyncio. If the task is cancelled inside `async with job:`, the job is released.
 
-    After `AsyncQueue.stop`, such a cancellation does not use up a delivery.
+    If you have called `AsyncQueue.stop` before, such a cancellation does not use up a delivery.
     """
 
     __slots__ = ("_job", "_queue", "_threads")
@@ -33,19 +33,19 @@ class AsyncJob(JobRecord):
         self.record, self.delivery_count = job.record, job.delivery_count
 
     async def accept(self) -> None:
-        """The job is done."""
+        """Marks the job as done."""
         await self._threads.run_to_end(self._job.accept)
 
     async def release(self, *, delay_s: Duration | None = None, error: BaseException | str | None = None) -> None:
-        """The job returns, like after `Job.release`."""
+        """Returns the job to the queue for a retry, like `Job.release`."""
         await self._threads.run_to_end(partial(self._job.release, delay_s=delay_s, error=error))
 
     async def reject(self, error: BaseException | str | None = None) -> None:
-        """The job fails without another delivery."""
+        """Marks the job as failed, without a retry, like `Job.reject`."""
         await self._threads.run_to_end(partial(self._job.reject, error))
 
     async def renew(self) -> None:
-        """Starts the time of `lock_s` again."""
+        """Restarts the job's `lock_s` timeout, like `Job.renew`."""
         await self._threads.run(self._job.renew)
 
     async def __aenter__(self) -> Self:
@@ -79,7 +79,7 @@ class JobIterator(AsyncIterator[AsyncJob]):
 
 
 class AsyncQueue:
-    """A `Queue` with `await` and `async for`, which any number of tasks share. Created by `AsyncLog.queue`."""
+    """A `Queue` for asyncio. Created by `AsyncLog.queue`. Any number of tasks can share it."""
 
     def __init__(self, queue: Queue, wait_for_offset: Callable[[int], Awaitable[None]]) -> None:
         self._queue = queue
@@ -98,11 +98,11 @@ class AsyncQueue:
         return f"<AsyncQueue of {self._queue!r}>"
 
     async def offset(self) -> int:
-        """The queue needs no record below this offset."""
+        """Returns the offset below which the queue needs no records, like `Queue.offset`."""
         return await self._threads.run(lambda: self._queue.offset)
 
     async def take(self, *, timeout_s: Duration | None = None) -> AsyncJob | None:
-        """Waits for a job, like `Queue.take`. A cancelled call takes none."""
+        """Waits for a job and returns it, like `Queue.take`. If the call is cancelled, it takes no job."""
         deadline = deadline_after(seconds_of("timeout_s", timeout_s))
         end_offset, job = await self._look_in_thread()
         if job is None and not self._is_over(deadline):
@@ -145,11 +145,14 @@ class AsyncQueue:
         return self.follow(timeout_s=0)
 
     def follow(self, *, timeout_s: Duration | None = None) -> AsyncIterator[AsyncJob]:
-        """Takes jobs and waits for more. It ends after `timeout_s` without one, and goes on after a cancelled step."""
+        """Iterates over the jobs, and waits when none is available. It stops if no job arrives for `timeout_s`.
+
+        If a wait is cancelled, you can keep using the iterator.
+        """
         return JobIterator(partial(self.take, timeout_s=seconds_of("timeout_s", timeout_s)))
 
     def stop(self) -> None:
-        """Ends the loops over this object after their running jobs, like `Queue.stop`."""
+        """Ends all loops over this queue object once their running jobs are finished, like `Queue.stop`."""
         self._queue.stop()
         self._jobs_at_stop += self._running_jobs()
 
@@ -158,39 +161,41 @@ class AsyncQueue:
         return [job for job in held if job is not None and not job._lease.has_ended]
 
     async def counts(self) -> QueueCounts:
-        """The numbers of waiting, running, delayed and failed jobs."""
+        """Counts the waiting, running, delayed and failed jobs, like `Queue.counts`."""
         return await readers.run(self._queue.counts)
 
     async def delayed(self) -> list[DelayedJob]:
-        """The jobs that wait for their `not_before` or for a retry."""
+        """Returns the jobs that are waiting for their `not_before` time or for a retry, like `Queue.delayed`."""
         return await readers.run(self._queue.delayed)
 
     async def failed(self) -> list[FailedJob]:
-        """The jobs that were rejected or have used up their deliveries."""
+        """Returns the jobs that were rejected or have used up their deliveries, like `Queue.failed`."""
         return await readers.run(self._queue.failed)
 
     async def put_back(self, *jobs: FailedJob | int) -> None:
-        """Makes failed jobs available, like `Queue.put_back`."""
+        """Returns failed jobs to the queue, like `Queue.put_back`."""
         await self._threads.run(self._queue.put_back, *jobs)
 
     async def discard(self, *jobs: FailedJob | DelayedJob | int) -> None:
-        """Gives up failed, delayed or damaged jobs."""
+        """Gives up failed, delayed or damaged jobs, like `Queue.discard`."""
         await self._threads.run(self._queue.discard, *jobs)
 
     async def skip_deleted(self) -> None:
-        """Gives up the jobs below the start of the log."""
+        """Gives up the jobs whose records were deleted from the start of the log, like `Queue.skip_deleted`."""
         await self._threads.run(self._queue.skip_deleted)
 
     async def reset(self, offset: int | None = None) -> None:
-        """Makes all records from `offset` on new jobs, like `Queue.reset`."""
+        """Turns all records from `offset` on into new jobs, like `Queue.reset`."""
         await self._threads.run(self._queue.reset, offset)
 
     async def flush(self) -> None:
-        """Makes the earlier calls survive a crash of the machine."""
+        """Makes all earlier changes durable, like `Queue.flush`."""
         await self._threads.run(self._queue.flush)
 
     async def close(self) -> None:
-        """The jobs that have not ended return to the queue. After `stop`, that does not use up a delivery."""
+        """Closes this queue object. Unfinished jobs that it has handed out return to the queue. If you have called
+        `stop` before, this does not use up a delivery.
+        """
         jobs = {*self._jobs_at_stop, *self._running_jobs()} if self._queue._is_stopped else set()
         await self._threads.close_after(partial(close_all, [*(job._take_back for job in jobs), self._queue.close]))
 

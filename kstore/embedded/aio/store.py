@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 
 
 class AsyncReadonlyStore:
-    """Reads any store: `AsyncReadonlyStore(store)`, or `AsyncLogStore.open(path, readonly=True)`."""
+    """Reads a store from asyncio. Open one with `AsyncLogStore.open(path, readonly=True)`, or wrap an open store of any
+    kind with `AsyncReadonlyStore(store)`.
+    """
 
     def __init__(self, store: LogStore | ReadonlyStore) -> None:
         self._readable = store
@@ -44,7 +46,7 @@ class AsyncReadonlyStore:
         return iter(self._readable)
 
     def log(self, topic: str, partition: int = 0) -> AsyncReadonlyLog:
-        """The log of one partition. Raises UnknownTopicOrPartitionError."""
+        """Returns the log of one partition. Raises UnknownTopicOrPartitionError if it does not exist."""
         return AsyncReadonlyLog(self._readable.log(topic, partition))
 
     async def scan(
@@ -58,7 +60,9 @@ class AsyncReadonlyStore:
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
-        """The records for a data frame, like `LogStore.scan`. Build the data frame in a thread."""
+        """Returns the records for a data frame, like `LogStore.scan`. Build the data frame in a thread, so that it does
+        not block the event loop.
+        """
         return await readers.run(
             self._readable.scan,
             topic,
@@ -85,7 +89,9 @@ class AsyncReadonlyStore:
 
 
 class AsyncLogStore(AsyncReadonlyStore):
-    """The methods of a `LogStore` with `await`: `AsyncLogStore(store)`, or `AsyncLogStore.open(path)`."""
+    """A `LogStore` for asyncio. Open one with `AsyncLogStore.open(path)`, or wrap an open store with
+    `AsyncLogStore(store)`.
+    """
 
     def __init__(self, store: LogStore) -> None:
         super().__init__(store)
@@ -114,7 +120,7 @@ class AsyncLogStore(AsyncReadonlyStore):
         clock: Clock | None = None,
         background: bool = True,
     ) -> Opening[Self] | Opening[AsyncReadonlyStore]:
-        """Opens or creates a store like `LogStore.open`, for `await` or `async with`."""
+        """Opens or creates a store, like `LogStore.open`. Use the result with `await` or `async with`."""
 
         def open_store() -> AsyncReadonlyStore:
             if readonly:
@@ -134,7 +140,7 @@ class AsyncLogStore(AsyncReadonlyStore):
         await self._writers.run(self._store.configure, topic, **options)
 
     async def grow(self, topic: str, partitions: int) -> None:
-        """Gives a topic more partitions."""
+        """Adds partitions to a topic, like `LogStore.grow`."""
         await self._writers.run(self._store.grow, topic, partitions)
 
     async def delete(self, topic: str) -> None:
@@ -144,13 +150,13 @@ class AsyncLogStore(AsyncReadonlyStore):
     def log(
         self, topic: str, partition: int = 0, *, compression: str = "none", compression_level: int | None = None
     ) -> AsyncLog:
-        """The log of one partition, like `LogStore.log`."""
+        """Returns the log of one partition, like `LogStore.log`."""
         log = AsyncLog(self._store.log(topic, partition, compression=compression, compression_level=compression_level))
         log._writers = self._writers  # The close of the store waits for its appends.
         return log
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
-        """The partition to which Kafka's producers send a record with this key."""
+        """Returns the partition to which Kafka's producers send a record with this key."""
         return self._store.partition_for(topic, key)
 
     async def flush(self) -> None:
@@ -158,5 +164,5 @@ class AsyncLogStore(AsyncReadonlyStore):
         await self._writers.run(self._store.flush)
 
     async def tend(self) -> None:
-        """Does the background work that is due."""
+        """Runs the background work that is due, like `LogStore.tend`."""
         await tenders.run(self._store.tend)

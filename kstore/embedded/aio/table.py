@@ -11,7 +11,7 @@ from kstore.times import Time
 
 
 class AsyncTable:
-    """A `Table` with `await`. Created by `AsyncLog.table`."""
+    """A `Table` for asyncio, whose methods you await. Created by `AsyncLog.table`."""
 
     def __init__(self, table: Table, writers: Threads | None = None) -> None:
         """`writers` are those of the log, whose `close` waits for them. None if it is read-only."""
@@ -22,11 +22,11 @@ class AsyncTable:
         return f"<AsyncTable of {self._table!r}>"
 
     async def get(self, key: bytes | str, default: bytes | None = None) -> bytes | None:
-        """The latest value of a key."""
+        """Returns the latest value of a key, or `default` if the key is absent."""
         return await readers.run(lambda: self._table.get(key, default))
 
     async def latest(self, key: bytes | str) -> Record | None:
-        """The record that holds the key's current value, like `Table.latest`."""
+        """Returns the record that holds the key's current value, like `Table.latest`."""
         return await readers.run(self._table.latest, key)
 
     async def put(
@@ -48,10 +48,12 @@ class AsyncTable:
         return await self._writers.run(put, key, value, replaces=replaces, headers=headers, timestamp_ms=timestamp_ms)
 
     async def count(self) -> int:
-        """The number of keys."""
+        """Returns the number of keys."""
         return await readers.run(len, self._table)
 
     async def items(self) -> AsyncIterator[tuple[bytes, bytes]]:
-        """The keys and values at the time of the call: `async for key, value in await table.items()`."""
+        """Returns the keys and values as they are at the time of the call. Use it as
+        `async for key, value in await table.items()`.
+        """
         selection, progress = await readers.run(self._table._select)
         return LogIterator(progress, selection.items_of)

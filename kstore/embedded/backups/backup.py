@@ -35,10 +35,12 @@ class BackupResult(NamedTuple):
 
 
 def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgress | None = None) -> BackupResult:
-    """Copies the directory of a log, a store or a standalone broker, which may be running.
+    """Copies the directory of a log, a store or a standalone broker, even while it is in use.
 
-    `source` is a list for a broker with several directories. `target` is new, empty, or the previous backup.
-    `on_progress` gets the bytes that are copied, and their total. Raises BackupError, OSError.
+    For a broker with several directories, pass a list as `source`. `target` must be a new or empty directory, or the
+    previous backup. The function calls `on_progress` with the number of bytes copied so far, and the total.
+
+    Raises BackupError if the backup is refused or fails. It can also raise OSError.
     """
     given = [source] if isinstance(source, str | os.PathLike) else source
     roots, path = sorted({os.path.realpath(expand_home(each)) for each in given}), os.path.realpath(expand_home(target))

@@ -42,7 +42,7 @@ class QueueCounts(NamedTuple):
 
 
 class DelayedJob(NamedTuple):
-    """A job that waits for its `not_before` or for a retry."""
+    """A job that is waiting for its `not_before` time or for a retry. `Queue.delayed` returns these objects."""
 
     offset: int
     """The offset of the job's record."""

@@ -85,14 +85,15 @@ class JobRecord:
         return self.record.value
 
     def json(self, **options: Any) -> Any:
-        """The decoded value, like `Record.json`."""
+        """Decodes the value as JSON, like `Record.json`."""
         return self.record.json(**options)
 
 
 class Job(JobRecord):
-    """One delivery of a record. The end of a `with` block accepts it, and an exception releases it.
+    """One delivery of a record to a worker. `with job:` accepts the job at the end of the block, and releases it if the
+    block raises an exception.
 
-    Any thread may call its methods. They raise JobLostError if the job has ended or has returned to the queue.
+    Any thread may call its methods. They raise JobLostError if the job has already ended or returned to the queue.
     """
 
     __slots__ = ("__weakref__", "_dispenser", "_file", "_flushes", "_lease")
@@ -103,19 +104,22 @@ class Job(JobRecord):
         self.record, self.delivery_count, self._lease = delivery
 
     def accept(self) -> None:
-        """The job is done."""
+        """Marks the job as done."""
         self._acknowledge(ACCEPT)
 
     def release(self, *, delay_s: Duration | None = None, error: BaseException | str | None = None) -> None:
-        """The job returns after `delay_s`, or the queue's `retry_delay_s`. It fails if this was its last delivery."""
+        """Returns the job to the queue for a retry. If this was its last delivery, the job fails instead.
+
+        The job becomes available again after `delay_s`, which defaults to the queue's `retry_delay_s`.
+        """
         self._acknowledge(RELEASE, USUAL_DELAY if delay_s is None else whole_ms("delay_s", delay_s), text_of(error))
 
     def reject(self, error: BaseException | str | None = None) -> None:
-        """The job fails without another delivery, and keeps a short text of the `error`."""
+        """Marks the job as failed, without a retry. `Queue.failed` lists it with a short description of `error`."""
         self._acknowledge(REJECT, error=text_of(error))
 
     def renew(self) -> None:
-        """Starts the time of `lock_s` again."""
+        """Restarts the job's `lock_s` timeout, so that the worker can hold the job for longer."""
         self._acknowledge(RENEW)
 
     def _acknowledge(self, kind: int, delay_ms: int = USUAL_DELAY, error: str | None = None) -> None:
@@ -149,7 +153,7 @@ class Job(JobRecord):
 
 
 class Queue(Closable):
-    """Hands out the records of a log to threads and processes. Created by `Log.queue`.
+    """Hands out the records of a log as jobs to workers, which can be threads or processes. Created by `Log.queue`.
 
     for job in queue.follow():
         with job:
@@ -189,11 +193,17 @@ class Queue(Closable):
 
     @property
     def offset(self) -> int:
-        """The queue needs no record below this offset: each job there is accepted or discarded. Raises QueueError."""
+        """The offset below which the queue needs no records, because all jobs there are accepted or discarded.
+
+        Raises QueueError if the queue has lost its place in the log.
+        """
         return self._run(self._dispenser.needed_offset)
 
     def take(self, *, timeout_s: Duration | None = None) -> Job | None:
-        """Waits for a job. None after `timeout_s` or `stop`. Raises QueueError if jobs would be skipped."""
+        """Waits for a job and returns it. Returns None if no job arrives within `timeout_s`, or after `stop`.
+
+        Raises QueueError if the queue would have to skip jobs, for example because their records were deleted.
+        """
         wait_s = None if timeout_s is None else seconds_of("timeout_s", timeout_s)
         job = self._take_now()
         if job is not None or wait_s == 0:
@@ -220,28 +230,30 @@ class Queue(Closable):
         return None if delivery is None else Job(self, delivery)
 
     def __iter__(self) -> Iterator[Job]:
-        """Takes jobs until none is available."""
+        """Iterates over the jobs, and stops as soon as none is available."""
         return iter(self._take_now, None)
 
     def follow(self, *, timeout_s: Duration | None = None) -> Iterator[Job]:
-        """Takes jobs and waits for more. It ends after `timeout_s` without one."""
+        """Iterates over the jobs, and waits when none is available. It stops if no job arrives for `timeout_s`."""
         wait_s = seconds_of("timeout_s", timeout_s)
         return iter(lambda: self.take(timeout_s=wait_s), None)
 
     def stop(self) -> None:
-        """Ends the loops over this object after their running jobs. Any thread or signal handler may call it."""
+        """Ends all loops over this queue object once their running jobs are finished. You can call it from any thread
+        or from a signal handler.
+        """
         self._is_stopped = True
 
     def counts(self) -> QueueCounts:
-        """The numbers of waiting, running, delayed and failed jobs. It reads each waiting record once."""
+        """Counts the waiting, running, delayed and failed jobs. To do so, it reads each waiting record once."""
         return self._counter.counts(self._run(self._dispenser.state), self._clock.now_ms())
 
     def delayed(self) -> list[DelayedJob]:
-        """The jobs that wait for their `not_before` or for a retry, by offset."""
+        """Returns the jobs that are waiting for their `not_before` time or for a retry, sorted by offset."""
         return list(self._counter.delayed(self._run(self._dispenser.state), self._clock.now_ms()))
 
     def failed(self) -> list[FailedJob]:
-        """The jobs that were rejected or have used up their deliveries, by offset."""
+        """Returns the jobs that were rejected or have used up their deliveries, sorted by offset."""
         jobs = []
         for change, error in self._run(self._dispenser.failed):
             with naming_repair(self._log):
@@ -251,12 +263,19 @@ class Queue(Closable):
         return jobs
 
     def put_back(self, *jobs: FailedJob | int) -> None:
-        """Makes failed jobs, or the ones at these offsets, available with all their deliveries. Raises ValueError."""
+        """Returns failed jobs to the queue, and resets their delivery counts.
+
+        Pass the jobs or their offsets. Raises ValueError if an offset does not belong to a failed job, or if the job's
+        record was deleted.
+        """
         self._run(self._dispenser.put_back, set(map(_offset_of, jobs)))
         self._file.sync()
 
     def discard(self, *jobs: FailedJob | DelayedJob | int) -> None:
-        """Gives up failed, delayed or damaged jobs, so that they keep no records. Raises ValueError."""
+        """Gives up failed, delayed or damaged jobs, so that they no longer keep records from being deleted.
+
+        Pass the jobs or their offsets. Raises ValueError if an offset does not belong to such a job.
+        """
         self._run(self._dispenser.discard, set(map(_offset_of, jobs)))
         self._file.sync()
 
@@ -271,7 +290,7 @@ class Queue(Closable):
         self._file.sync()
 
     def skip_deleted(self) -> None:
-        """Gives up the waiting, delayed and failed jobs below the start of the log."""
+        """Gives up the waiting, delayed and failed jobs whose records were deleted from the start of the log."""
         self._log._check_intact()
         self._file.run(self._dispenser.skip_deleted)
         self._file.sync()
@@ -282,22 +301,25 @@ class Queue(Closable):
         self._file.sync()
 
     def reset(self, offset: int | None = None) -> None:
-        """Makes all records from `offset`, or from the start of the log, new jobs. Raises OffsetOutOfRangeError.
+        """Turns all records from `offset` on into new jobs, to replay finished jobs or to skip a backlog. By default,
+        `offset` is the start of the log.
 
-        Running jobs stay with their workers, and earlier jobs that were delivered or have failed stay as they are.
-        So do the delayed jobs that the queue has read. Other earlier records are skipped. Raises ValueError if a job is
-        running more than 100,000 offsets after `offset`, or after a transaction from `offset` on.
+        Running jobs stay with their workers. Before `offset`, a job keeps its state if it was delivered or has failed,
+        or if it is delayed and the queue has already read it. All other records before `offset` are skipped.
+
+        Raises OffsetOutOfRangeError if `offset` is outside the log. Raises ValueError if a job is running more than
+        100,000 offsets after `offset`, or if a transaction lies between `offset` and a running job.
         """
         self._log._check_intact()
         self._file.run(self._dispenser.reset, offset)
 
     def flush(self) -> None:
-        """Makes the earlier calls of this object survive a crash of the machine."""
+        """Makes all earlier changes through this object durable, so that they survive a crash of the machine."""
         self._check()
         self._file.sync()
 
     def close(self) -> None:
-        """The jobs that this object has handed out and that have not ended return to the queue."""
+        """Closes this queue object. Unfinished jobs that it has handed out return to the queue."""
         _inherited.discard(self)
         self._file.close()
 

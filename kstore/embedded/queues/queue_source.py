@@ -19,9 +19,11 @@ class QueueSource(ReadableLog):
     def queue(
         self, name: str | None = None, *, path: str | os.PathLike[str] | None = None, **options: "Unpack[QueueOptions]"
     ) -> "Queue":
-        """The records as jobs, each for one of the workers that share the queue. A new one begins at the log's start.
+        """Opens a queue, which hands out each record as a job to one of its workers. A new queue begins at the start of
+        the log.
 
-        Its file has this `name` in the directory of the log, or is `path`. A read-only log needs `path`.
+        The queue stores its state in a file. Pass `name` to keep that file in the log's directory, or `path` to choose
+        the file yourself. A read-only log requires `path`.
         """
         return self._new_queue(name, path, options)._open()
 

@@ -42,7 +42,8 @@ def current_place(log: Source, commit: Commit) -> Place:
 
 
 class Cursor:
-    """Reads from the place of its last `commit`. Created by `Log.cursor`. It is for one thread, and keeps no file open.
+    """A reader that continues from its last `commit`. Created by `Log.cursor`. Use it from one thread only. It keeps no
+    file open, so you do not have to close it.
 
     for record in cursor.follow():
         work(record)
@@ -80,13 +81,14 @@ class Cursor:
 
     @property
     def offset(self) -> int:
-        """The offset at which the next `read` or `follow` begins: that of the last commit, or the start of the log."""
+        """The offset at which the next `read` or `follow` begins. A new cursor is at the start of the log."""
         return current_place(self._log, self._committed()).offset
 
     def read(self, *, limit: int | None = None, isolation: Isolation = READ_UNCOMMITTED) -> Iterator[Record]:
-        """The records from the last commit to the current end of the log, at most `limit`.
+        """Iterates over the records from the last commit to the current end of the log. It stops after `limit` records.
 
-        Raises CursorError if records would be skipped, also during the iteration.
+        Raises CursorError if the cursor would have to skip records, for example because they were deleted. This can
+        also happen during the iteration.
         """
         limit = limit_of(limit)
         place, progress = self._locate(isolation, follows=False)
@@ -97,23 +99,28 @@ class Cursor:
         return self.read()
 
     def follow(self, *, timeout_s: Duration | None = None, isolation: Isolation = READ_UNCOMMITTED) -> Iterator[Record]:
-        """As `read`, but waits for new records like `Log.follow`."""
+        """Iterates like `read`, but waits for new records at the end of the log, like `Log.follow`."""
         wait_s = seconds_of("timeout_s", timeout_s)
         place, progress = self._locate(isolation, follows=True)
         self._on_start(place, progress)
         return self._deliver(progress.follow(wait_s), progress)
 
     def commit(self, record: Record | None = None, *, flush: bool = False) -> None:
-        """Stores the place after `record`, or after the last record that this cursor has delivered.
+        """Stores the cursor's position, so that the next read begins after `record`. By default, that is the last
+        record that this cursor has returned.
 
-        It survives the end of the process, and with `flush` a crash of the machine. A lost commit repeats records.
+        A commit survives a crash of the process. With `flush=True`, it also survives a crash of the machine. If a
+        commit is lost, the cursor returns those records again.
         """
         place = self._place_to_commit(record)
         if place is not None:
             self._store(place, flush=flush)
 
     def reset(self, offset: int | None = None) -> None:
-        """Makes the next read begin at `offset`, or at the start of the log, durably. Raises OffsetOutOfRangeError."""
+        """Moves the cursor, so that the next read begins at `offset`, or by default at the start of the log.
+
+        The change is durable. Raises OffsetOutOfRangeError if `offset` is outside the log.
+        """
         offset, _ = self._log._range(offset, None)
         self._missed.on_start(is_new=True)
         self._recovery_id = None

@@ -54,8 +54,9 @@ class ReadableLog(Source):
 
     @property
     def end_offset(self) -> int:
-        """The end of the readable records, exclusive. With `flush_messages`, the log may have more records, which
-        become readable after the next flush."""
+        """The offset that follows the last readable record. With `flush_messages`, the log may contain further records,
+        which become readable after the next flush.
+        """
         return self._bounds()[1]
 
     def __repr__(self) -> str:
@@ -64,9 +65,11 @@ class ReadableLog(Source):
     # --- single records ---
 
     def __getitem__(self, offset: int) -> Record:
-        """The record with this offset. A negative one counts back from the end of the records.
+        """Returns the record at this offset. A negative offset counts back from the end, so `log[-1]` is the last
+        record.
 
-        Raises NoSuchRecordError, which is an IndexError, and CorruptRecordError.
+        Raises NoSuchRecordError, which is an IndexError, if there is no such record, and CorruptRecordError if it is
+        damaged.
         """
         if type(offset) is int and 0 <= offset < LONG_MAX and (record := self._find_record(offset)) is not None:
             return record
@@ -99,7 +102,7 @@ class ReadableLog(Source):
         return end_offset
 
     def offset_for_timestamp(self, timestamp_ms: Time) -> int | None:
-        """The offset of the first record with this or a later timestamp. None if there is none."""
+        """Returns the offset of the first record with this timestamp or a later one, or None if there is none."""
         since_ms = timestamp_ms_of("timestamp_ms", timestamp_ms)
         if since_ms < 0:
             raise ValueError(f"the timestamp {timestamp_ms} is before 1970")
@@ -118,19 +121,20 @@ class ReadableLog(Source):
         limit: int | None = None,
         isolation: Isolation = READ_UNCOMMITTED,
     ) -> Iterator[Record]:
-        """The records from `offset` (default: the start of the log) to `until` (default: its current end), exclusive,
-        but at most `limit`.
+        """Iterates over the records from `offset` up to, but not including, `until`. By default it reads from the start
+        of the log to its current end. It stops after `limit` records.
 
-        With the isolation "read_committed", it leaves out the records of aborted transactions, and ends before the
-        first open one. Raises OffsetOutOfRangeError if the log does not contain `offset`, CorruptRecordError for
-        damaged records.
+        With `isolation="read_committed"`, it skips the records of aborted transactions, and stops before the first open
+        transaction. Raises OffsetOutOfRangeError if the log does not contain `offset`, and CorruptRecordError if it
+        reaches a damaged record.
         """
         return self._reading(offset, until, isolation).records(limit_of(limit))
 
     def read_batches(self, offset: int | None = None, until: int | None = None) -> Iterator[RecordBatch]:
-        """The batches with these offsets. The first may begin before `offset`.
+        """Iterates over the stored batches that contain the offsets from `offset` up to `until`. The first batch may
+        begin before `offset`.
 
-        `memoryview(batch)` has its bytes as in the file, `batch.records()` its records.
+        `memoryview(batch)` gives the bytes of a batch as they are in the file, and `batch.records()` its records.
         """
         return (batch for piece in self._reading(offset, until).pieces() for batch in piece.batches())
 
@@ -141,18 +145,23 @@ class ReadableLog(Source):
         timeout_s: Duration | None = None,
         isolation: Isolation = READ_UNCOMMITTED,
     ) -> Iterator[Record]:
-        """The records from `offset` (default: the current end of the log) on. At the end it waits for new records, and
-        with the isolation "read_committed" also for the end of open transactions.
+        """Iterates over the records from `offset` on, and waits for new ones at the end of the log. By default it
+        begins at the current end, so it returns only new records.
 
-        It ends if there is no new record for `timeout_s`, and raises ClosedError if the log is closed. After a
-        truncation below its position it raises LogTruncatedError, which has the offset to continue from.
+        The iteration stops if no record arrives for `timeout_s`. With `isolation="read_committed"`, it also waits for
+        open transactions to end.
+
+        Raises ClosedError if the log is closed. If the log is truncated below the iterator's position, it raises
+        LogTruncatedError, whose `offset` says where to continue.
         """
         return self._following(offset, isolation).follow(seconds_of("timeout_s", timeout_s))
 
     def cursor(self, name: str | None = None, *, path: str | os.PathLike[str] | None = None) -> Cursor:
-        """A reader that goes on where it last committed, also in another process. A new one begins at the log's start.
+        """Opens a cursor: a reader that continues from its last commit, even in another process. A new cursor begins at
+        the start of the log.
 
-        Its file has this `name` in the directory of the log, or is `path`. A read-only log needs `path`.
+        The cursor stores its position in a file. Pass `name` to keep that file in the log's directory, or `path` to
+        choose the file yourself. A read-only log requires `path`.
         """
         return Cursor(self, self._reader_file("cursor", name, path))._open()
 
@@ -189,9 +198,10 @@ class ReadableLog(Source):
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
     ) -> "Scan":
-        """The records of `read` for a data frame: `polars.DataFrame(log.scan())`. It needs pyarrow.
+        """Selects records like `read`, and returns them in a form that data frames accept, as in
+        `polars.DataFrame(log.scan())`. It requires pyarrow.
 
-        Only records with a timestamp in [`since`, `before`) are taken.
+        `since` and `before` select by time: a record is included if `since <= timestamp < before`.
         """
         load("kstore.embedded.reading.views.scan")
         from kstore.embedded.reading.views.scan import Scan
@@ -199,13 +209,16 @@ class ReadableLog(Source):
         return Scan([(self, offset, until)], since, before, isolation)
 
     def table(self) -> Table:
-        """A mapping from keys to their latest values, which follows the log. It reads the whole log once."""
+        """Returns a mapping from each key to its latest value. The table reads the whole log once, and then keeps up
+        with new records.
+        """
         return Table(self)
 
     def send_slice(self, sock: "socket.socket", offset: int, max_bytes: int) -> Sent:
-        """Sends whole batches with sendfile, from the one with `offset` on: at most `max_bytes`, or one batch.
+        """Sends whole batches to a socket with sendfile, beginning with the batch that contains `offset`.
 
-        The result has the offset for the next call. Raises OSError of the socket, ValueError for a non-blocking one.
+        It sends at most `max_bytes`, unless the first batch alone is larger. The result contains the offset for the
+        next call. Raises OSError if the socket fails, and ValueError if the socket is non-blocking.
         """
         piece = Slice(self._fetch(offset_of("offset", offset), offset_of("max_bytes", max_bytes)), offset)
         send(sock, piece)

@@ -102,7 +102,7 @@ class LogInFiles(QueueSource, Closable):
         return self._look(look)
 
     def close(self) -> None:
-        """Ends the iterators of `follow`, and the holds of unfinished reads."""
+        """Closes the log. This stops the iterators of `follow`, and unfinished reads no longer hold back compaction."""
         self._is_closed = True
         self._holds.clear()
         self._replace_lookup(None)

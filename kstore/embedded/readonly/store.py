@@ -16,7 +16,7 @@ from kstore.times import Time
 
 
 class ReadonlyStore(Closable):
-    """The topics in a directory. Created by `LogStore.open(..., readonly=True)`."""
+    """Reads the topics in a directory without changing it. Created by `LogStore.open(..., readonly=True)`."""
 
     def __init__(self, path: str) -> None:
         """Raises OSError if the directory cannot be listed, and ConfigError if it is that of a partition."""
@@ -47,7 +47,10 @@ class ReadonlyStore(Closable):
         return iter(self.topics)
 
     def log(self, topic: str, partition: int = 0) -> ReadonlyLog:
-        """The log of one partition; `__cluster_metadata` is one, too. Raises UnknownTopicOrPartitionError."""
+        """Returns the log of one partition. You can also read the metadata log, as the topic `__cluster_metadata`.
+
+        Raises UnknownTopicOrPartitionError if the directory does not contain the partition.
+        """
         self._check()
         topic_partition = TopicPartition(topic, partition)
         if topic_partition != METADATA_PARTITION and not has_partition(self._root, topic_partition):
@@ -67,7 +70,9 @@ class ReadonlyStore(Closable):
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
-        """The records of a topic for a data frame, like `LogStore.scan`. It has the partitions in this directory."""
+        """Returns the records of a topic for a data frame, like `LogStore.scan`. It covers only the partitions that are
+        in this directory.
+        """
         known = [each for each in self._partitions() if each.topic == topic]
         if not known:
             raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}")
@@ -76,7 +81,7 @@ class ReadonlyStore(Closable):
         return Scan(ranges, since, before, isolation)
 
     def close(self) -> None:
-        """Closes its logs. Safe to call twice."""
+        """Closes the store's logs. It is safe to call `close` twice."""
         self._is_closed = True
         for log in list(self._logs):
             log.close()

@@ -41,7 +41,7 @@ REFUSED_OPTIONS = ("preallocate", "segment_index_bytes")
 class SharedLog(WritableLog, LogInFiles):
     """A log that several processes append to and read. Created by `Log.open(path, shared=True)`.
 
-    It has the methods of a `Log`. A forked child may go on using it and its queues.
+    It has the same methods as a `Log`. A forked child process can continue to use the log and its queues.
     """
 
     _survives_forks = True
@@ -164,11 +164,13 @@ class SharedLog(WritableLog, LogInFiles):
         return min(self._names().bases[1:2], default=LONG_MAX)
 
     def truncate_to(self, offset: int) -> NoReturn:
-        """Raises ConfigError, because other processes rely on their appends."""
+        """Always raises ConfigError. A shared log cannot be truncated, because other processes rely on the records that
+        they have appended.
+        """
         raise ConfigError("truncate_to is not possible with shared=True: open the log in one process without it")
 
     def compact(self) -> None:
-        """Compacts the log now, like `Log.compact`. Appends go on."""
+        """Compacts the log now, like `Log.compact`. Appends can continue in the meantime."""
         self._replace_lookup(None)
         self._host.compact()
 
@@ -184,7 +186,9 @@ class SharedLog(WritableLog, LogInFiles):
         return self._is_closed
 
     def close(self) -> None:
-        """Writes its open batches and flushes, like `Log.close`. The last process unlocks the directory."""
+        """Writes the records of all open batches, flushes the log and closes it, like `Log.close`. The last process to
+        close the log unlocks the directory.
+        """
         end_reads = super().close
         self._host.run_to_end(lambda: close_all([*self._last_writes(), end_reads, self._host.close]))
 

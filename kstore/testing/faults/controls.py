@@ -31,7 +31,7 @@ from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread
 
 
 class Faults:
-    """The attribute `faults` of brokers and clusters."""
+    """Injects faults into a broker or a cluster. Use it through their attribute `faults`."""
 
     def __init__(self, nodes: Nodes, fault_list: FaultList) -> None:
         self._nodes = nodes
@@ -41,25 +41,35 @@ class Faults:
     # --- faults of requests ---
 
     def error(self, error: str | int, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
-        """Responds with an error, by name or code. With `after_work` the request has its effect first."""
+        """Responds to the selected requests with an error, which you give by name or by code. With `after_work=True`,
+        the broker handles a request first, so it takes effect although the client sees an error.
+        """
         return self._add(Action(ERROR, after_work, error_code=error_code_of(error)), selection)
 
     def delay(self, seconds: float, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
-        """Delays the request, or with `after_work` its response."""
+        """Delays the selected requests. With `after_work=True`, the broker handles a request at once, and delays only
+        the response.
+        """
         if not 0 <= seconds < math.inf:
             raise ValueError(f"seconds={seconds} is not a duration")
         return self._add(Action(DELAY, after_work, delay_s=seconds), selection)
 
     def no_answer(self, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
-        """Never responds to the request, nor to later ones of its connection."""
+        """Never responds to a selected request, or to any later request on the same connection. With `after_work=True`,
+        the broker still handles the selected request.
+        """
         return self._add(Action(NO_ANSWER, after_work), selection)
 
     def disconnect(self, *, after_work: bool = False, **selection: Unpack[Selection]) -> Fault:
-        """Closes the connection instead of a response."""
+        """Closes the connection instead of responding to a selected request. With `after_work=True`, the broker handles
+        the request first.
+        """
         return self._add(Action(DISCONNECT, after_work), selection)
 
     def wrong_checksum(self, *, offset: int | None = None, **selection: Unpack[Selection]) -> Fault:
-        """Sends the batch with `offset`, by default the first of a Fetch response, with a wrong checksum."""
+        """Gives one batch in a Fetch response a wrong checksum: the batch that contains `offset`, or by default the
+        first one.
+        """
         if selection.setdefault("api", "Fetch").lower() != "fetch":
             raise ValueError(f"api={selection['api']!r}: only Fetch responses have checksums")
         return self._add(Action(WRONG_CHECKSUM, offset=offset), selection)
@@ -79,7 +89,7 @@ class Faults:
     # --- faults that happen at once ---
 
     def cut_connections(self, *, client_id: str | None = None, broker: int | None = None) -> int:
-        """Closes connections of clients, and returns how many. Raises AssertionError if there is none."""
+        """Closes the matching client connections, and returns their number. Raises AssertionError if none matches."""
         nodes = self._nodes.running if broker is None else [self._nodes.get(broker)]
         count = sum(close_connections(node, lambda each: client_id in (None, each.client_id)) for node in nodes)
         if not count:
@@ -88,7 +98,7 @@ class Faults:
         return count
 
     def stop_broker(self, broker: int | None = None) -> None:
-        """Stops a broker. In a cluster it returns when the others have taken over."""
+        """Stops a broker. In a cluster, the call returns once the other brokers have taken over."""
         node = self._nodes.get(broker)
         if not node.is_running:
             raise ValueError(f"broker {node.id} is already stopped")
@@ -96,14 +106,16 @@ class Faults:
         self._done["stop_broker"] += 1
 
     def start_broker(self, broker: int | None = None) -> None:
-        """Starts a broker with its data and port. In a cluster it returns when its replicas are in sync."""
+        """Starts a stopped broker again, with the same data and port. In a cluster, the call returns once the broker's
+        replicas are in sync.
+        """
         node = self._nodes.get(broker)
         if node.is_running:
             raise ValueError(f"broker {node.id} is already running")
         self._nodes.start(node)
 
     def move_leader(self, topic: str, partition: int = 0, *, to: int | None = None) -> int:
-        """Makes a follower the leader, and returns its id."""
+        """Makes a follower the leader of the partition, and returns the new leader's id."""
         leader = self._nodes.move_leader(TopicPartition(topic, partition), to)
         self._done["move_leader"] += 1
         return leader
@@ -117,30 +129,30 @@ class Faults:
         return leader
 
     def rebalance(self, group: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
-        """Begins a rebalance when the group is stable. Members learn of it with their next heartbeat."""
+        """Waits until the group is stable, and then starts a rebalance. Members notice it at their next heartbeat."""
         decide_while_stable(
             self._nodes, group, timeout_s, lambda shard, monotonic_ms: shard.force_rebalance(group, monotonic_ms)
         )
         self._done["rebalance"] += 1
 
     rebalance_async = in_thread(rebalance)
-    """`rebalance` for `await`."""
+    """The same as `rebalance`, for use with `await`."""
 
     # --- what has happened ---
 
     @property
     def counts(self) -> Counter[str]:
-        """How often faults have happened, by the name of their method."""
+        """How often each kind of fault has happened. The keys are method names, such as "delay"."""
         return sum((Counter({each.action.kind: each.count}) for each in self._list.faults), self._done.copy())
 
     def verify(self) -> None:
-        """Raises AssertionError if a fault has not happened as often as it was asked to."""
+        """Checks that each fault has happened as often as the test asked for, and raises AssertionError if not."""
         __tracebackhide__ = True
         if missing := [f"\n  {fault}" for fault in self._list.faults if not fault.has_happened]:
             raise AssertionError("faults did not happen as asked:" + "".join(missing))
 
     def clear(self) -> None:
-        """Forgets all faults and counts, and closes the connections that a fault still holds up."""
+        """Removes all faults, resets the counts, and closes the connections that a fault is still blocking."""
         faults, self._list.faults = self._list.faults, []
         self._done.clear()
         for node in self._nodes.running if faults else ():

@@ -106,7 +106,7 @@ class Fault:
 
     @property
     def has_happened(self) -> bool:
-        """True if it has happened as often as it was asked to."""
+        """True if the fault has happened as often as `times` asks, or at least once with `times=None`."""
         return self.count >= (self.selector.times or 1)
 
     @property
@@ -115,15 +115,15 @@ class Fault:
         return not self._is_removed and (self.selector.times is None or not self.has_happened)
 
     def wait(self, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
-        """Waits until it has happened. Raises AssertionError."""
+        """Waits until the fault has happened. Raises AssertionError if that takes more than `timeout_s`."""
         if not poll(lambda: self.has_happened, timeout_s):
             raise AssertionError(f"after {timeout_s:g} s: {self}")
 
     wait_async = in_thread(wait)
-    """`wait` for `await`."""
+    """The same as `wait`, for use with `await`."""
 
     def remove(self) -> None:
-        """Ends the fault. The test still fails if it has not happened."""
+        """Turns the fault off. The test still fails if the fault has not happened by then."""
         self._is_removed = True
 
     def matches_api(self, api_key: int) -> bool:

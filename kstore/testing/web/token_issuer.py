@@ -61,7 +61,7 @@ class TokenIssuer:
         ).start()
 
     def broker_config(self) -> dict[str, str]:
-        """The keys for a broker whose listener takes only the tokens of this issuer."""
+        """Returns the configuration for a broker whose listener accepts only tokens from this issuer."""
         return {
             "listeners": f"SASL_PLAINTEXT://{LOOPBACK}:0",
             "sasl.enabled.mechanisms": "OAUTHBEARER",
@@ -73,7 +73,9 @@ class TokenIssuer:
         }
 
     def client_config(self, subject: str) -> dict[str, str]:
-        """The keys with which librdkafka gets its tokens here, and logs in as `User:subject`."""
+        """Returns the configuration for a librdkafka client that gets its tokens from this issuer, and logs in as
+        `User:subject`.
+        """
         return {
             "security.protocol": "SASL_PLAINTEXT",
             "sasl.mechanism": "OAUTHBEARER",
@@ -84,7 +86,7 @@ class TokenIssuer:
         }
 
     def token(self, subject: str, *, lifetime_s: float | None = None, **claims: object) -> str:
-        """A signed token. With a negative lifetime it has expired."""
+        """Returns a signed token for `subject`. Pass a negative `lifetime_s` to get an expired token."""
         now_s = SystemClock().now_ms() / 1000  # the broker's clock, which a test cannot freeze
         expiry_s = round(now_s + (self.lifetime_s if lifetime_s is None else lifetime_s))
         usual = {"iss": self.url, "aud": AUDIENCE, "sub": subject, "iat": int(now_s), "exp": expiry_s}
@@ -93,7 +95,7 @@ class TokenIssuer:
         return jwt.encode(payload, key.private_key, ALGORITHM, {"kid": key.key_id})
 
     def rotate_key(self, *, keep_old: bool = True) -> None:
-        """Signs later tokens with a new key."""
+        """Signs all later tokens with a new key. With `keep_old=False`, the issuer stops publishing the old keys."""
         key = _Key(secrets.token_hex(8), ec.generate_private_key(ec.SECP256R1()))
         self._keys = [*self._keys, key] if keep_old else [key]
 

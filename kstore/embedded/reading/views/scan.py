@@ -32,9 +32,11 @@ class Range(NamedTuple):
 
 
 class Scan:
-    """The records that a log or a topic had at the call of `scan`, for `polars.DataFrame`, `pyarrow.table` or DuckDB.
+    """The records that a log or a topic contained when `scan` was called. Pass it to `polars.DataFrame`,
+    `pyarrow.table` or DuckDB.
 
-    Each use reads them again, so the log must stay open, and later records displace none of them in a compaction.
+    Each use reads the records again, so the log must stay open. Compaction keeps these records while the scan exists,
+    even if later records have the same keys.
     """
 
     def __init__(
@@ -66,7 +68,7 @@ class Scan:
         return f"<Scan of {ranges}>"
 
     def to_reader(self) -> "pa.RecordBatchReader":
-        """A new stream of Arrow batches. It raises kstore's own errors, such as CorruptRecordError."""
+        """Returns a new stream of Arrow batches. Reading it raises kstore's own errors, such as CorruptRecordError."""
         load("kstore.embedded.reading.views.arrow")
         from kstore.embedded.reading.views import arrow
 

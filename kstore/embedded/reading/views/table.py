@@ -34,8 +34,8 @@ RELOCATED_BYTES = 32 * 1024
 class Table(TableCore, Mapping[bytes, bytes]):
     """A mapping from keys to their latest committed values. Created by `Log.table`. Threads may share it.
 
-    Each call sees the records that were appended before it. A str stands for its UTF-8. `TableCore` has `get`
-    and `table[key]`. To change a key, append to the log, or call `put`.
+    Each call sees all records that were appended before it. A key that is a str is encoded as UTF-8. To change a key,
+    append to the log, or call `put`. `TableCore` has `get` and `table[key]`.
     """
 
     def __init__(self, log: Source) -> None:
@@ -55,7 +55,9 @@ class Table(TableCore, Mapping[bytes, bytes]):
         return map(itemgetter(0), self.items())
 
     def items(self) -> ItemsView[bytes, bytes]:
-        """An iteration gives the table of its start, in the order of the last changes."""
+        """Returns a view of the (key, value) pairs, with the most recently changed key last. An iteration sees the
+        table as it was when the iteration began.
+        """
         return _Items(self)
 
     def values(self) -> ValuesView[bytes]:
@@ -63,7 +65,9 @@ class Table(TableCore, Mapping[bytes, bytes]):
         return _Values(self)
 
     def latest(self, key: bytes | str) -> Record | None:
-        """The record that holds the key's current value, or None if the key is absent. Pass it to `put`."""
+        """Returns the record that holds the key's current value, or None if the key is absent. You can pass the result
+        to `put`.
+        """
         return self._guard.run_step(self._find_latest, _key_of(key))
 
     def put(
