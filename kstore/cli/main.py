@@ -54,8 +54,10 @@ def build_parser() -> Parser:
 
     parser = Parser(
         prog="kstore",
-        description="Topics, records and groups of a running kstore or Kafka, and log directories without any broker.",
-        epilog="`kstore COMMAND --help` shows more, and examples. Exit status: 0 done, 1 refused or failed, 2 usage.",
+        description="Manages the topics, records and groups of a running kstore or Kafka cluster.\n`kstore log`"
+        " works on log directories, and needs no broker.",
+        epilog="`kstore COMMAND --help` shows a command's options and examples.\nExit status: 0 success; 1 refused"
+        " or failed; 2 invalid usage.",
     )
     parser.add_argument("--version", action="version", version=f"kstore {__version__}")
     commands = parser.add_subparsers(metavar="COMMAND", required=True, title="commands")

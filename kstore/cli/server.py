@@ -26,15 +26,23 @@ def main(arguments: Sequence[str] | None = None) -> int:
     group.add_argument(
         "--ephemeral",
         action="store_true",
-        help="keep the data in memory, print the addresses as JSON, and end with the parent process",
+        help="keep the data in memory, print the addresses as JSON, and exit when the parent process exits",
     )
     group.add_argument(
-        "--outlive-parent", action="store_true", default=None, help="run until SIGTERM, as a step of a CI job needs"
+        "--outlive-parent",
+        action="store_true",
+        default=None,
+        help="keep running after the parent process exits, until SIGTERM; useful in a step of a CI job",
     )
-    group.add_argument("--as-version", metavar="RELEASE", help="offer the API versions of this Kafka, such as 2.8")
-    group.add_argument("--brokers", type=int, metavar="N", help="a cluster of so many brokers; needs --port 0")
     group.add_argument(
-        "--control-port", type=int, metavar="PORT", help="of the control API on 127.0.0.1 (default: any)"
+        "--as-version", metavar="RELEASE", help="offer the API versions of this Kafka release, such as 2.8"
+    )
+    group.add_argument("--brokers", type=int, metavar="N", help="start a cluster of N brokers; requires --port 0")
+    group.add_argument(
+        "--control-port",
+        type=int,
+        metavar="PORT",
+        help="the port of the control API on 127.0.0.1 (default: any free port)",
     )
     options = parser.parse_args(arguments)
     if not options.ephemeral:

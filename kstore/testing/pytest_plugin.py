@@ -39,7 +39,7 @@ def pytest_load_initial_conftests(early_config: "pytest.Config") -> None:
 
 def pytest_configure(config: "pytest.Config") -> None:
     config.addinivalue_line(
-        "markers", "kstore(config=None, as_version=None, size=3): options of kstore_broker and kstore_cluster"
+        "markers", "kstore(config=None, as_version=None, size=3): options for kstore_broker and kstore_cluster"
     )
 
 

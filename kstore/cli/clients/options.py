@@ -41,8 +41,8 @@ def add_connection(
         metavar="HOST:PORT",
         default=os.environ.get(BOOTSTRAP_VARIABLE, "").strip() or DefaultAddress(DEFAULT_BOOTSTRAP),
         help=(
-            f"a broker, or several separated by commas (${BOOTSTRAP_VARIABLE}, else bootstrap.servers of --config,"
-            f" else {DEFAULT_BOOTSTRAP})"
+            f"the address of a broker, or several separated by commas (default: ${BOOTSTRAP_VARIABLE}, then"
+            f" bootstrap.servers from --config, then {DEFAULT_BOOTSTRAP})"
         ),
     )
     group.add_argument(
@@ -50,8 +50,8 @@ def add_connection(
         type=seconds,
         default=timeout,
         metavar="S",
-        help=f"how long to wait for a broker ({timeout:g})"
-        + (" and for a new leader (60)" if outlasts_failover else ""),
+        help=f"seconds to wait for a broker (default: {timeout:g})"
+        + (" and for a new leader (default: 60)" if outlasts_failover else ""),
         action=BothTimeouts if outlasts_failover else "store",
     )
     parser.set_defaults(failover_timeout=DEFAULT_FAILOVER_TIMEOUT if outlasts_failover else 0)
@@ -61,7 +61,8 @@ def add_connection(
         dest="client_config",
         metavar="FILE",
         default=os.environ.get(CONFIG_VARIABLE) or None,
-        help=f"TLS and the login, in the keys of Java clients or of librdkafka (${CONFIG_VARIABLE})",
+        help="a file with TLS and login settings, written for a Java client or for librdkafka (default:"
+        f" ${CONFIG_VARIABLE})",
     )
     if not client_options:
         return
@@ -71,7 +72,7 @@ def add_connection(
         action="append",
         default=[],
         metavar="KEY=VALUE",
-        help="a configuration of librdkafka, such as security.protocol=SSL",
+        help="set a librdkafka option, such as security.protocol=SSL",
     )
 
 

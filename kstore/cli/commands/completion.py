@@ -9,14 +9,14 @@ from kstore.extras import how_to_install
 
 EXAMPLES = """
 eval "$(kstore completion bash)"                               in ~/.bashrc
-eval "$(kstore completion zsh)"                                in ~/.zshrc, behind compinit
+eval "$(kstore completion zsh)"                                in ~/.zshrc, after compinit
 kstore completion fish > ~/.config/fish/completions/kstore.fish
 """
 
 
 def add_commands(commands: Commands) -> None:
     parser = add_command(
-        commands, "completion", run, summary="print the completion script of a shell", examples=EXAMPLES
+        commands, "completion", run, summary="print the tab completion script for a shell", examples=EXAMPLES
     )
     parser.add_argument("shell", choices=("bash", "zsh", "fish"))
 

@@ -72,14 +72,15 @@ kstore groups reset-offsets billing --all-topics --by -100 --execute          re
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "groups", "list, describe and delete consumer groups, reset their offsets")
+    group = add_group(commands, "groups", "list, describe and delete consumer groups, and reset their offsets")
     examples = "kstore groups list\nkstore groups list --json"
     listing = add_command(
         group,
         "list",
         run_list,
-        summary="the groups with their members and total lag",
-        description="A partition without a commit counts with all its records. NO COMMIT is their number.",
+        summary="list the groups with their number of members and total lag",
+        description="Lists the groups. If a group has not committed an offset for a partition, all records of that"
+        " partition\ncount as lag. The column NO COMMIT shows the number of such partitions.",
         examples=examples,
     )
     add_json(listing)
@@ -87,12 +88,12 @@ def add_commands(commands: Commands) -> None:
         group,
         "describe",
         run_describe,
-        summary="committed offsets with their lag, or the members",
+        summary="show a group's committed offsets and lag, or its members",
         examples="kstore groups describe billing\nkstore groups describe billing --members\n"
         "kstore groups describe billing --json | jq '[.offsets[].lag] | add'",
     )
     add_groups(describe)
-    describe.add_argument("--members", action="store_true", help="the members instead of the offsets")
+    describe.add_argument("--members", action="store_true", help="show the members instead of the offsets")
     add_json(describe)
     reset = add_command(
         group,
@@ -100,16 +101,23 @@ def add_commands(commands: Commands) -> None:
         run_reset,
         summary="move the committed offsets of a group that has no members",
         description=(
-            "Shows the new offsets of a group, and with --execute commits them. The group must have no members. A group"
-            "\nthat does not exist is created."
+            "Shows the new offsets of a group, and commits them if you add --execute. The group must have no"
+            " members.\nIf it does not exist, it is created."
         ),
         examples=RESET_EXAMPLES,
     )
     reset.add_argument("group", metavar="GROUP").completer = complete_groups  # type: ignore[attr-defined]
     reset.add_argument("--topic", action="append", default=[], metavar="TOPIC[:PARTITIONS]", help="repeatable")
-    reset.add_argument("--all-topics", action="store_true", help="all topics with committed offsets of the group")
-    reset.add_argument("--to", type=parse_offset, metavar="WHERE", help="beginning, end, an offset, -N, or a time")
-    reset.add_argument("--by", type=int, metavar="N", help="add N to the committed offsets (-N: back)")
+    reset.add_argument(
+        "--all-topics", action="store_true", help="reset all topics for which the group has committed offsets"
+    )
+    reset.add_argument(
+        "--to",
+        type=parse_offset,
+        metavar="WHERE",
+        help="the new position: beginning, end, an offset, -N for the last N, or a time",
+    )
+    reset.add_argument("--by", type=int, metavar="N", help="move the committed offsets forward by N, or back with -N")
     reset.add_argument("--share", action="store_true", help="create the group as a share group, if it is new")
     reset.add_argument("--execute", action="store_true", help="commit the offsets; without it they are only shown")
     add_json(reset)

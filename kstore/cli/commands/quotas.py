@@ -36,32 +36,40 @@ METAVARS = {USER: "NAME", CLIENT_ID: "ID", IP: "ADDRESS"}
 SET_EXAMPLES = """
 kstore quotas set --user alice --producer-byte-rate 1MB --consumer-byte-rate 5MB   all clients of alice together
 kstore quotas set --user alice --client-id backfill --consumer-byte-rate 500kB
-kstore quotas set --default-client-id --producer-byte-rate 10MiB                   each client id by itself
+kstore quotas set --default-client-id --producer-byte-rate 10MiB                   for each client id separately
 """
 DELETE_EXAMPLES = """
-kstore quotas delete --user alice   keeps the quotas of alice with a client id
+kstore quotas delete --user alice   keeps alice's quotas for specific client ids
 kstore quotas delete --default-client-id --key producer_byte_rate
 """
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "quotas", "byte rates of users and client ids")
+    group = add_group(commands, "quotas", "limit the byte rates of users and client ids")
     listing = add_command(
         group,
         "list",
         run_list,
         summary="list quotas",
-        examples="kstore quotas list\nkstore quotas list --user alice   also with a client id",
+        examples="kstore quotas list\nkstore quotas list --user alice   includes alice's quotas for specific"
+        " client ids",
     )
     add_entity(listing, ENTITY_TYPES)
     add_json(listing)
-    setting = add_command(group, "set", run_set, summary="limit a byte rate on each broker", examples=SET_EXAMPLES)
+    setting = add_command(
+        group, "set", run_set, summary="set a limit on a byte rate, which applies on each broker", examples=SET_EXAMPLES
+    )
     add_entity(setting, (USER, CLIENT_ID))
     for key in BYTE_RATES:
         setting.add_argument(
-            f"--{key.replace('_', '-')}", type=parse_rate, metavar="SIZE", help="per second, such as 500kB, 1MB or 2MiB"
+            f"--{key.replace('_', '-')}",
+            type=parse_rate,
+            metavar="SIZE",
+            help="bytes per second, such as 500kB, 1MB or 2MiB",
         )
-    delete = add_command(group, "delete", run_delete, summary="delete an entity's quotas", examples=DELETE_EXAMPLES)
+    delete = add_command(
+        group, "delete", run_delete, summary="delete the quotas of a user or a client id", examples=DELETE_EXAMPLES
+    )
     add_entity(delete, ENTITY_TYPES)
     delete.add_argument(
         "--key",
@@ -69,7 +77,7 @@ def add_commands(commands: Commands) -> None:
         action="append",
         choices=(*CLIENT_KEYS, *IP_KEYS),
         metavar="KEY",
-        help="only this quota, such as producer_byte_rate; may be repeated",
+        help="delete only this quota, such as producer_byte_rate; repeatable",
     )
     for parser in (listing, setting, delete):
         add_connection(parser, client_options=False)
@@ -90,7 +98,7 @@ def add_entity(parser: argparse.ArgumentParser, entity_types: tuple[str, ...]) -
             default=argparse.SUPPRESS,
             action="store_const",
             const=DEFAULT,
-            help=f"each {entity_type} without a quota of its own",
+            help=f"the default for each {entity_type} that has no quota of its own",
         )
 
 

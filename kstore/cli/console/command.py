@@ -27,8 +27,8 @@ def add_commands(commands: Commands) -> None:
         run,
         summary="show the cluster in a browser",
         description=(
-            "Serves a page with brokers, topics, records and groups, and prints its address. It only reads, unless"
-            "\n--write is given. On any address but loopback, the page needs a token."
+            "Serves a web page with brokers, topics, records and groups, and prints its address. The page is"
+            " read-only\nunless you add --write. On any address other than loopback, it requires a token."
         ),
         examples=EXAMPLES,
     )
@@ -36,14 +36,23 @@ def add_commands(commands: Commands) -> None:
         "--listen",
         type=listen_address,
         metavar="[HOST:]PORT",
-        help=f"default: 127.0.0.1, and port {DEFAULT_PORT} if that is free; port 0 is any",
-    )
-    parser.add_argument("--write", action="store_true", help="allow to produce, create, empty and reset offsets")
-    parser.add_argument(
-        "--token-file", metavar="FILE", help=f"the token (${TOKEN_VARIABLE}, else a random one where one is needed)"
+        help=f"the address to listen on (default: 127.0.0.1, and port {DEFAULT_PORT} if it is free); port 0"
+        " chooses a free port",
     )
     parser.add_argument(
-        "--allow-host", action="append", default=[], metavar="NAME", help="another name of this machine; repeatable"
+        "--write", action="store_true", help="let the page produce records, create and empty topics, and reset offsets"
+    )
+    parser.add_argument(
+        "--token-file",
+        metavar="FILE",
+        help=f"read the access token from this file (default: ${TOKEN_VARIABLE}, or a random token if one is required)",
+    )
+    parser.add_argument(
+        "--allow-host",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="also accept requests for this host name; repeatable",
     )
     add_decoding(parser, with_forms=False)
     add_connection(parser, timeout=TIMEOUT_S)

@@ -22,7 +22,7 @@ CONFIGS_VERSIONS = range(1, 5)
 def add_options(parser: argparse.ArgumentParser) -> None:
     for flag in ("--list", "--create", "--describe", "--if-not-exists", "--exclude-internal"):
         parser.add_argument(flag, action="store_true")
-    parser.add_argument("--topic", help="a name; for --list and --describe also a regular expression")
+    parser.add_argument("--topic", help="the name of a topic; --list and --describe also accept a regular expression")
     parser.add_argument("--partitions", type=integer(1, 2**31 - 1))
     parser.add_argument("--replication-factor", type=integer(1, 2**15 - 1))
     parser.add_argument("--config", action="append", default=[], metavar="KEY=VALUE")

@@ -25,7 +25,7 @@ kstore log dump data --json | jq 'select(.type == "batch" and .producer_id >= 0)
 VERIFY_EXAMPLES = """
 kstore log verify /var/lib/kstore                   a log directory
 kstore log verify /disk1/kafka /disk2/kafka         all directories of one broker
-kstore log verify data/orders-0 && echo sound       one partition, in a script
+kstore log verify data/orders-0 && echo intact      one partition, in a script
 kstore log verify data --json | jq 'select(.severity == "damage")'
 """
 
@@ -42,7 +42,7 @@ kstore log export data --topic orders --from 2026-05-01 | jq .value
 """
 
 BACKUP_EXAMPLES = """
-kstore log backup /var/lib/kstore /backup/kstore                  again later: copies only what has changed
+kstore log backup /var/lib/kstore /backup/kstore                  a later run copies only what has changed
 kstore log backup /disk1/kafka /disk2/kafka /backup/kafka         a broker with two directories
 kstore log backup jobs /backup/jobs && restic backup /backup/jobs
 """
@@ -50,15 +50,15 @@ kstore log backup jobs /backup/jobs && restic backup /backup/jobs
 QUEUES_EXAMPLES = """
 kstore log queues jobs                          the queues in a directory
 kstore log queues jobs --failed                 their failed jobs, with the errors
-kstore log queues jobs --delayed                the jobs that wait for their time or for a retry
+kstore log queues jobs --delayed                the jobs that are delayed or waiting for a retry
 kstore log queues jobs --waiting                the jobs that a worker could take now
 kstore log queues jobs --file mailer.queue      a queue that was opened with path=
 """
 
 RETRY_EXAMPLES = """
-kstore log retry jobs mailer 17 42              says what it would do
+kstore log retry jobs mailer 17 42              shows what it would do
 kstore log retry jobs mailer --failed --execute
-kstore log retry jobs mailer --delayed --execute    runs the jobs that wait for a retry now
+kstore log retry jobs mailer --delayed --execute    runs pending retries now
 """
 
 DISCARD_EXAMPLES = """
@@ -80,21 +80,24 @@ kstore log cursors readings --file uplink.cursor    also one that was opened wit
 """
 
 SEEK_EXAMPLES = """
-kstore log seek readings uplink --to 1042               says what it would do
+kstore log seek readings uplink --to 1042               shows what it would do
 kstore log seek readings uplink --to start --execute    reads all records again
 """
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "log", "read log directories of kstore and of Kafka, without a broker")
+    group = add_group(
+        commands, "log", "inspect, repair and back up log directories of kstore or Kafka, without a broker"
+    )
     dump = add_command(
         group,
         "dump",
         run_dump,
-        summary="show batches, records, indexes, epochs, snapshots, checkpoints",
+        summary="show batches, records, indexes, epochs, snapshots and checkpoints",
         description=(
-            "Shows the content of a log directory, of a partition or of a single file. Changes nothing, and works"
-            " beside a running broker.\nExit status: 0 no damage; 1 some files are damaged; 2 a path cannot be read."
+            "Shows the contents of a log directory, a partition or a single file. It changes nothing, so you can run"
+            " it\nwhile a broker is using the directory.\nExit status: 0 no damage; 1 some files are damaged; 2 a path"
+            " cannot be read."
         ),
         examples=DUMP_EXAMPLES,
     )
@@ -103,11 +106,13 @@ def add_commands(commands: Commands) -> None:
         "--records", action="store_true", help="also show records, and decode those of Kafka's internal topics"
     )
     dump.add_argument("--raw", action="store_true", help="do not decode records")
-    dump.add_argument("--full", action="store_true", help="complete keys and values, not only 100 characters")
     dump.add_argument(
-        "--offsets", metavar="FROM:TO", type=offset_range, help="only batches and records with these offsets"
+        "--full", action="store_true", help="show whole keys and values, instead of their first 100 characters"
     )
-    dump.add_argument("--only", metavar="KINDS", type=kinds, help=f"only files of these kinds: {','.join(KINDS)}")
+    dump.add_argument(
+        "--offsets", metavar="FROM:TO", type=offset_range, help="show only the batches and records with these offsets"
+    )
+    dump.add_argument("--only", metavar="KINDS", type=kinds, help=f"show only files of these kinds: {','.join(KINDS)}")
     add_json(dump)
     verify = add_command(
         group,
@@ -115,15 +120,18 @@ def add_commands(commands: Commands) -> None:
         run_verify,
         summary="find damage in log directories",
         description=(
-            "Checks a whole log directory or partition: CRCs, offsets, epochs, sequences, indexes, snapshots,"
-            "\ncheckpoints, left-over files. Changes nothing, and works beside a running broker."
-            "\nExit status: 0 no damage, but maybe notices; 1 damage was found; 2 a path cannot be read."
+            "Checks a log directory or a partition: its CRCs, offsets, epochs, sequences, indexes, snapshots,"
+            " checkpoints\nand leftover files. It changes nothing, so you can run it while a broker is using the"
+            " directory.\nExit status: 0 no damage, though there may be notices; 1 damage was found; 2 a path cannot"
+            " be read."
         ),
         examples=VERIFY_EXAMPLES,
     )
     verify.add_argument("paths", nargs="+", metavar="DIR", help="a log directory, or a partition's directory")
-    verify.add_argument("--strict", action="store_true", help="exit status 1 also for notices")
-    verify.add_argument("--quiet", action="store_true", help="print only findings, without progress and summary")
+    verify.add_argument("--strict", action="store_true", help="exit with status 1 even if there are only notices")
+    verify.add_argument(
+        "--quiet", action="store_true", help="print only the findings, without the progress and the summary"
+    )
     add_json(verify)
     add_repair(group)
     add_export(group)
@@ -137,17 +145,25 @@ def add_repair(group: Commands) -> None:
         group,
         "repair",
         run_repair,
-        summary="take damaged records from a backup, or give them up",
+        summary="restore damaged records from a backup, or give them up",
         description=(
-            "For damage of which no replica has a sound copy. It shows what it would do, and keeps the old bytes."
-            "\nExit status: 0 no damage is left; 1 there is damage; 2 a path cannot be used."
+            "Repairs damage for which no replica has an intact copy. Without --execute, it only shows what it would"
+            " do.\nThe damaged bytes are kept in a separate file.\nExit status: 0 no damage is left; 1 damage remains;"
+            " 2 a path cannot be used."
         ),
         examples=REPAIR_EXAMPLES,
     )
     repair.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
-    repair.add_argument("--from", dest="backup", metavar="DIR", help="a backup of it, or another replica's directory")
-    repair.add_argument("--give-up", action="store_true", help="remove the damaged records that the backup lacks")
-    repair.add_argument("--execute", action="store_true", help="change the files; no broker may use them")
+    repair.add_argument(
+        "--from",
+        dest="backup",
+        metavar="DIR",
+        help="take the records from this backup, or from another replica's directory",
+    )
+    repair.add_argument(
+        "--give-up", action="store_true", help="remove the damaged records that the backup does not contain"
+    )
+    repair.add_argument("--execute", action="store_true", help="change the files; no broker may be using them")
 
 
 def add_export(group: Commands) -> None:
@@ -156,13 +172,19 @@ def add_export(group: Commands) -> None:
         "export",
         run_export,
         summary="write the records of a topic as Parquet, CSV or JSON Lines",
-        description="Writes the committed records of a topic to a file. It works beside a running broker.",
+        description="Writes the committed records of a topic to a file. You can run it while a broker is using the"
+        " directory.",
         examples=EXPORT_EXAMPLES,
     )
     export.add_argument("path", metavar="PATH", help="a log directory, or a partition's directory")
-    export.add_argument("--topic", help="necessary if the directory has several")
+    export.add_argument("--topic", help="the topic to export; required if the directory contains several")
     export.add_argument(
-        "-p", "--partition", type=integer(0), action="append", metavar="N", help="only this partition; may be repeated"
+        "-p",
+        "--partition",
+        type=integer(0),
+        action="append",
+        metavar="N",
+        help="export only this partition; repeatable",
     )
     export.add_argument(
         "--from",
@@ -170,12 +192,28 @@ def add_export(group: Commands) -> None:
         type=parse_offset,
         default="beginning",
         metavar="PLACE",
-        help="an offset, -N for the last N offsets of each partition, or a time (UTC unless it has a zone)",
+        help="where to start: an offset, -N for the last N offsets of each partition, or a time (UTC unless it has"
+        " a time zone)",
     )
-    export.add_argument("--until", type=parse_offset, default="end", metavar="PLACE", help="the same, exclusive")
-    export.add_argument("--uncommitted", action="store_true", help="also records of open and aborted transactions")
-    export.add_argument("-o", "--output", metavar="FILE", help="instead of standard output; its suffix is the format")
-    export.add_argument("--format", choices=("parquet", "csv", "jsonl"), help="on standard output jsonl by default")
+    export.add_argument(
+        "--until",
+        type=parse_offset,
+        default="end",
+        metavar="PLACE",
+        help="stop before this position, which is written as for --from",
+    )
+    export.add_argument(
+        "--uncommitted", action="store_true", help="also export the records of open and aborted transactions"
+    )
+    export.add_argument(
+        "-o",
+        "--output",
+        metavar="FILE",
+        help="write to this file instead of standard output; its suffix chooses the format",
+    )
+    export.add_argument(
+        "--format", choices=("parquet", "csv", "jsonl"), help="the output format (default for standard output: jsonl)"
+    )
     add_decoding(export)
 
 
@@ -184,13 +222,16 @@ def add_backup(group: Commands) -> None:
         group,
         "backup",
         run_backup,
-        summary="copy a running log, store or standalone broker",
-        description="Copies records, cursors, queues and groups into an ordinary log directory, without a stop.",
+        summary="back up a log, a store or a standalone broker, even while it is running",
+        description="Copies records, cursors, queues and groups into an ordinary log directory. The source can"
+        " keep running.",
         examples=BACKUP_EXAMPLES,
     )
-    backup.add_argument("sources", nargs="+", metavar="SRC", help="a log directory; for a broker all that it has")
+    backup.add_argument(
+        "sources", nargs="+", metavar="SRC", help="a log directory; for a broker, name all of its directories"
+    )
     backup.add_argument("target", metavar="DST", help="a new or empty directory, or the previous backup")
-    backup.add_argument("--quiet", action="store_true", help="print no progress and no summary")
+    backup.add_argument("--quiet", action="store_true", help="do not print the progress or the summary")
     add_json(backup)
 
 
@@ -199,29 +240,44 @@ def add_queues(group: Commands) -> None:
         group,
         "queues",
         run_queues,
-        summary="count the jobs of the library's queues",
-        description="Shows waiting, running, delayed and failed jobs. Changes nothing, and works beside workers.",
+        summary="count or list the jobs in the library's queues",
+        description="Shows the waiting, running, delayed and failed jobs. It changes nothing, so workers can keep"
+        " running.",
         examples=QUEUES_EXAMPLES,
     )
     queues.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
-    queues.add_argument("--file", action="append", default=[], help="a queue's file elsewhere; may be repeated")
+    queues.add_argument(
+        "--file", action="append", default=[], help="also show a queue whose file is outside the directory; repeatable"
+    )
     views = queues.add_mutually_exclusive_group()
-    views.add_argument("--failed", action="store_true", help="list the failed jobs instead")
-    views.add_argument("--delayed", action="store_true", help="list the delayed jobs instead")
-    views.add_argument("--waiting", action="store_true", help="list the waiting jobs instead")
+    views.add_argument("--failed", action="store_true", help="list the failed jobs instead of the counts")
+    views.add_argument("--delayed", action="store_true", help="list the delayed jobs instead of the counts")
+    views.add_argument("--waiting", action="store_true", help="list the waiting jobs instead of the counts")
     add_json(queues)
-    retry = add_queue_change(group, "retry", "run failed jobs of a queue again, or delayed retries now", RETRY_EXAMPLES)
-    discard = add_queue_change(group, "discard", "give up jobs of a queue that are not running", DISCARD_EXAMPLES)
+    retry = add_queue_change(
+        group, "retry", "retry the failed jobs of a queue, or run its pending retries now", RETRY_EXAMPLES
+    )
+    discard = add_queue_change(group, "discard", "give up jobs that are not running", DISCARD_EXAMPLES)
     for parser in (retry, discard):
-        parser.add_argument("offsets", nargs="*", metavar="OFFSET", type=job_range, help="a job, or jobs as FIRST:LAST")
+        parser.add_argument(
+            "offsets",
+            nargs="*",
+            metavar="OFFSET",
+            type=job_range,
+            help="the offset of a job, or a range such as 100:199",
+        )
         parser.add_argument("--failed", action="store_true", help="all failed jobs")
-    retry.add_argument("--delayed", action="store_true", help="all jobs that wait for a retry")
-    discard.add_argument("--delayed", action="store_true", help="all jobs that wait for their time or for a retry")
+    retry.add_argument("--delayed", action="store_true", help="all jobs that are waiting for a retry")
+    discard.add_argument("--delayed", action="store_true", help="all jobs that are delayed or waiting for a retry")
     discard.add_argument("--waiting", action="store_true", help="all jobs that a worker could take now")
-    discard.add_argument("--deleted", action="store_true", help="all jobs whose records are gone")
-    discard.add_argument("--skip-gaps", action="store_true", help="pass the gaps of a compacted log before the jobs")
-    reset = add_queue_change(group, "reset", "make the records from an offset on new jobs", RESET_EXAMPLES)
-    reset.add_argument("--to", required=True, metavar="OFFSET", type=target, help="an offset, start or end")
+    discard.add_argument("--deleted", action="store_true", help="all jobs whose records were deleted")
+    discard.add_argument(
+        "--skip-gaps", action="store_true", help="skip the gaps that compaction has left before these jobs"
+    )
+    reset = add_queue_change(group, "reset", "turn all records from an offset on into new jobs", RESET_EXAMPLES)
+    reset.add_argument(
+        "--to", required=True, metavar="OFFSET", type=target, help="the new position: an offset, start or end"
+    )
 
 
 def add_cursors(group: Commands) -> None:
@@ -230,7 +286,7 @@ def add_cursors(group: Commands) -> None:
         "cursors",
         run_cursors,
         summary="list the library's cursors",
-        description="Shows the offset of each cursor, and its lag behind the end of the log. Changes nothing.",
+        description="Shows the offset of each cursor, and how far it is behind the end of the log. It changes nothing.",
         examples=CURSORS_EXAMPLES,
     )
     seek = add_command(
@@ -238,25 +294,36 @@ def add_cursors(group: Commands) -> None:
         "seek",
         run_seek,
         summary="move a cursor to an offset",
-        description="Says what it will do, and does that with --execute. Stop the reader of the cursor first.",
+        description="Shows where the cursor would move, and moves it if you add --execute. First stop the program"
+        " that uses it.",
         examples=SEEK_EXAMPLES,
     )
     for parser in (cursors, seek):
         parser.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
-    cursors.add_argument("--file", action="append", default=[], help="a cursor's file elsewhere; may be repeated")
+    cursors.add_argument(
+        "--file", action="append", default=[], help="also show a cursor whose file is outside the directory; repeatable"
+    )
     add_json(cursors)
-    seek.add_argument("cursor", metavar="CURSOR", help="the name of a cursor, or its file with a slash")
-    seek.add_argument("--to", required=True, metavar="OFFSET", type=target, help="an offset, start or end")
-    seek.add_argument("--execute", action="store_true", help="make the change")
+    seek.add_argument(
+        "cursor", metavar="CURSOR", help="the name of a cursor, or the path of its file, which must contain a slash"
+    )
+    seek.add_argument(
+        "--to", required=True, metavar="OFFSET", type=target, help="the new position: an offset, start or end"
+    )
+    seek.add_argument("--execute", action="store_true", help="make the change; without this option it is only shown")
 
 
 def add_queue_change(group: Commands, verb: str, summary: str, examples: str) -> argparse.ArgumentParser:
-    description = "Says what it will do, and does that with --execute. Writers and workers may go on."
+    description = (
+        "Shows what it would change, and makes the change if you add --execute. Writers and workers can keep running."
+    )
     parser = add_command(group, verb, run_queue_change, summary=summary, description=description, examples=examples)
     parser.set_defaults(change=verb)
     parser.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
-    parser.add_argument("queue", metavar="QUEUE", help="the name of a queue, or its file with a slash")
-    parser.add_argument("--execute", action="store_true", help="make the change")
+    parser.add_argument(
+        "queue", metavar="QUEUE", help="the name of a queue, or the path of its file, which must contain a slash"
+    )
+    parser.add_argument("--execute", action="store_true", help="make the change; without this option it is only shown")
     return parser
 
 

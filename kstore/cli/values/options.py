@@ -25,10 +25,13 @@ def add_decoding(parser: argparse.ArgumentParser, *, with_forms: bool = True) ->
     group.add_argument(
         "--schema-registry",
         metavar="URL",
-        help=f"decode Avro, Protobuf and JSON Schema; USER:PASSWORD is in the URL or in ${LOGIN_VARIABLE}",
+        help="decode Avro, Protobuf and JSON Schema with this registry; put USER:PASSWORD in the URL or in"
+        f" ${LOGIN_VARIABLE}",
     )
     for part in PARTS if with_forms else ():
-        group.add_argument(f"--{part}-format", choices=FORMS, metavar="FORM", help=f"of {part}s: {', '.join(FORMS)}")
+        group.add_argument(
+            f"--{part}-format", choices=FORMS, metavar="FORM", help=f"how to decode {part}s: {', '.join(FORMS)}"
+        )
 
 
 def should_decode(options: argparse.Namespace) -> bool:

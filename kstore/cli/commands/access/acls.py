@@ -48,19 +48,21 @@ kstore acls delete --user alice --execute
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "acls", "access rules of topics, groups, transactional ids and the cluster")
+    group = add_group(commands, "acls", "manage the access rules for topics, groups, transactional ids and the cluster")
     listing = add_command(
         group,
         "list",
         run_list,
         summary="list ACLs",
-        examples="kstore acls list --topic orders   with prefixes and * that cover it",
+        examples="kstore acls list --topic orders   includes prefix and * rules that apply to it",
     )
     add = add_command(group, "add", run_add, summary="allow or deny operations", examples=ADD_EXAMPLES)
     delete = add_command(
-        group, "delete", run_delete, summary="delete all ACLs that the options select", examples=DELETE_EXAMPLES
+        group, "delete", run_delete, summary="delete all ACLs that match the options", examples=DELETE_EXAMPLES
     )
-    delete.add_argument("--execute", action="store_true", help="without it nothing is deleted")
+    delete.add_argument(
+        "--execute", action="store_true", help="delete the ACLs; without this option they are only shown"
+    )
     for parser in (listing, add, delete):
         add_selection(parser, is_complete=parser is add)
         add_json(parser)
@@ -69,28 +71,37 @@ def add_commands(commands: Commands) -> None:
 
 def add_selection(parser: argparse.ArgumentParser, *, is_complete: bool) -> None:
     repeated: dict[str, Any] = {"action": "append", "default": []}
-    wildcard = "or * for all" if is_complete else "default: all; * selects ACLs that have *"
+    wildcard = "a name, or * for all" if is_complete else "default: all; * selects only the ACLs that were added with *"
     group = parser.add_argument_group("ACLs (options with a value can be repeated)")
     group.add_argument("--user", type=principal, required=is_complete, metavar="NAME", help=wildcard, **repeated)
     group.add_argument(
-        "--operation", type=operation, required=is_complete, metavar="OP", help="Read, Write, All, ...", **repeated
+        "--operation",
+        type=operation,
+        required=is_complete,
+        metavar="OP",
+        help="an operation, such as Read, Write or All",
+        **repeated,
     )
     for resource_type in NAMED_RESOURCES:
         group.add_argument(
             f"--{resource_type.name.lower().replace('_', '-')}", metavar="NAME", help=wildcard, **repeated
         )
     group.add_argument("--cluster", action="store_true", help="the cluster itself")
-    group.add_argument("--prefixed", action="store_true", help="the names of the resources are prefixes")
-    group.add_argument("--host", type=host, metavar="IP", help="an address or a CIDR range; default: all", **repeated)
+    group.add_argument("--prefixed", action="store_true", help="treat the names of the resources as prefixes")
+    group.add_argument(
+        "--host", type=host, metavar="IP", help="the client's IP address, or a CIDR range (default: all)", **repeated
+    )
     kind = group.add_mutually_exclusive_group()
     kind.add_argument(
         "--allow",
         dest="permission",
         action="store_const",
         const=Permission.ALLOW,
-        help="ACLs that allow; the default of add",
+        help="rules that allow the operation (the default for `add`)",
     )
-    kind.add_argument("--deny", dest="permission", action="store_const", const=Permission.DENY, help="ACLs that deny")
+    kind.add_argument(
+        "--deny", dest="permission", action="store_const", const=Permission.DENY, help="rules that deny the operation"
+    )
 
 
 def principal(text: str) -> str:

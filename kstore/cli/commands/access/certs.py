@@ -33,14 +33,39 @@ kstore certs kafka1,172.16.0.21 --replace   a new key and certificate from the s
 
 
 def add_commands(commands: Commands) -> None:
-    parser = add_command(commands, "certs", run, summary="make a private CA and TLS certificates", examples=EXAMPLES)
-    parser.add_argument("machines", nargs="*", metavar="HOST[,HOST]", help="all names and addresses of one machine")
-    parser.add_argument(
-        "--client", action="append", default=[], metavar="NAME", help="a client, User:CN=NAME; repeatable"
+    parser = add_command(
+        commands,
+        "certs",
+        run,
+        summary="create a private certificate authority (CA) and TLS certificates",
+        examples=EXAMPLES,
     )
-    parser.add_argument("--dir", type=Path, default=Path("certs"), help="its CA is used again (certs)")
-    parser.add_argument("--days", type=integer(1, AUTHORITY_DAYS), default=730, metavar="N", help="validity (730)")
-    parser.add_argument("--replace", action="store_true", help="overwrite the files of these machines and clients")
+    parser.add_argument(
+        "machines", nargs="*", metavar="HOST[,HOST]", help="all names and addresses of one machine, separated by commas"
+    )
+    parser.add_argument(
+        "--client",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="create a client certificate for User:CN=NAME; repeatable",
+    )
+    parser.add_argument(
+        "--dir",
+        type=Path,
+        default=Path("certs"),
+        help="the output directory; a CA that is already there is reused (default: certs)",
+    )
+    parser.add_argument(
+        "--days",
+        type=integer(1, AUTHORITY_DAYS),
+        default=730,
+        metavar="N",
+        help="how many days the certificates are valid (default: 730)",
+    )
+    parser.add_argument(
+        "--replace", action="store_true", help="overwrite the existing files of these machines and clients"
+    )
 
 
 def run(options: argparse.Namespace) -> int:

@@ -11,8 +11,9 @@ TIMEOUT_S = 30.0
 SHOWN_REFUSALS = 10
 
 DESCRIPTION = """\
-Afterwards only the brokers may change the cluster's znodes and read their secrets. All brokers must already run with
-zookeeper.set.acl=true. The command uses the certificate in the file, and the login in KAFKA_OPTS, as a broker does.
+Sets ZooKeeper ACLs, so that only the brokers can change the cluster's znodes and read their secrets.
+All brokers must already be running with zookeeper.set.acl=true. The command logs in as a broker does,
+with the certificate from server.properties and the login from KAFKA_OPTS.
 """
 
 
@@ -21,7 +22,7 @@ def add_close_zookeeper(group: Commands) -> None:
         group,
         "close-zookeeper",
         run,
-        summary="protect the znodes that are older than zookeeper.set.acl",
+        summary="protect the znodes that were created before zookeeper.set.acl was turned on",
         description=DESCRIPTION,
         examples="kstore cluster close-zookeeper --server-config /etc/kstore/server.properties",
     )

@@ -29,41 +29,56 @@ kstore users add admin --zookeeper zookeeper1:2181      before the first start o
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "users", "users with SCRAM passwords")
+    group = add_group(commands, "users", "manage users and their SCRAM passwords")
     listing = add_command(
         group, "list", run_list, summary="list users", examples="kstore users list --config admin.properties"
     )
     add_json(listing)
     add = add_command(group, "add", run_add, summary="add a user, or set a new password", examples=ADD_EXAMPLES)
     add.add_argument("name", metavar="NAME")
-    add.add_argument("--password", help="visible to other users of this machine; default: ask, or read standard input")
+    add.add_argument(
+        "--password",
+        help="the password, which other users of this machine can see here (default: ask for it, or read standard"
+        " input)",
+    )
     add.add_argument(
         "--mechanism",
         type=str.upper,
         choices=tuple(MECHANISM_IDS),
         default="SCRAM-SHA-512",
-        help="default: %(default)s",
+        help="how often the password is hashed (default: %(default)s)",
     )
     add.add_argument(
         "--iterations",
         type=integer(MIN_ITERATIONS, MAX_ITERATIONS),
         default=MIN_ITERATIONS,
         metavar="N",
-        help="default: %(default)s",
+        help="how often the password is hashed (default: %(default)s)",
     )
     offline = add.add_argument_group("without a running broker").add_mutually_exclusive_group()
-    offline.add_argument("--data-dir", metavar="DIR", help="the directory of a single broker; a new one gets node id 1")
-    offline.add_argument("--zookeeper", metavar="HOST:PORT", help="the zookeeper.connect of a cluster")
+    offline.add_argument(
+        "--data-dir",
+        metavar="DIR",
+        help="write to the directory of a standalone broker; a new directory gets node id 1",
+    )
+    offline.add_argument(
+        "--zookeeper", metavar="HOST:PORT", help="write to ZooKeeper, at the cluster's zookeeper.connect"
+    )
     offline.add_argument(
         "--server-config",
         metavar="FILE",
-        help="a server.properties: uses its node id and directories, or its ZooKeeper login",
+        help="take the node id and directories, or the ZooKeeper login, from this server.properties",
     )
     delete = add_command(
         group, "delete", run_delete, summary="delete a user's passwords", examples="kstore users delete alice"
     )
     delete.add_argument("name", metavar="NAME")
-    delete.add_argument("--mechanism", type=str.upper, choices=tuple(MECHANISM_IDS), help="default: both")
+    delete.add_argument(
+        "--mechanism",
+        type=str.upper,
+        choices=tuple(MECHANISM_IDS),
+        help="delete only the password for this mechanism (default: both)",
+    )
     for parser in (listing, add, delete):
         add_connection(parser, client_options=False)
 

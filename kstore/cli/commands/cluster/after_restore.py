@@ -10,9 +10,9 @@ from kstore.cli.terminal.output import count_text
 TIMEOUT_S = 30.0
 
 DESCRIPTION = """\
-Run it after ZooKeeper's data was restored from a backup, while all brokers are stopped. It raises leader epochs and
-producer ids above those that the brokers have used since the backup. When the brokers start, each partition waits for
-all its replicas, and the longest log leads.
+Run this after restoring ZooKeeper's data from a backup, while all brokers are stopped. It raises the
+leader epochs and producer ids above any that the brokers have used since the backup. When the brokers
+start, each partition waits for all its replicas, and the replica with the longest log becomes the leader.
 """
 
 
@@ -21,7 +21,7 @@ def add_after_restore(group: Commands) -> None:
         group,
         "after-restore",
         run,
-        summary="make a restored backup of ZooKeeper safe for the brokers",
+        summary="prepare a restored ZooKeeper backup before the brokers start",
         description=DESCRIPTION,
         examples="kstore cluster after-restore --server-config /etc/kstore/server.properties",
     )

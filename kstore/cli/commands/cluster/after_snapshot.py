@@ -11,10 +11,10 @@ from kstore.cli.terminal.arguments import Commands, add_command
 from kstore.cli.terminal.errors import UsageError
 
 DESCRIPTION = """\
-Run it on a broker of a cluster whose directories were restored from a snapshot or another copy, before that broker
-starts. The other brokers must run. It removes the compacted, transactional and internal partitions that another broker
-leads, because their old logs would bring deleted keys and aborted records back. It never removes a sole copy, or a
-log with records that its leader lacks.
+Run this after restoring one broker's directories from a snapshot or another copy, before you start that
+broker. The other brokers of the cluster must be running. The command removes the compacted, transactional
+and internal partitions that another broker leads, because their old logs would bring back deleted keys and
+aborted records. It never removes the only copy of a partition, or a log with records that the leader lacks.
 """
 
 EXAMPLES = """
@@ -28,7 +28,7 @@ def add_after_snapshot(group: Commands) -> None:
         group,
         "after-snapshot",
         run,
-        summary="make the restored directories of one broker safe for its start",
+        summary="prepare the restored directories of a broker before it starts",
         description=DESCRIPTION,
         examples=EXAMPLES,
     )
@@ -36,16 +36,18 @@ def add_after_snapshot(group: Commands) -> None:
     parser.add_argument(
         "--keep-leaderless",
         action="store_true",
-        help="treat partitions without a leader as sole copies, although deleted keys may return",
+        help="keep partitions that have no leader, as if they were the only copy; deleted keys may return",
     )
     parser.add_argument(
         "--empty-dir",
         action="append",
         default=[],
         metavar="DIR",
-        help="a directory of log.dirs that is not restored, and with which the broker starts empty (repeatable)",
+        help="a directory in log.dirs that was not restored, and that the broker starts with empty; repeatable",
     )
-    parser.add_argument("--execute", action="store_true", help="change the files")
+    parser.add_argument(
+        "--execute", action="store_true", help="change the files; without this option the plan is only shown"
+    )
     add_connection(parser, client_options=False)
 
 

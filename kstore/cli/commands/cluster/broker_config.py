@@ -23,7 +23,7 @@ COLUMNS = (
     Column("VALUE", "value"),
 )
 EXAMPLES = """
-kstore cluster config                                  the keys of all brokers that are not at their default
+kstore cluster config                                  the keys that differ from their defaults, on all brokers
 kstore cluster config 2 --all                          every key of broker 2
 kstore cluster config --set log.retention.ms=3d        for all brokers, including future ones
 kstore cluster config 2 --set log.cleaner.threads=2    for broker 2 only
@@ -38,15 +38,26 @@ def add_config(group: Commands) -> None:
         run_config,
         summary="show or change the configuration of brokers",
         description=(
-            "A change takes effect without a restart, and is stored in the cluster. A value for one broker overrides"
-            "\nthe one for all brokers (source `cluster`), which overrides server.properties (source `file`)."
+            "Shows or changes the configuration of brokers. A change is stored in the cluster, and takes effect"
+            " without\na restart. A value for one broker overrides the value for all brokers (source `cluster`), which"
+            " in turn\noverrides server.properties (source `file`)."
         ),
         examples=EXAMPLES,
     )
-    config.add_argument("broker", nargs="?", type=integer(0, 2**31 - 1), metavar="BROKER", help="default: all brokers")
-    config.add_argument("--all", action="store_true", help="also show the keys that have their default")
     config.add_argument(
-        "--set", action="append", default=[], metavar="KEY=VALUE", help="also with a unit such as 7d; repeatable"
+        "broker",
+        nargs="?",
+        type=integer(0, 2**31 - 1),
+        metavar="BROKER",
+        help="the id of a broker (default: all brokers)",
+    )
+    config.add_argument("--all", action="store_true", help="also show the keys that have their default value")
+    config.add_argument(
+        "--set",
+        action="append",
+        default=[],
+        metavar="KEY=VALUE",
+        help="set a key; the value can have a unit, such as 7d; repeatable",
     )
     config.add_argument("--delete", action="append", default=[], metavar="KEY", help="undo an earlier --set")
     add_json(config)

@@ -11,7 +11,11 @@ from kstore.cli.terminal.arguments import Commands, add_group
 
 
 def add_commands(commands: Commands) -> None:
-    group = add_group(commands, "cluster", "show a cluster's state and disk use; rebalance, drain and configure it")
+    group = add_group(
+        commands,
+        "cluster",
+        "show a cluster's state and disk use; rebalance it, drain brokers and change their configuration",
+    )
     add_status(group)
     add_moving(group)
     add_config(group)

@@ -34,7 +34,8 @@ def add_disks(group: Commands) -> None:
         "disks",
         run_disks,
         summary="show the disk use of each broker and of each topic",
-        description="Sizes count all replicas, and the largest topic comes first. Exit status 1: a broker is missing.",
+        description="Shows the disk use of each broker and each topic, with the largest topic first. Sizes include"
+        " all replicas.\nThe exit status is 1 if a broker is missing.",
         examples=EXAMPLES,
     )
     add_json(disks)

@@ -16,7 +16,7 @@ kstore cluster drain 2                            shows the plan
 kstore cluster drain 2 --execute --wait 3600      before removing broker 2, or after losing it
 kstore cluster drain 4 5 --execute --wait 3600    before removing two brokers
 """
-CONTINUES = "\nAfter Ctrl-C the moves continue, and the same command picks up where it was."
+CONTINUES = "\nIf you press Ctrl-C, the moves continue. Run the same command again to finish."
 
 
 def add_moving(group: Commands) -> None:
@@ -37,7 +37,8 @@ def add_moving(group: Commands) -> None:
         "drain",
         run_drain,
         summary="move all replicas off a broker, so that it can be removed",
-        description=f"Moves the replicas of these brokers to the others. They may be down.{CONTINUES}",
+        description="Moves the replicas of these brokers to the others. This also works if the brokers are"
+        f" down.{CONTINUES}",
         examples=DRAIN_EXAMPLES,
     )
     drain.add_argument("brokers", nargs="+", type=integer(0, 2**31 - 1), metavar="BROKER", help="the id of a broker")

@@ -67,21 +67,27 @@ def add_status(group: Commands) -> None:
         group,
         "status",
         run_status,
-        summary="brokers, partitions out of sync, and problems such as damage and full or hung disks",
+        summary="show the brokers, out-of-sync partitions, and problems such as damage or a full or hung disk",
         description=(
-            "Exit status: 0 all is well; 1 no broker responds;"
-            "\n3 replicas are out of sync, or a broker is silent or lacks ZooKeeper or its controller;"
-            "\n4 partitions are offline or under min.insync.replicas, or a disk is full, hung or failed;"
-            "\n5 records cannot be read. With --wait, disks and unreadable records do not count."
+            "Shows the state of the cluster's brokers and partitions. The exit status is:\n"
+            "  0  the cluster is healthy\n"
+            "  1  no broker responds\n"
+            "  3  replicas are out of sync, or a broker does not respond or has lost ZooKeeper or its controller\n"
+            "  4  partitions are offline or below min.insync.replicas, or a disk is full, hung or has failed\n"
+            "  5  records cannot be read\nWith --wait, disk problems and unreadable records do not count."
         ),
         examples=EXAMPLES,
     )
-    status.add_argument("--wait", type=float, metavar="S", help="wait up to S seconds until a broker may be stopped")
     status.add_argument(
-        "--watch", action="store_true", help="repeat until Ctrl-C, with records per second, lag and disk use"
+        "--wait", type=float, metavar="S", help="wait up to S seconds until it is safe to stop a broker"
     )
     status.add_argument(
-        "--zookeeper", metavar="HOST:PORT[/PATH]", help="also show broker epochs, which are only in ZooKeeper"
+        "--watch", action="store_true", help="refresh until Ctrl-C, and also show records per second, lag and disk use"
+    )
+    status.add_argument(
+        "--zookeeper",
+        metavar="HOST:PORT[/PATH]",
+        help="also show the broker epochs, which it reads from this ZooKeeper",
     )
     add_json(status)
     add_connection(status)

@@ -15,11 +15,12 @@ from kstore.cli.values.options import Decoding, add_decoding
 
 EXAMPLES = """
 kstore consume greetings                           existing and new values
-kstore consume orders -e --keys                    all existing records with keys, then end
+kstore consume orders -e --keys                    all existing records with keys, then exit
 kstore consume orders --from -10 -e -v             the last ten of each partition, in full
 kstore consume orders --from 2024-05-01T12:00Z -n 100
 kstore consume orders --from -2h --until -1h --grep refund
-kstore consume orders -e --format '%p:%o:%k:%s\\n'
+kstore consume orders -e --format '%p:%o:%k:%s
+'
 kstore consume orders --schema-registry http://localhost:8081 --field customer.name=Ann
 kstore consume orders --group billing              as a member of a group, which commits offsets
 kstore consume jobs --share-group workers          as one of many workers; accepts what it prints
@@ -34,8 +35,8 @@ def add_commands(commands: Commands) -> None:
         run,
         summary="read records",
         description=(
-            "Prints the value of each record on a line, and waits for more until it is interrupted, or until -e, -n"
-            "\nor --until end it. Without --group it joins no group and commits nothing."
+            "Prints the value of each record on its own line. It waits for new records until you interrupt it,"
+            " unless\n-e, -n or --until stops it earlier. Without --group, it joins no group and commits no offsets."
         ),
         examples=EXAMPLES,
     )
@@ -46,27 +47,36 @@ def add_commands(commands: Commands) -> None:
         dest="start",
         type=parse_offset,
         metavar="WHERE",
-        help="beginning (the default), end, an offset, -N for the last N, or a time such as -1h or 2024-05-01T12:00Z",
+        help="where to start: beginning (the default), end, an offset, -N for the last N, or a time such as -1h or"
+        " 2024-05-01T12:00Z",
     )
     start.add_argument(
-        "--from-beginning", action="store_true", help="the default; with --group, where the group has no commit"
+        "--from-beginning",
+        action="store_true",
+        help="start at the beginning (the default); with --group, only in partitions without a committed offset",
     )
     parser.add_argument(
-        "--until", type=parse_offset, metavar="WHERE", help="end before this place, given as for --from"
+        "--until", type=parse_offset, metavar="WHERE", help="stop before this position, which is written as for --from"
     )
     parser.add_argument(
         "--grep",
         type=parse_pattern,
         metavar="REGEX",
-        help="only records with a match in the key, the value or a header; (?i) ignores case",
+        help="show only records whose key, value or a header matches; (?i) ignores case",
     )
-    parser.add_argument("--key", metavar="KEY", help="only records with exactly this key")
+    parser.add_argument("--key", metavar="KEY", help="show only records with exactly this key")
     parser.add_argument(
-        "--field", action="append", default=[], metavar="PATH=VALUE", help="only values with this field; repeatable"
+        "--field",
+        action="append",
+        default=[],
+        metavar="PATH=VALUE",
+        help="show only records whose value has this field with this content; repeatable",
     )
-    parser.add_argument("--uncommitted", action="store_true", help="also records of open and aborted transactions")
-    parser.add_argument("-e", "--exit-at-end", action="store_true", help="end after the last existing record")
-    parser.add_argument("-n", "--count", type=integer(1), metavar="N", help="end after N records")
+    parser.add_argument(
+        "--uncommitted", action="store_true", help="also show the records of open and aborted transactions"
+    )
+    parser.add_argument("-e", "--exit-at-end", action="store_true", help="exit after the last existing record")
+    parser.add_argument("-n", "--count", type=integer(1), metavar="N", help="exit after N records")
     parser.add_argument(
         "-p",
         "--partition",
@@ -74,24 +84,28 @@ def add_commands(commands: Commands) -> None:
         action="append",
         default=[],
         metavar="N",
-        help="only this partition; repeatable",
+        help="read only this partition; repeatable",
     )
-    parser.add_argument("-g", "--group", metavar="GROUP", help="consume as a member of this group, and commit")
+    parser.add_argument("-g", "--group", metavar="GROUP", help="consume as a member of this group, and commit offsets")
     parser.add_argument(
         "--share-group",
         metavar="GROUP",
-        help="consume as a member of this share group, and accept the records. A new group begins at the end, unless"
-        " --from-beginning sets its share.auto.offset.reset. -n is rounded up to whole batches",
+        help="consume as a member of this share group, and accept the records. A new group starts at the end of"
+        " the topic, unless --from-beginning sets its share.auto.offset.reset. -n is rounded up to whole"
+        " batches",
     )
-    parser.add_argument("--keys", action="store_true", help="key and value, with a tab between them")
-    parser.add_argument("-v", "--verbose", action="store_true", help="partition, offset, time, key, value, headers")
+    parser.add_argument("--keys", action="store_true", help="print the key and the value, separated by a tab")
+    parser.add_argument(
+        "-v", "--verbose", action="store_true", help="print the partition, offset, time, key, value and headers"
+    )
     parser.add_argument(
         "-f",
         "--format",
         metavar="TEXT",
         help=(
-            "as with kcat: %%t topic, %%p partition, %%o offset, %%T timestamp, %%d date, %%k key, %%s value,"
-            " %%h headers, %%K and %%S sizes, \\n line end"
+            "the output format, as in kcat: %%t topic, %%p partition, %%o offset, %%T timestamp, %%d date, %%k key,"
+            " %%s value, %%h headers, %%K and %%S sizes, \n"
+            " newline"
         ),
     )
     add_json(parser)

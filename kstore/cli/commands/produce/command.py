@@ -42,11 +42,11 @@ def add_commands(commands: Commands) -> None:
         commands,
         "produce",
         run,
-        summary="write records, from standard input or files",
+        summary="write records from standard input or from files",
         description=(
-            "Writes each line as a record: the value, or key and value with --key-separator. With --json each line is"
-            "\na record as `kstore consume --json` prints it. Line ends of Windows and byte-order marks are not data."
-            "\nEnds after all records are acknowledged."
+            "Writes each line as a record. The line is the value, or with --key-separator the key and the value."
+            " With\n--json, each line is a record in the format that `kstore consume --json` prints. Windows line"
+            " endings and\nbyte-order marks are removed. The command exits once all records are acknowledged."
         ),
         examples=EXAMPLES,
     )
@@ -59,7 +59,7 @@ def add_commands(commands: Commands) -> None:
         action="append",
         default=[],
         metavar="FILE",
-        help="instead of standard input; repeatable",
+        help="read this file instead of standard input; repeatable",
     )
     parser.add_argument(
         "--json", action="store_true", help="read JSON lines, and print topic, partition and offset of each record"
@@ -68,24 +68,41 @@ def add_commands(commands: Commands) -> None:
         "-i",
         "--input-format",
         choices=("lines", "csv", "json"),
-        help="a record for each line, row or JSON element; also unpacks gzip, and restores exports of kstore",
+        help="write a record for each line, CSV row or JSON element; this also unpacks gzip, and restores kstore's"
+        " exports",
     )
-    parser.add_argument("--key-field", metavar="NAME", help="with csv and json: the column or field that is the key")
+    parser.add_argument("--key-field", metavar="NAME", help="with csv or json: the column or field to use as the key")
     parser.add_argument(
-        "--delimiter", type=delimiter, metavar="CHARACTER", help="with csv: between the cells, such as ';' or tab"
+        "--delimiter",
+        type=delimiter,
+        metavar="CHARACTER",
+        help="with csv: the character between the cells, such as ';' or tab",
     )
-    parser.add_argument("--columns", type=columns, metavar="A,B", help="with csv: the names, if there is no header")
-    parser.add_argument("--whole", action="store_true", help="each file is one record")
-    parser.add_argument("-k", "--key", metavar="KEY", help="the key of each record")
-    parser.add_argument("-K", "--key-separator", metavar="TEXT", help="text between key and value")
-    parser.add_argument("-H", "--header", action="append", default=[], metavar="KEY=VALUE", help="of each record")
     parser.add_argument(
-        "-p", "--partition", type=integer(0, 2**31 - 1), metavar="N", help="without it, chosen by the key's hash"
+        "--columns", type=columns, metavar="A,B", help="with csv: the column names, if the file has no header"
     )
-    parser.add_argument("--keep-partitions", action="store_true", help="use the partition of each JSON record")
+    parser.add_argument("--whole", action="store_true", help="write each file as one record")
+    parser.add_argument("-k", "--key", metavar="KEY", help="use this key for all records")
+    parser.add_argument("-K", "--key-separator", metavar="TEXT", help="the text that separates the key from the value")
+    parser.add_argument(
+        "-H", "--header", action="append", default=[], metavar="KEY=VALUE", help="add this header to each record"
+    )
+    parser.add_argument(
+        "-p",
+        "--partition",
+        type=integer(0, 2**31 - 1),
+        metavar="N",
+        help="write to this partition (default: chosen by the hash of the key)",
+    )
+    parser.add_argument(
+        "--keep-partitions", action="store_true", help="write each JSON record to the partition that it names"
+    )
     parser.add_argument("-z", "--compression", choices=COMPRESSION_NAMES, default="none")
     parser.add_argument(
-        "--acks", choices=("0", "1", "all"), default="all", help="which replicas must acknowledge (all)"
+        "--acks",
+        choices=("0", "1", "all"),
+        default="all",
+        help="which replicas must acknowledge a record (default: all)",
     )
     add_connection(parser, outlasts_failover=True)
 

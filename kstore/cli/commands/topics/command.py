@@ -62,7 +62,7 @@ kstore topics alter orders --config retention.ms=3600000 --delete-config compres
 
 def add_commands(commands: Commands) -> None:
     group = add_group(
-        commands, "topics", "list, describe, create, alter, empty and delete topics; elect leaders, move replicas"
+        commands, "topics", "list, describe, create, alter, empty and delete topics; elect leaders and move replicas"
     )
     listing = add_command(
         group,
@@ -77,7 +77,7 @@ def add_commands(commands: Commands) -> None:
         group,
         "describe",
         run_describe,
-        summary="show partitions with leaders and offsets, and the configuration",
+        summary="show a topic's partitions, with their leaders and offsets, and its configuration",
         examples="kstore topics describe orders\nkstore topics describe orders --json | jq '.partitions[].end_offset'",
     )
     add_topic(describe, nargs="+")
@@ -93,7 +93,11 @@ def add_changes(group: Commands) -> None:
     create = add_command(group, "create", run_create, summary="create topics", examples=CREATE_EXAMPLES)
     create.add_argument("topics", nargs="+", metavar="TOPIC")
     create.add_argument(
-        "-p", "--partitions", type=integer(1, 2**31 - 1), metavar="N", help="default: the broker's configuration"
+        "-p",
+        "--partitions",
+        type=integer(1, 2**31 - 1),
+        metavar="N",
+        help="the number of replicas of each partition (default: set by the broker)",
     )
     create.add_argument(
         "-r",
@@ -101,7 +105,7 @@ def add_changes(group: Commands) -> None:
         "--replication-factor",
         type=integer(1, 2**15 - 1),
         metavar="N",
-        help="default: the broker's configuration",
+        help="the number of replicas of each partition (default: set by the broker)",
     )
     create.add_argument(
         "-c",
@@ -109,12 +113,12 @@ def add_changes(group: Commands) -> None:
         action=TopicOrClientConfig,
         default=[],
         metavar="KEY=VALUE",
-        help="configuration of the topic, also with a unit such as 7d or 1GiB; repeatable",
+        help="set a topic key; the value can have a unit, such as 7d or 1GiB; repeatable",
     )
-    create.add_argument("--if-not-exists", action="store_true", help="an existing topic is no error")
+    create.add_argument("--if-not-exists", action="store_true", help="do not fail if the topic already exists")
     add_json(create)
     alter = add_command(
-        group, "alter", run_alter, summary="add partitions, change the configuration", examples=ALTER_EXAMPLES
+        group, "alter", run_alter, summary="add partitions or change the configuration", examples=ALTER_EXAMPLES
     )
     add_topic(alter)
     alter.add_argument(
@@ -135,14 +139,16 @@ def add_changes(group: Commands) -> None:
         examples="kstore topics delete orders\nkstore topics delete orders events --if-exists",
     )
     add_topic(delete, nargs="+")
-    delete.add_argument("--if-exists", action="store_true", help="a missing topic is no error")
-    delete.add_argument("--internal", action="store_true", help="allow Kafka's own topics, such as __consumer_offsets")
+    delete.add_argument("--if-exists", action="store_true", help="do not fail if the topic does not exist")
+    delete.add_argument(
+        "--internal", action="store_true", help="allow deleting Kafka's internal topics, such as __consumer_offsets"
+    )
     add_json(delete)
     empty = add_command(
         group,
         "empty",
         run_empty,
-        summary="delete all records of topics, and keep their configuration and offsets",
+        summary="delete all records of topics, but keep their configuration and offsets",
         examples="kstore topics empty orders\nkstore topics empty orders:0,3",
     )
     add_topic(empty, nargs="+")

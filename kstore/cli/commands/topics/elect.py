@@ -20,9 +20,9 @@ KINDS = {"preferred": 0, "unclean": 1}
 NOT_NEEDED = ElectionNotNeededError.code
 
 EXAMPLES = """
-kstore topics elect preferred                    all partitions without their preferred leader
+kstore topics elect preferred                    wherever the preferred replica is not the leader
 kstore topics elect preferred orders events:0,3
-kstore topics elect unclean orders:4             a replica out of sync, if no other is live: RECORDS ARE LOST
+kstore topics elect unclean orders:4             an out-of-sync replica, if no other is live: RECORDS ARE LOST
 """
 
 
@@ -33,14 +33,19 @@ def add_elect(group: Commands) -> None:
         run_elect,
         summary="elect preferred leaders, or any live replica",
         description=(
-            "preferred: the first replica of a partition becomes the leader, if it is live and in sync.\n"
-            "unclean: a live replica that is not in sync becomes the leader of a partition without one. Records that"
-            "\nonly the other replicas have are lost."
+            "preferred: the first replica of a partition becomes the leader, if it is live and in sync.\nunclean: if a"
+            " partition has no leader, a live replica becomes the leader even if it is not in sync.\nRecords that"
+            " exist only on the other replicas are lost."
         ),
         examples=EXAMPLES,
     )
     elect.add_argument("kind", choices=tuple(KINDS))
-    elect.add_argument("topics", nargs="*", metavar="TOPIC[:PARTITIONS]", help="all, if none is given (preferred only)")
+    elect.add_argument(
+        "topics",
+        nargs="*",
+        metavar="TOPIC[:PARTITIONS]",
+        help="the topics or partitions; a preferred election defaults to all",
+    )
     add_json(elect)
     add_connection(elect, client_options=False)
 

@@ -24,27 +24,46 @@ def add_reassign(group: Commands) -> None:
         group,
         "reassign",
         run_reassign,
-        summary="move partitions to other brokers, list and cancel reassignments",
+        summary="move partitions to other brokers, or list and cancel such moves",
         description=(
-            "Shows the new replicas of partitions, and with --execute moves them. The old replicas are removed after"
-            "\nall new ones are in sync."
+            "Shows the new replicas of the partitions, and moves them if you add --execute. The old replicas are"
+            " removed\nonce all new ones are in sync."
         ),
         examples=EXAMPLES,
     )
     reassign.add_argument("topics", nargs="*", metavar="TOPIC[:PARTITIONS]")
     how = reassign.add_mutually_exclusive_group(required=True)
     how.add_argument(
-        "--brokers", type=broker_ids, metavar="ID,ID", help="spread evenly over these brokers, with few moves"
+        "--brokers",
+        type=broker_ids,
+        metavar="ID,ID",
+        help="spread the replicas evenly over these brokers, with few moves",
     )
     how.add_argument(
-        "--replicas", type=broker_ids, metavar="ID,ID", help="exactly these brokers, the preferred leader first"
+        "--replicas",
+        type=broker_ids,
+        metavar="ID,ID",
+        help="use exactly these brokers; the first is the preferred leader",
     )
-    how.add_argument("--file", metavar="FILE", help="a reassignment file of Kafka; - for standard input")
+    how.add_argument(
+        "--file", metavar="FILE", help="read the plan from a file in Kafka's reassignment format; - is standard input"
+    )
     how.add_argument("--list", action="store_true", help="list reassignments in progress")
-    how.add_argument("--cancel", action="store_true", help="cancel reassignments of these TOPICs, or all")
-    how.add_argument("--unthrottle", action="store_true", help="remove the throttles of these TOPICs, or of all")
+    how.add_argument(
+        "--cancel",
+        action="store_true",
+        help="cancel the reassignments of these topics, or of all topics if you name none",
+    )
+    how.add_argument(
+        "--unthrottle",
+        action="store_true",
+        help="remove the throttles of these topics, or of all topics if you name none",
+    )
     reassign.add_argument(
-        "--copies", type=integer(1, 2**15 - 1), metavar="N", help="with --brokers: replicas per partition"
+        "--copies",
+        type=integer(1, 2**15 - 1),
+        metavar="N",
+        help="with --brokers: the number of replicas of each partition",
     )
     add_execution(reassign)
 
@@ -56,7 +75,10 @@ def add_execution(parser: argparse.ArgumentParser) -> None:
         "--wait", type=float, metavar="S", help="with --execute: wait up to S seconds until all are moved"
     )
     parser.add_argument(
-        "--throttle", type=parse_rate, metavar="RATE", help="bytes per second and broker for the copies, such as 10MB"
+        "--throttle",
+        type=parse_rate,
+        metavar="RATE",
+        help="limit the copying to this many bytes per second on each broker, such as 10MB",
     )
     add_json(parser)
     add_connection(parser, client_options=False)

@@ -48,15 +48,17 @@ def add_commands(commands: Commands) -> None:
         group,
         "list",
         run_list,
-        summary="all transactional ids and their states",
+        summary="list the transactional ids and their states",
         examples="kstore transactions list\nkstore transactions list --state Ongoing",
     )
-    listing.add_argument("--state", action="append", default=[], metavar="STATE", help="only this state; repeatable")
+    listing.add_argument(
+        "--state", action="append", default=[], metavar="STATE", help="list only transactions in this state; repeatable"
+    )
     describe = add_command(
         group,
         "describe",
         run_describe,
-        summary="producer, start and partitions of a transaction",
+        summary="show the producer, start time and partitions of a transaction",
         examples="kstore transactions describe billing-1",
     )
     describe.add_argument("ids", metavar="ID", nargs="+")
@@ -76,11 +78,12 @@ def add_commands(commands: Commands) -> None:
         group,
         "hanging",
         run_hanging,
-        summary="transactions that are open in a partition, but unknown to their coordinator",
+        summary="find transactions that are open in a partition, but unknown to their coordinator",
         description=(
-            "Shows transactions that are open in a partition, but unknown to their coordinator, so that they never end."
-            "\nConsumers with read_committed wait there for ever. Only transactions whose last record is older than"
-            "\ntransaction.max.timeout.ms count. --abort writes the missing markers, if the search has seen everything."
+            "Finds transactions that are open in a partition but unknown to their coordinator. They never end,"
+            " so\nconsumers with read_committed cannot read past them. A transaction counts only if its last record is"
+            " older\nthan transaction.max.timeout.ms. --abort writes the missing markers, provided that the search was"
+            " complete."
         ),
         examples="kstore transactions hanging\nkstore transactions hanging orders --abort",
     )
