@@ -107,7 +107,7 @@ def test_config_of_a_topic_command_is_a_file_or_a_key(kstore, secured, monkeypat
     monkeypatch.delenv("KSTORE_CLIENT_CONFIG")
     Path("windows.properties").write_text(CLIENT + "linger.ms=5\n", encoding="utf-16", newline="\r\n")
     created = kstore("topics", "create", "orders", "--config", "windows.properties", "--config", "retention.ms=77")
-    assert created == (0, "created orders\n", "kstore: windows.properties: without effect here: linger.ms\n")
+    assert created == (0, "created orders\n", "kstore: windows.properties: these keys have no effect here: linger.ms\n")
     assert "retention.ms=77" in kstore("topics", "describe", "orders", "--command-config", "admin.properties").out
 
 
@@ -138,13 +138,13 @@ def test_certs_keeps_its_authority_and_overwrites_nothing_unasked(kstore):
     [
         ("acls add --user a --operation Read", "name a resource"),
         ("acls add --user a --operation Reed --cluster", "'Reed' is not one of"),
-        ("acls add --user a --operation Read --topic ord*", "is no pattern"),
-        ("acls list --host 10.0.0.0/33", "is no IP address"),
+        ("acls add --user a --operation Read --topic ord*", "is not a valid pattern"),
+        ("acls list --host 10.0.0.0/33", "is not an IP address"),
         ("users list --config missing", "missing: cannot be read"),
         ("users add a --password=", "the password is empty"),
         ("certs", "name a machine"),
         ("certs ca", "ca.pem would be written twice"),
-        ("certs ../one", "no valid name"),
+        ("certs ../one", "not a valid name"),
     ],
 )
 def test_mistake_is_named(kstore, command, message):
@@ -161,7 +161,7 @@ def test_a_listener_with_tls_is_recognized(kstore, secured, monkeypatch, command
     monkeypatch.delenv("KSTORE_CLIENT_CONFIG")
     ran = kstore(*command.split())
     assert ran.status == 1
-    assert "needs TLS: give --config" in ran.err
+    assert "needs TLS: pass --config" in ran.err
 
 
 def test_tls_settings_of_librdkafka_serve_the_figures_too(kstore, secured, monkeypatch):
@@ -182,7 +182,7 @@ def test_a_listener_with_a_login_is_recognized(kstore, command):
     ):
         ran = kstore(*command.split(), "-b", address)
     assert ran.status == 1
-    assert f"{address} needs a login with SCRAM-SHA-512: give --config" in ran.err
+    assert f"{address} needs a login with SCRAM-SHA-512: pass --config" in ran.err
 
 
 def test_no_user_is_written_to_the_directory_of_a_broker_under_kraft_controllers(kstore, monkeypatch):
@@ -195,7 +195,7 @@ def test_no_user_is_written_to_the_directory_of_a_broker_under_kraft_controllers
     Path("server.properties").write_text("\n".join([*keys, "log.dirs=data"]))
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"secret\n")))
     ran = kstore("users", "add", "alice", "--server-config", "server.properties")
-    assert "the KRaft controllers keep the users" in ran.err
+    assert "the KRaft controllers store the users" in ran.err
     assert not Path("data").exists()
 
 
@@ -222,7 +222,7 @@ def test_file_of_librdkafka_has_the_login_and_the_address(kstore, encoding):
     with Broker(config=config):
         for command in ("topics", "quotas"):
             ran = kstore(command, "list", "--json", "--config", "kcat.conf")
-            assert ran == (0, "", "kstore: kcat.conf: without effect here: group.id\n")
+            assert ran == (0, "", "kstore: kcat.conf: these keys have no effect here: group.id\n")
 
 
 @pytest.mark.parametrize("line", [b"metadata.broker.list=a:1", b"bootstrap.servers: a:1"])

@@ -301,10 +301,10 @@ def paused(member: Member) -> Iterator[None]:
     [
         (("elect", "preferred", "no-such-topic"), "no-such-topic: there is no such topic"),
         (("reassign", "--brokers", "1,2"), "name the topics to move"),
-        (("reassign", "t", "--brokers", "1,1"), "1,1 is not a list of different broker ids"),
-        (("reassign", "t", "--list", "--execute"), "--execute goes with"),
+        (("reassign", "t", "--brokers", "1,1"), "1,1 is not a list of distinct broker ids"),
+        (("reassign", "t", "--list", "--execute"), "--execute requires"),
         (("reassign", "--file", "/no/such/file"), "/no/such/file: No such file or directory"),
-        (("reassign", "t", "--replicas", "1", "--wait", "3"), "--wait goes with --execute"),
+        (("reassign", "t", "--replicas", "1", "--wait", "3"), "--wait requires --execute"),
     ],
 )
 def test_invalid_command_gives_one_line(ask: Callable[..., Ran], arguments: tuple[object, ...], expected: str) -> None:

@@ -373,8 +373,8 @@ def test_nothing_is_written(kstore: Kstore, tmp_path: Path) -> None:
         (["/no/such/place"], "/no/such/place: there is no such file or directory"),
         (["."], "not a log directory"),
         ([], "PATH"),
-        (["x", "--only", "logs"], "'logs' is none of log,index"),
-        (["x", "--offsets", "one"], "'one' is no range of offsets such as 100:120"),
+        (["x", "--only", "logs"], "'logs' is not one of log,index"),
+        (["x", "--offsets", "one"], "'one' is not a range of offsets such as 100:120"),
     ],
 )
 def test_unreadable_path_gives_one_line(

@@ -92,8 +92,8 @@ def test_aborted_records_need_a_flag(kstore, tmp_path):
     ("path", "options", "message"),
     [
         ("data", [], "has several topics, so name one with --topic: orders, other"),
-        ("data", ["--topic", "order"], "has no topic 'order', but orders, other"),
-        ("data/orders-0", ["-p", "1"], "has no partition 1 of 'orders', but 0"),
+        ("data", ["--topic", "order"], "has no topic 'order'; it has orders, other"),
+        ("data/orders-0", ["-p", "1"], "has no partition 1 of 'orders'; it has 0"),
         ("data/orders-0", ["-o", "out.xlsx"], "out.xlsx does not end with .parquet"),
         ("missing", [], "missing: No such file or directory"),
         (".", [], "is neither a log directory nor the directory of a partition"),

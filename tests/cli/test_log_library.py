@@ -34,7 +34,7 @@ def test_queues_are_counted_and_backed_up(tmp_path, capfd):
     assert kstore("log", "verify", target).status == 0
     assert kstore("log", "backup", source, target, "--json").rows[0]["partitions"] == 1
     refused = kstore("log", "backup", target, source)
-    assert (refused.status, "is no backup" in refused.err) == (1, True)
+    assert (refused.status, "is not a backup" in refused.err) == (1, True)
 
 
 def run_named_command(kstore, text):
@@ -42,7 +42,7 @@ def run_named_command(kstore, text):
     _, *arguments = shlex.split(re.search("`(kstore log .*? --execute)`", text)[1])
     files = {path: path.read_bytes() for path in Path(arguments[2]).parent.rglob("*.[qc]u*")}
     planned = kstore(*arguments[:-1])
-    assert (planned.status, planned.out.splitlines()[-1]) == (0, "nothing was changed; --execute does this")
+    assert (planned.status, planned.out.splitlines()[-1]) == (0, "nothing was changed; add --execute to do so")
     assert files == {path: path.read_bytes() for path in files}
     assert kstore(*arguments).out == planned.out.splitlines()[0] + "\ndone\n"
     return planned.out

@@ -42,7 +42,7 @@ def test_backup_with_other_records_at_the_same_offsets_is_refused(kstore, data, 
     segment = write(data, range(10))
     flip(segment, batches_in(segment)[number].position + 70)
     before = read_files(data)
-    assert "other records" in kstore("log", "repair", data, "--from", copy, "--execute").err
+    assert "different records" in kstore("log", "repair", data, "--from", copy, "--execute").err
     assert read_files(data) == before
 
 

@@ -201,4 +201,4 @@ def test_topic_that_is_hidden_from_the_user_is_refused(kstore, start_broker, tmp
         'org.apache.kafka.common.security.plain.PlainLoginModule required username="operator" password="password";\n'
     )
     refused = kstore("cluster", "drain", 1, "-b", f"127.0.0.1:{port}", "--config", login)
-    assert (refused.status, "lacks Describe on secret" in refused.err) == (1, True), refused
+    assert (refused.status, "lacks the permission Describe on secret" in refused.err) == (1, True), refused

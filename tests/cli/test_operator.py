@@ -48,7 +48,7 @@ def test_configuration_of_brokers_is_shown_and_changed(ask):
     assert ask("cluster", "config", "--set", "log.retention.ms=1d").out == "altered the defaults of all brokers\n"
     assert ask("cluster", "config", 2, "--set", "log.retention.ms=1h").out == "altered broker 2\n"
     eventually(retention, wanted=lambda found: found == {1: day, 2: hour, 3: day})
-    assert "set for broker 2 stays in force" in ask("cluster", "config", "--set", "log.retention.ms=1d").err
+    assert "set for broker 2 still overrides it" in ask("cluster", "config", "--set", "log.retention.ms=1d").err
     assert "not set for broker 1 alone" in ask("cluster", "config", 1, "--delete", "log.retention.ms").err
     slip = ask("cluster", "config", "--set", "retention.ms=3d")
     assert (slip.status, "no key retention.ms" in slip.err, "log.retention.ms" in slip.err) == (1, True, True)

@@ -174,7 +174,7 @@ def test_partitions_are_selected(kstore: Kstore, bootstrap: str, topic: str, typ
     selected = kstore("consume", topic, "-e", "-p", 1, "-p", 2, "-b", bootstrap).out.splitlines()
     assert sorted(selected) == ["in 1", "in 2"]
     ran = kstore("consume", topic, "-p", 3, "-b", bootstrap)
-    assert (ran.status, ran.err) == (1, f"kstore: {topic} has no partition 3; it has 0 to 2\n")
+    assert (ran.status, ran.err) == (1, f"kstore: {topic} has no partition 3; its partitions are 0 to 2\n")
 
 
 def test_missing_topic_is_reported(kstore: Kstore, bootstrap: str, topic: str) -> None:
@@ -333,7 +333,7 @@ def test_error_names_the_line_of_an_invalid_json_record(line: str, expected: str
         (("produce", "t", "-k", "a", "-K", ":"), "--key cannot be used with"),
         (("consume", "t", "--format", "%z"), "%z is not one of %t"),
         (("consume", "t", "--format", "json"), "use --json"),
-        (("consume", "t", "--grep", "("), "'(' is no regular expression"),
+        (("consume", "t", "--grep", "("), "'(' is not a regular expression"),
         (("consume", "t", "-n", "0"), "0 is not in [1, "),
     ],
 )

@@ -86,7 +86,7 @@ def test_ordinary_lines_get_no_hint(capsys: pytest.CaptureFixture[str], line: st
         ("\n[1,\n 2,,\n]", "-i json", "line 3, column 4"),
         ('[{"value": 1}, {"id": 2}]', "-i json --json", "element 2 of the array in line 1: 'id' is not a field"),
         ('{"value": 1, "timestamp": "01/02/2024"}', "--json", "not '01/02/2024'"),
-        (gzip.compress(CSV.encode(), mtime=0)[:-9], "-i csv", "the gzip is damaged"),
+        (gzip.compress(CSV.encode(), mtime=0)[:-9], "-i csv", "the gzip data is damaged"),
     ],
 )
 def test_error_names_the_place(content: str | bytes, arguments: str, message: str) -> None:

@@ -42,7 +42,7 @@ def test_error_names_an_invalid_reassignment_file(tmp_path: Path, text: bytes, e
         ({}, ": orders-1 is named twice, first in partitions[0]"),
         ({"topic": None}, ": topic is missing"),
         ({"replicas": "12"}, '.replicas: "12" is not a list'),
-        ({"replicas": [1, 1]}, ".replicas: [1, 1] is not a list of different"),
+        ({"replicas": [1, 1]}, ".replicas: [1, 1] is not a list of distinct"),
         ({"log_dirs": ["/a"]}, '.log_dirs: ["/a"] is not a list with one entry for each of [2, 1]'),
         ({"log_dirs": ["any", "a"]}, '.log_dirs: "a" is neither an absolute path'),
     ],
@@ -69,7 +69,7 @@ def test_replica_moves_to_its_log_directory(kstore: Kstore, start_kstore: StartK
     kstore("produce", "t", "-f", tmp_path / "lines", "-b", server.bootstrap)
     target, source = sorted((tmp_path / name for name in "ab"), key=lambda each: (each / "t-0").exists())
     row = {"topic": "t", "partition": 0, "broker": 1, "log_dir": str(source), "new_log_dir": str(target)}
-    assert "partitions[0].log_dirs: broker 1 has no log directory /c, but" in move(Path("/c"), "--execute").err
+    assert "partitions[0].log_dirs: broker 1 has no log directory /c; it has" in move(Path("/c"), "--execute").err
     assert "partitions[0]: t has no partition 7" in move(target, partition=7).err
     assert (move(source).rows, move(target).rows) == ([], [row | {"executed": False}])
     entry = {"topic": "t", "partition": 0, "replicas": [1, 9], "log_dirs": [str(target), "any"]}

@@ -78,7 +78,7 @@ def test_long_commands_show_their_progress(kstore, start_kstore, tmp_path, monke
 def test_typed_records_get_no_progress_line(kstore_broker):
     kstore_broker.create_topic("t")
     with terminal(kstore_broker, "produce t") as shown:
-        shown.wait_for("Ctrl-D ends")
+        shown.wait_for("Press Ctrl-D to finish")
         for count in (1, 2):
             os.write(shown.descriptor, b"typed\n")
             kstore_broker.assert_topic("t", ["typed"] * count, quiet_s=0.25)
@@ -120,7 +120,7 @@ def test_throttled_moves_go_on_after_an_interrupt(kstore, kstore_cluster):
     ) as shown:
         shown.wait_for(r"copying: \[[#.]+\] \d+ % of 4.8 MiB.* 0 of 1 partition moved")
         assert shown.interrupt() == 130
-        shown.wait_for(r"the throttle stays[^\0]*the moves go on")
+        shown.wait_for(r"the throttle stays[^\0]*the moves continue")
     assert throttles()["follower.replication.throttled.replicas"] == f"0:{target}"
     kstore("topics", "reassign", "t", "--replicas", target, "--execute", "--throttle", "2kB", *servers)
     assert throttles()["follower.replication.throttled.replicas"] == f"0:{target}"

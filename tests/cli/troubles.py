@@ -104,11 +104,11 @@ TROUBLES: dict[Callable, tuple[int, str, tuple[str, ...]]] = {
     hang_transaction: (0, "Transaction hangs", ("producer 99", "kstore transactions hanging orders")),
     delay_deletion: (0, "Deletion late", ("Deletion late", "orders-0 on brokers 1, 2, 3", "retention")),
     set_clock_ahead: (0, "Clocks differ", ("Clocks differ", "broker 2", "20 min ahead of broker", "NTP")),
-    stop_broker: (3, "1 broker down or hung", ("down, or its disk hangs", "Before a restart")),
+    stop_broker: (3, "1 broker down or hung", ("down, or its disk hangs", "before you restart it")),
     lose_controller: (3, "No controller", ("No controller", "broker 2", "does not hear from its controller")),
     lose_zookeeper: (3, "No ZooKeeper", ("No ZooKeeper", "broker 2", "No leader can be elected")),
     hold_deletion: (0, "Deletion waits", ("scratch", "its deletion waits for broker 9", "an empty log directory")),
-    deny_describe: (0, "In sync, rest unknown", ("nknown", "lacks Describe on the cluster")),
+    deny_describe: (0, "In sync, rest unknown", ("nknown", "lacks the permission Describe on the cluster")),
 }
 
 

@@ -322,7 +322,7 @@ def delete_damaged_files(pattern):
         for path in paths:
             path.write_bytes(b"\xff" * 35)
         findings = kstore("log", "verify", *disks, "--json").rows_of("finding")
-        to_delete = {row["file"] for row in findings if "while no broker runs" in row["message"]}
+        to_delete = {row["file"] for row in findings if "while no broker is running" in row["message"]}
         assert to_delete == set(map(str, paths)) != set()
         for path in paths:
             path.unlink()

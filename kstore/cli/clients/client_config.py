@@ -64,7 +64,7 @@ class ClientProperties:
         used = KEYS if is_for_librdkafka else (*KEYS, *SOCKET_KEYS)
         unused = [key for key in self._settings if "." in key and key not in used and not key.startswith(KEY_PREFIXES)]
         if unused:
-            print(f"kstore: {path}: without effect here: {', '.join(unused)}", file=sys.stderr)
+            print(f"kstore: {path}: these keys have no effect here: {', '.join(unused)}", file=sys.stderr)
 
     def librdkafka_config(self) -> dict[str, str]:
         config = {"security.protocol": self._settings.get("security.protocol", "PLAINTEXT")}

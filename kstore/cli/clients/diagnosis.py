@@ -10,7 +10,7 @@ from kstore.error_names import ERROR_CODES
 from kstore.protocol.messages.sasl_handshake import SaslHandshakeRequest
 
 TIMEOUT_S = 2
-CURE = "give --config with a client.properties that has"
+CURE = "pass --config with a client.properties that sets"
 
 
 def missing_security(bootstrap: str) -> str | None:

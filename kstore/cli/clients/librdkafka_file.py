@@ -62,7 +62,7 @@ class LibrdkafkaFile:
         self._config = {key: value for key, value in settings.items() if key.startswith(SECURITY_KEYS)}
         self.bootstrap = next(filter(None, map(settings.get, ADDRESS_KEYS)), "").replace(" ", "")
         if unused := [key for key in settings if key not in self._config and key not in ADDRESS_KEYS]:
-            warn(f"{path}: without effect here: {', '.join(unused)}")
+            warn(f"{path}: these keys have no effect here: {', '.join(unused)}")
 
     @property
     def security(self) -> ClientSecurity:

@@ -64,5 +64,9 @@ def no_broker_text(bootstrap: str, reason: str | None, *, has_security: bool) ->
         return hint
     detail = f" ({reason})" if reason else ""
     is_absent = reason is not None and "refused" in reason.lower()
-    advice = "start one there" if is_absent else "if one runs there, its disk may hang, so look before a restart"
+    advice = (
+        "start one there"
+        if is_absent
+        else "if one is running there, its disk may be hung, so check that before you restart it"
+    )
     return f"no broker answers at {bootstrap}{detail}: {advice}, or give another address with --bootstrap-server"

@@ -69,7 +69,7 @@ class Survey:
                 self.silent[broker] = str(error)
                 if not isinstance(error, SilenceError):
                     self.unreachable.add(broker)
-                self.notices.add(f"broker {broker} is in the cluster, but sends no figures: {error}")
+                self.notices.add(f"broker {broker} is in the cluster, but does not report its state: {error}")
             except UnsupportedRequestError:
                 pass  # an old broker has no such figure
             except CommandError as error:

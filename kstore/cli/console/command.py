@@ -70,6 +70,6 @@ def run(options: argparse.Namespace) -> int:
         from kstore.cli.console.server import serve
     except ModuleNotFoundError as error:
         cure = how_to_install("console", "starlette uvicorn")
-        raise CommandError(f"the console needs the extra console ({error}): {cure}") from None
+        raise CommandError(f"the console needs kstore's extra `console` ({error}): {cure}") from None
     serve(options, DEFAULT_PORT, TOKEN_VARIABLE)
     return 0

@@ -42,11 +42,15 @@ class Guard:
         headers = Headers(scope=scope)
         host, origin = headers.get("host", ""), headers.get("origin")
         if not self._is_own(host):
-            return JSONResponse({"error": f"the host {host!r} is not this console's; --allow-host adds a name"}, 403)
+            return JSONResponse(
+                {"error": f"the host {host!r} is not a name of this console; add it with --allow-host"}, 403
+            )
         if origin not in (None, f"http://{host}", f"https://{host}"):
-            return JSONResponse({"error": f"the origin {origin!r} is another page"}, 403)
+            return JSONResponse({"error": f"the origin {origin!r} is not this console's page"}, 403)
         if self._token is None and (found := [name for name in PROXY_HEADERS if name in headers]):
-            return JSONResponse({"error": f"{found[0]} shows a proxy, so the console needs --token-file"}, 403)
+            return JSONResponse(
+                {"error": f"the header {found[0]} indicates a proxy, so the console needs --token-file"}, 403
+            )
         if self._token is not None and scope["path"].startswith("/api/"):
             given = headers.get("authorization", "").removeprefix("Bearer ")
             if not hmac.compare_digest(given.encode(), self._token.encode()):

@@ -84,7 +84,7 @@ def configuration(pool: Pool, body: JsonObject) -> JsonObject:
     else:
         rows, needs = read_broker_config(Survey(pool, []), broker_id), "on the cluster, and a running broker"
     if rows is None:
-        raise CommandError(f"The configuration is unknown: it needs the right DescribeConfigs {needs}.")
+        raise CommandError(f"The configuration is unknown: it needs the permission DescribeConfigs {needs}.")
     return {"configs": rows}
 
 

@@ -35,7 +35,7 @@ RETRY_S = 0.2
 
 class ScriptParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
-        raise UsageError(f"{message}; this image has only a part of Kafka's scripts, use {COUNTERPARTS[self.prog]}")
+        raise UsageError(f"{message}; this image supports only part of Kafka's scripts; use {COUNTERPARTS[self.prog]}")
 
 
 def print_cluster_id(pool: Pool, _options: argparse.Namespace) -> None:

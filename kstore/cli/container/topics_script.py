@@ -32,7 +32,7 @@ def check_options(parser: argparse.ArgumentParser, options: argparse.Namespace) 
     if options.list + options.create + options.describe != 1:
         parser.error("give one of --list, --create and --describe")
     if options.create and (not options.topic or options.exclude_internal):
-        parser.error("--create needs --topic, and takes no --exclude-internal")
+        parser.error("--create needs --topic, and cannot be used with --exclude-internal")
     for name in ("if_not_exists", "partitions", "replication_factor", "config"):
         if getattr(options, name) and not options.create:
             parser.error(f"--{name.replace('_', '-')} needs --create")

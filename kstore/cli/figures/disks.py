@@ -29,7 +29,7 @@ def read_disks(survey: Survey, *, skipped: Set[int] = frozenset()) -> dict[int, 
     found, requests = {}, dict.fromkeys(sorted(survey.brokers.keys() - skipped), DescribeLogDirsRequest(topics=None))
     for broker, response in survey.ask_each(requests, VERSIONS).items():
         if response.error_code or not response.results:
-            survey.notices.add("sizes are unknown without the right Describe on the cluster")
+            survey.notices.add("sizes are unknown without the permission Describe on the cluster")
             continue
         for each in response.results:
             if each.error_code:

@@ -30,7 +30,7 @@ def read_moves(survey: Survey, disks: Mapping[int, Disks]) -> list[JsonObject]:
     if response is None:
         return []
     if response.error_code == ClusterAuthorizationError.code:
-        survey.notices.add("moves are unknown without the right Describe on the cluster")
+        survey.notices.add("moves are unknown without the permission Describe on the cluster")
     rows = _rows(response)
     for row in rows:
         del row["replicas"]

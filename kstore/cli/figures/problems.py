@@ -18,7 +18,7 @@ WRONG_CLOCK = "wrong-clock"
 MAX_CLOCK_DIFFERENCE_S = 60
 
 # The reasons why the problems of a broker are unknown.
-DENIED = "this client lacks Describe on the cluster"
+DENIED = "this client lacks the permission Describe on the cluster"
 NOT_REPORTED = "it is Kafka or an older kstore"
 
 
@@ -33,14 +33,14 @@ WORDINGS: Mapping[str, Wording] = {
     ProblemKind.LOST_RECORDS: Wording(
         "Records lost",
         "bad",
-        "No replica has a sound copy. Stop the broker, and run `kstore log repair {log_dir} --from BACKUP --execute`."
-        " Without a backup, `--give-up` lets readers pass (docs/damage.md).",
+        "No replica has an intact copy. Stop the broker, and run `kstore log repair {log_dir} --from BACKUP"
+        " --execute`. Without a backup, `--give-up` lets readers skip the damaged records (docs/damage.md).",
     ),
     ProblemKind.HUNG_DISK: Wording(
         "Disk hangs",
         "bad",
-        "Do not restart the broker: it returns by itself when the disk responds. Look at the volume and at `dmesg`."
-        " If the disk does not return, switch the machine off and replace it (docs/hung-disk.md).",
+        "Do not restart the broker: it recovers by itself when the disk responds. Check the volume and `dmesg`. If the"
+        " disk does not recover, switch the machine off and replace it (docs/hung-disk.md).",
     ),
     ProblemKind.FAILED_DISK: Wording(
         "Disk failed",
@@ -50,34 +50,34 @@ WORDINGS: Mapping[str, Wording] = {
     ProblemKind.FULL_DISK: Wording(
         "Disk full",
         "bad",
-        "Enlarge the disk, lower the retention, or delete a topic. Remove no file by hand. The broker goes on by itself"
-        " (docs/full-disk.md).",
+        "Enlarge the disk, lower the retention, or delete a topic. Do not remove files by hand. The broker continues"
+        " by itself (docs/full-disk.md).",
     ),
     SILENT_BROKER: Wording(
         "Broker silent",
         "warn",
-        "It is down, or its disk hangs. Before a restart, look at its machine. If the process still runs, and `/readyz`"
-        " says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it (docs/hung-disk.md)."
+        "It is down, or its disk hangs. Check its machine before you restart it. If the process is still running, and"
+        " `/readyz` says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it (docs/hung-disk.md)."
         " Replace a machine that is lost (docs/cluster-operations.md).",
     ),
     UNREACHABLE: Wording(
         "Addresses unreachable",
         "warn",
         "The bootstrap address responds, but no advertised address of a broker can be reached from here, as with a"
-        " port-forward. So the disks and sessions of the brokers are unknown. Run the command inside the cluster's"
-        " network, or check `advertised.listeners`.",
+        " port-forward. The state of the brokers' disks and sessions is therefore unknown. Run the command inside the"
+        " cluster's network, or check `advertised.listeners`.",
     ),
     ProblemKind.NO_CONTROLLER: Wording(
         "No controller",
         "warn",
-        "The broker is starting, or does not hear from its controller, so its view of the cluster may be old. It"
+        "The broker is starting, or does not hear from its controller, so its view of the cluster may be outdated. It"
         " continues by itself when the controller responds (docs/cluster-operations.md).",
     ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",
         "warn",
-        "No leader can be elected. Look at ZooKeeper's machines, and for `ZooKeeper is not used` in the broker's log."
-        " The broker returns by itself (docs/cluster-operations.md).",
+        "No leader can be elected. Check ZooKeeper's machines, and look for `ZooKeeper is not used` in the broker's"
+        " output. The broker reconnects by itself (docs/cluster-operations.md).",
     ),
     WRONG_CLOCK: Wording(
         "Clocks differ",
@@ -94,22 +94,25 @@ WORDINGS: Mapping[str, Wording] = {
     ProblemKind.HANGING_TRANSACTION: Wording(
         "Transaction hangs",
         "warn",
-        "Consumers with read_committed wait there. Run `kstore transactions hanging {topic}`, and then add `--abort`.",
+        "Consumers with read_committed cannot read past this transaction. Run `kstore transactions hanging {topic}`,"
+        " and then add `--abort`.",
     ),
     ProblemKind.LATE_DELETION: Wording(
         "Deletion late",
         "warn",
-        "Data stays beyond its time. Look for an open transaction, an absent replica or damage in this partition, and"
-        " for `{topic}-{partition}` in the broker's log (docs/guarantees.md, section 7).",
+        "Data that should have been deleted is still on the disk. Look for an open transaction, an absent replica or"
+        " damage in this partition, and for `{topic}-{partition}` in the broker's output (docs/guarantees.md, section"
+        " 7).",
     ),
     ProblemKind.WAITING_DELETION: Wording(
         "Deletion waits",
         "warn",
-        "The name of the topic cannot be used until all its replicas are deleted. Start the broker that it waits for."
-        " If that one is lost, start a broker with its id and an empty log directory (docs/cluster-operations.md).",
+        "The name of the topic cannot be used until all its replicas are deleted. Start the broker that the deletion"
+        " is waiting for. If that broker is lost, start a broker with its id and an empty log directory"
+        " (docs/cluster-operations.md).",
     ),
     ProblemKind.REPAIRED_RECORDS: Wording(
-        "Records repaired", "good", "No record was lost. Look at the disk with `dmesg` and SMART (docs/damage.md)."
+        "Records repaired", "good", "No record was lost. Check the disk with `dmesg` and SMART (docs/damage.md)."
     ),
 }
 NEWER_KIND = Wording("Other problem", "warn", "A newer release of this command explains it.")

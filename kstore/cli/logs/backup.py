@@ -13,7 +13,7 @@ from kstore.server.descriptors import raise_descriptor_limit
 def back_up(sources: list[str], target: str, *, as_json: bool, quiet: bool) -> None:
     for source in sources:
         if not os.path.isdir(source):
-            raise UsageError(f"{source} is no directory")
+            raise UsageError(f"{source} is not a directory")
     raise_descriptor_limit()  # Each segment stays open until it is copied.
     progress = Progress("copying", 0, enabled=not quiet, has_bar=True)
 

@@ -344,7 +344,7 @@ def offset_range(text: str) -> tuple[int, int]:
     try:
         wanted = int(first or 0), int(last) if last else (LONG_MAX if colon else int(first))
     except ValueError:
-        raise argparse.ArgumentTypeError(f"'{text}' is no range of offsets such as 100:120, 100: or 100") from None
+        raise argparse.ArgumentTypeError(f"'{text}' is not a range of offsets such as 100:120, 100: or 100") from None
     return wanted
 
 
@@ -352,7 +352,7 @@ def kinds(text: str) -> tuple[str, ...]:
     wanted = tuple(text.split(","))
     for kind in wanted:
         if kind not in KINDS:
-            raise argparse.ArgumentTypeError(f"'{kind}' is none of {','.join(KINDS)}")
+            raise argparse.ArgumentTypeError(f"'{kind}' is not one of {','.join(KINDS)}")
     return wanted
 
 

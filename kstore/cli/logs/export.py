@@ -106,11 +106,13 @@ def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[R
             raise UsageError(f"{path} has several topics, so name one with --topic: {listed(own)}")
         topic = own[0]
     if topic not in topics:
-        raise UsageError(f"{path} has no topic '{topic}', but {listed(topics)}")
+        raise UsageError(f"{path} has no topic '{topic}'; it has {listed(topics)}")
     by_number = {log.partition: log for log in logs if log.topic == topic}
     for number in numbers or ():
         if number not in by_number:
-            raise UsageError(f"{path} has no partition {number} of '{topic}', but {listed(list(map(str, by_number)))}")
+            raise UsageError(
+                f"{path} has no partition {number} of '{topic}'; it has {listed(list(map(str, by_number)))}"
+            )
     return [by_number[number] for number in sorted(set(numbers or by_number))]
 
 

@@ -67,7 +67,7 @@ class QueueChange:
 
         jobs = self._choose(queue, named, selected, objection)
         failed, delayed = [at for at in jobs if at in queue.failed], [at for at in jobs if at not in queue.failed]
-        texts = [f"give all deliveries again to {_jobs_text(failed)}"] if failed or not delayed else []
+        texts = [f"reset the delivery count of {_jobs_text(failed)}"] if failed or not delayed else []
         texts += [f"end the delay of {_jobs_text(delayed)}"] if delayed else []
 
         def change(opened: Queue) -> None:
@@ -82,7 +82,10 @@ class QueueChange:
 
         def objection(offset: int) -> str | None:
             if offset in running:
-                return f"the job at offset {offset} of {self._file} is running: stop its worker, or wait for its end"
+                return (
+                    f"the job at offset {offset} of {self._file} is running: stop its worker, or wait until it has"
+                    " finished"
+                )
             if offset in queue.failed or (queue.is_unfinished(offset) and self._is_job(queue, offset)):
                 return None
             return f"{self._file} has no failed job at offset {offset}, and no waiting or delayed one"
@@ -95,8 +98,8 @@ class QueueChange:
         last = max(jobs, default=-1)
         if (offset := find_transaction(self._log, queue.deliveries.end_offset, last)) is not None:
             raise CommandError(
-                f"no worker has read the transaction at offset {offset} yet: discard the job {last} afterwards, or a"
-                f" delayed one with queue.discard({last})"
+                f"no worker has read the transaction at offset {offset} yet: discard the job {last} once a worker has"
+                f" read it. If the job is delayed, use queue.discard({last})"
             )
         self._carry_out(Plan(f"give up {_jobs_text(jobs)}", cancel))
 
@@ -127,7 +130,7 @@ class QueueChange:
 
     def reset(self, target: int | str) -> None:
         offset, end_offset = range_from(self._log, target)
-        text = f"make all records from offset {offset} on new jobs: {end_offset - offset} now"
+        text = f"turn all records from offset {offset} on into new jobs: {end_offset - offset} at present"
         try:
             queue = self._read()
         except DamagedHeaderError:
@@ -168,7 +171,7 @@ def choose_file(kind: str, path: str, name: str, names: Mapping[str, str], advic
         raise UsageError(f"{path} has {len(found)} {kind}s named {name!r}: name the directory of one partition")
     if not found:
         known = ", ".join(sorted(set(names.values()))) or "none"
-        raise UsageError(f"{path} has no {kind} {name!r}; it has {known}. Write a file as ./{name}{advice}")
+        raise UsageError(f"{path} has no {kind} {name!r}; it has {known}. To name a file, write ./{name}{advice}")
     return found[0]
 
 
@@ -180,7 +183,7 @@ def range_from(log: ReadonlyLog, target: int | str) -> tuple[int, int]:
 def carry_out(text: str, change: Callable[[], object] | None) -> None:
     print(one_line(text), flush=True)
     if change is None:
-        print("nothing was changed; --execute does this")
+        print("nothing was changed; add --execute to do so")
     else:
         change()
         print("done")

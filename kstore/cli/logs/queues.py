@@ -102,7 +102,7 @@ def find_queues(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
         if name not in logs and len(logs) == 1 and file.endswith(".queue"):
             [name] = logs  # Its first line may be damaged.
         if name not in logs:
-            raise UsageError(f"{file} is no queue of a log in {path}")
+            raise UsageError(f"{file} is not a queue of a log in {path}")
         queues[os.path.realpath(file)] = logs[name]
     return queues
 

@@ -80,7 +80,7 @@ def prepare(
         _show(steps)
         if executes:
             _carry_out(roots, steps)
-    print("start the broker now" if executes else "nothing was changed; --execute does this")
+    print("start the broker now" if executes else "nothing was changed; add --execute to do so")
 
 
 def _check_restored(log_dirs: Sequence[str], empty_dirs: Collection[str]) -> None:
@@ -143,7 +143,7 @@ class Planner:
         if others and partition.leader is None:
             others = [each for each in others if each in partition.isr or each not in self._adding.get(key, ())]
         if not others:
-            return Action.KEEP, "it is the sole copy, so all changes since the snapshot are lost"
+            return Action.KEEP, "it is the only copy, so all changes since the snapshot are lost"
         if (kind := self._kind_of(log, key)) is None:
             return Action.CONTINUE, ""
         if partition.leader is not None:

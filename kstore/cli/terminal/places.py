@@ -115,7 +115,7 @@ def choose_partitions(topic: str, count: int, numbers: Collection[int]) -> list[
     """These partitions of a topic that has `count`, or all. Raises CommandError."""
     for number in numbers:
         if not 0 <= number < count:
-            raise CommandError(f"{topic} has no partition {number}; it has 0 to {count - 1}")
+            raise CommandError(f"{topic} has no partition {number}; its partitions are 0 to {count - 1}")
     return [(topic, number) for number in numbers or range(count)]
 
 

@@ -108,7 +108,7 @@ def _text_in(form: str, data: bytes) -> str:
         try:
             return _checked_json(data.decode("utf-8-sig"))
         except UnicodeDecodeError as error:
-            raise DecodeError(f"it is no JSON: byte {error.start} is not UTF-8") from None
+            raise DecodeError(f"it is not JSON: byte {error.start} is not UTF-8") from None
     if len(data) != INTEGER_BYTES[form]:
         raise DecodeError(f"an {form} has {INTEGER_BYTES[form]} bytes, not {len(data)}")
     return str(int.from_bytes(data, signed=True))
@@ -126,5 +126,5 @@ def _checked_json(text: str) -> str:
     try:
         _parse_json(text)
     except (ValueError, RecursionError) as error:
-        raise DecodeError(f"it is no JSON: {error}") from None
+        raise DecodeError(f"it is not JSON: {error}") from None
     return text.strip().replace("\r", "").replace("\n", "").replace("\t", " ")

@@ -120,7 +120,7 @@ def decode_share_state(record: Record) -> Decoded:
 
 def version_of(data: bytes, what: str) -> int:
     if len(data) < 2:
-        raise CorruptRecordError(f"{what} has {len(data)} bytes, no version")
+        raise CorruptRecordError(f"{what} has {len(data)} bytes, too few for a version")
     return int.from_bytes(data[:2], "big", signed=True)
 
 

@@ -49,7 +49,7 @@ def open_registry(url: str | None) -> "Registry | None":
         from kstore.cli.values.registry import Registry
     except ImportError as error:
         cure = how_to_install("schemas", "'confluent-kafka[avro,protobuf]' grpcio-tools")
-        raise CommandError(f"--schema-registry needs the extra schemas ({error}): {cure}") from None
+        raise CommandError(f"--schema-registry needs kstore's extra `schemas` ({error}): {cure}") from None
     try:
         return Registry(url, login)
     except (OSError, ValueError) as error:
@@ -67,7 +67,7 @@ def _split_login(url: str) -> tuple[str, str | None]:
     except ValueError:
         is_valid = False
     if not is_valid:
-        raise UsageError(f"--schema-registry: {url!r} is no URL such as http://localhost:8081")
+        raise UsageError(f"--schema-registry: {url!r} is not a URL such as http://localhost:8081")
     return url, unquote(login) or os.environ.get(LOGIN_VARIABLE)
 
 

@@ -26,7 +26,7 @@ def compile_sources(sources: Mapping[str, str], root: str) -> dict[str, bytes]:
     with TemporaryDirectory() as directory:
         for name, text in sources.items():
             if Path(name).is_absolute() or ".." in Path(name).parts:
-                raise ValueError(f"the reference {name!r} is no relative path")
+                raise ValueError(f"the reference {name!r} is not a relative path")
             path = Path(directory, "sources", name)
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(MAP_ENTRY.sub(f"reserved {MAP_MARK};", text), "utf-8")

@@ -116,7 +116,8 @@ class Registry:
                     found = get(f"schemas/ids/{schema_id}", query)
                     if form is SOURCE and self._may_have_contexts():
                         warn(
-                            f"{subject} has no schema {schema_id}: that of the default context is used, and may differ"
+                            f"{subject} has no schema {schema_id}: the schema from the default context is used"
+                            " instead, and may differ"
                         )
             return Schema.from_dict(found), found.get("subject") or ""
 

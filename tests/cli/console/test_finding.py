@@ -252,7 +252,7 @@ def test_page_is_refused_behind_a_proxy(browser: Browser, console: Console) -> N
         browser, "Network.setExtraHTTPHeaders", {"headers": {"X-Forwarded-For": "127.0.0.1"}}, {"headers": {}}
     ):
         browser.get(console.url)
-        browser.find("body", "X-Forwarded-For shows a proxy")
+        browser.find("body", "X-Forwarded-For indicates a proxy")
 
 
 @pytest.mark.slow

@@ -97,7 +97,7 @@ def test_a_silent_broker_costs_only_its_own_figures(kstore_cluster):
     kstore_cluster.faults.no_answer(broker=3, times=None)
     (monitor := Monitor(Pool(kstore_cluster.bootstrap_servers, 1))).refresh()
     assert [row["alive"] for row in monitor.figures.status.brokers] == [True, True, False]
-    assert "broker 3 is in the cluster, but sends no figures" in monitor.figures.notices[0]
+    assert "broker 3 is in the cluster, but does not report its state" in monitor.figures.notices[0]
     assert (len(monitor.figures.bounds), monitor.figures.topics["orders"]["records"]) == (2, None)
     assert monitor.figures.lag is None
 

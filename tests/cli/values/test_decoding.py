@@ -113,7 +113,7 @@ def test_avro_without_a_record_becomes_json(registry: FakeRegistry, schema: str,
     [
         ("shop/item.proto", '{"items":{"k":{"count":0}},"day":{"year":1,"month":0,"day":0}}'),
         ("other.proto", "shop/item.proto: File not found"),
-        ("../item.proto", "'../item.proto' is no relative path"),
+        ("../item.proto", "'../item.proto' is not a relative path"),
     ],
 )
 def test_source_of_protobuf_is_compiled(registry: FakeRegistry, name: str, expected: str) -> None:
@@ -175,14 +175,14 @@ def test_login_is_sent_and_never_shown(
 @pytest.mark.parametrize("url", ["ftp://127.0.0.1", "http://", "http://127.0.0.1:port"])
 def test_wrong_url_is_named(kstore: Kstore, url: str) -> None:
     ran = kstore("consume", "t", "--schema-registry", url)
-    assert (ran.status, f"{url!r} is no URL" in ran.err) == (2, True)
+    assert (ran.status, f"{url!r} is not a URL" in ran.err) == (2, True)
 
 
 @pytest.mark.parametrize(
     ("form", "data", "expected"),
     [
         ("json", b'{\r\n"a": 1.10}\n', '{"a": 1.10}'),
-        ("json", b"[NaN]", "it is no JSON: it has NaN"),
+        ("json", b"[NaN]", "it is not JSON: it has NaN"),
         ("int64", b"\x7f" + b"\xff" * 7, str(2**63 - 1)),
         ("int32", b"abc", "an int32 has 4 bytes, not 3"),
         ("hex", b"a\xff", "61ff"),

@@ -121,7 +121,9 @@ def host(text: str) -> str:
     try:
         return text if text == WILDCARD else java_address(str(ipaddress.ip_address(text)))
     except ValueError:
-        raise argparse.ArgumentTypeError(f"{text!r} is no IP address and no range; ACLs know no names") from None
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not an IP address or a range; ACLs cannot use host names"
+        ) from None
 
 
 def patterns_of(options: argparse.Namespace, default: PatternType) -> list[Pattern]:
@@ -171,7 +173,7 @@ def run_add(options: argparse.Namespace) -> int:
         raise UsageError("name a resource: --topic, --group, --transactional-id or --cluster")
     for _, name, _ in patterns:
         if WILDCARD in name and (name != WILDCARD or options.prefixed):
-            raise UsageError(f"{name} is no pattern: use * alone, or --prefixed with a name without *")
+            raise UsageError(f"{name} is not a valid pattern: use * alone, or use --prefixed with a name that has no *")
     for user in options.user:
         if mistake := principal_mistake(user, may_be_mapped=False):
             print(f"kstore: {user!r} probably matches no client: {mistake}", file=sys.stderr)

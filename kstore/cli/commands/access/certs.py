@@ -77,7 +77,7 @@ def run(options: argparse.Namespace) -> int:
     days_left = (authority.certificate.not_valid_after_utc.date() - now.date()).days
     if options.days > days_left:
         raise CommandError(
-            f"the CA in {options.dir} has {max(days_left, 0)} days left: use fewer --days, or a new --dir"
+            f"the CA in {options.dir} has {max(days_left, 0)} days left: use a smaller --days, or a new --dir"
         )
     for name, hosts in subjects.items():
         identity = issue(authority, name, hosts, now=now, days=options.days)
@@ -94,7 +94,7 @@ def subjects_of(options: argparse.Namespace) -> dict[str, list[str]]:
     for name, hosts in [*((hosts[0], hosts) for hosts in machines), *((name, []) for name in options.client)]:
         for word in (name, *hosts):
             if not HOST.fullmatch(word):
-                raise UsageError(f"{word!r} is no valid name or address")
+                raise UsageError(f"{word!r} is not a valid name or address")
         if len(name) > MAX_NAME_LENGTH:
             raise UsageError(f"{name!r} has more than {MAX_NAME_LENGTH} characters: put a shorter name first")
         if name in (AUTHORITY, *subjects):
@@ -115,7 +115,7 @@ def open_authority(directory: Path, now: datetime.datetime) -> "Identity":
         try:
             return Identity.from_pem(key.read_bytes(), certificate.read_bytes())
         except ValueError as error:
-            raise UsageError(f"{key} and {certificate} are no CA of this command: {error}") from None
+            raise UsageError(f"{key} and {certificate} are not a CA that this command can use: {error}") from None
     # Give the authority a random name, so that a trust store can hold an old and a new authority.
     authority = create_authority(f"kstore authority {os.urandom(4).hex()}", now=now, days=AUTHORITY_DAYS)
     directory.mkdir(parents=True, exist_ok=True)

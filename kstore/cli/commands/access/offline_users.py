@@ -36,7 +36,7 @@ def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
             in_session(write_znode, connect, options.timeout, security=security, makes_chroot=True, source=source)
         elif config.controllers is not None:
             raise CommandError(
-                "the KRaft controllers keep the users: use --bootstrap-server, or kafka-storage.sh format --add-scram"
+                "the KRaft controllers store the users: use --bootstrap-server, or kafka-storage.sh format --add-scram"
                 " on the controllers"
             )
         else:

@@ -59,7 +59,7 @@ def run(options: argparse.Namespace) -> int:
 
     config = read_server_config(options.server_config)
     if not config.is_in_cluster:
-        raise UsageError(f"{options.server_config} is that of a standalone broker, which needs no such step")
+        raise UsageError(f"{options.server_config} belongs to a standalone broker, which needs no such step")
     try:
         with Pool.from_options(options) as pool:
             prepare(

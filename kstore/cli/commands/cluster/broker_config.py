@@ -72,7 +72,7 @@ def run_config(options: argparse.Namespace) -> int:
     if both := sorted(values.keys() & options.delete):
         raise UsageError(f"{both[0]} is given with both --set and --delete")
     if options.all and (values or options.delete):
-        raise UsageError("--all only shows keys, so it does not go with --set or --delete")
+        raise UsageError("--all only shows keys, so it cannot be used with --set or --delete")
     with ClusterClient.from_options(options) as client:
         survey = Survey(client, [])
         if options.broker is not None and options.broker not in survey.brokers:
@@ -100,9 +100,9 @@ def _check_keys(survey: "Survey", options: argparse.Namespace, values: Mapping[s
     for key in (*values, *options.delete):
         own = [each for each in brokers if any((row["key"], row["source"]) == (key, "broker") for row in rows[each])]
         if options.broker is None and own:
-            warn(f"the value of {key} that is set for {brokers_text(own)} stays in force there")
+            warn(f"the value of {key} that is set for {brokers_text(own)} still overrides it there")
         elif options.broker is not None and key in options.delete and not own:
-            warn(f"{key} is not set for broker {options.broker} alone, so its value stays")
+            warn(f"{key} is not set for broker {options.broker} alone, so its value does not change")
 
 
 def _change(client: ClusterClient, options: argparse.Namespace, values: Mapping[str, str | None]) -> None:

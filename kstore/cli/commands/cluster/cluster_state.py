@@ -41,7 +41,9 @@ class State:
             topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in unlisted]
             found = client.ask_any(MetadataRequest(topics=topics, allow_auto_topic_creation=False), METADATA_VERSIONS)
             if hidden := [each.name or "" for each in found.topics if each.error_code == TopicAuthorizationError.code]:
-                raise DeniedError(f"nothing was moved, because this client lacks Describe on {some_of(hidden)}")
+                raise DeniedError(
+                    f"nothing was moved, because this client lacks the permission Describe on {some_of(hidden)}"
+                )
 
     def check_racks(self, brokers: Iterable[int]) -> None:
         racks = {broker: self.survey.racks[broker] for broker in brokers}

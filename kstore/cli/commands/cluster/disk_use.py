@@ -50,7 +50,7 @@ def run_disks(options: argparse.Namespace) -> int:
     with Pool.from_options(options) as pool:
         disks = read_disks(survey := Survey(pool))
     if absent := {each for partition in survey.partitions.values() for each in partition.replicas} - {*survey.brokers}:
-        survey.notices.add(f"the sizes lack the replicas that are down, on {brokers_text(sorted(absent))}")
+        survey.notices.add(f"the sizes do not include the replicas that are down, on {brokers_text(sorted(absent))}")
     directories = [row for broker, own in sorted(disks.items()) for row in _directory_rows(broker, own)]
     print_table(DIRECTORY_COLUMNS, directories, as_json=options.json)
     topics = _topic_rows(disks)

@@ -90,8 +90,8 @@ def _states(client: ClusterClient) -> Iterator[tuple[bool, State]]:
 def _plan_rebalance(state: State) -> Placement:
     if absent := state.absent_in(state.placement):
         raise CommandError(
-            f"nothing was moved, because replicas lie on {brokers_text(absent)}, which the cluster does not list as"
-            f" live. Start it, or run `kstore cluster drain {absent[0]}` if it is lost"
+            f"nothing was moved, because there are replicas on {brokers_text(absent)}, which the cluster does not list"
+            f" as live. Start it, or run `kstore cluster drain {absent[0]}` if it is lost"
         )
     state.check_racks(state.brokers)
     return spread(state.placement, state.brokers, state.survey.racks)
@@ -225,7 +225,7 @@ class Round:
         found = Survey(self._client).partitions
         wrong = [each for key, each in found.items() if key in self._to_lead and each.leader != each.replicas[0]]
         elect_preferred(self._client, [(each.topic, each.number) for each in wrong if each.replicas[0] in each.isr])
-        return f"the preferred replica does not lead {_names(wrong)}" if wrong else None
+        return f"the preferred replica is not the leader of {_names(wrong)}" if wrong else None
 
     def _copies(self, key: Key) -> int:
         return len(set(self._plan.target[key]) - set(self._plan.current[key]))

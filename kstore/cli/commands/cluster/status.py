@@ -112,7 +112,7 @@ def run_status(options: argparse.Namespace) -> int:
                 has_warned = True
         time.sleep(POLL_S)
     if unknown := sorted({row["topic"] for row in status.failing} - status.min_isr.keys()):
-        warn(f"{MIN_ISR} of {count_text(len(unknown), 'topic')} cannot be read, so it is taken as 1")
+        warn(f"{MIN_ISR} of {count_text(len(unknown), 'topic')} cannot be read, so this command assumes 1")
     epochs = None if options.zookeeper is None else broker_epochs(options.zookeeper, options.timeout)
     if epochs is not None:
         for row in status.brokers:

@@ -19,8 +19,7 @@ kstore consume orders -e --keys                    all existing records with key
 kstore consume orders --from -10 -e -v             the last ten of each partition, in full
 kstore consume orders --from 2024-05-01T12:00Z -n 100
 kstore consume orders --from -2h --until -1h --grep refund
-kstore consume orders -e --format '%p:%o:%k:%s
-'
+kstore consume orders -e --format '%p:%o:%k:%s\\n'
 kstore consume orders --schema-registry http://localhost:8081 --field customer.name=Ann
 kstore consume orders --group billing              as a member of a group, which commits offsets
 kstore consume jobs --share-group workers          as one of many workers; accepts what it prints
@@ -104,8 +103,7 @@ def add_commands(commands: Commands) -> None:
         metavar="TEXT",
         help=(
             "the output format, as in kcat: %%t topic, %%p partition, %%o offset, %%T timestamp, %%d date, %%k key,"
-            " %%s value, %%h headers, %%K and %%S sizes, \n"
-            " newline"
+            " %%s value, %%h headers, %%K and %%S sizes, \\n newline"
         ),
     )
     add_json(parser)
@@ -119,8 +117,8 @@ def run(options: argparse.Namespace) -> int:
 
     if options.group and (options.partition or options.start):
         raise UsageError(
-            "--group continues at the group's committed offsets, and the group assigns the partitions: leave out --from"
-            " and --partition (`kstore groups reset-offsets` changes the offsets)"
+            "--group continues from the group's committed offsets, and the group assigns the partitions: leave out"
+            " --from and --partition (`kstore groups reset-offsets` changes the offsets)"
         )
     if options.format is not None and (options.json or options.verbose or options.keys):
         raise UsageError("--format cannot be used with --json, --verbose or --keys")
@@ -156,4 +154,4 @@ def parse_pattern(text: str) -> re.Pattern[str]:
     try:
         return re.compile(text)
     except re.error as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is no regular expression: {error}") from None
+        raise argparse.ArgumentTypeError(f"{text!r} is not a regular expression: {error}") from None

@@ -83,7 +83,7 @@ class FormatPrinter:
                 raise UsageError(f"--format: {word} is not one of {' '.join(PLACEHOLDERS)} %%")
             self._parts.append(word if word in PLACEHOLDERS else ESCAPES.get(word) or word.encode())
         if not any(isinstance(each, str) for each in self._parts):
-            hint = "use --json" if text == "json" else "give for example '%k %s\\n'"
+            hint = "use --json" if text == "json" else "for example, use '%k %s\\n'"
             raise UsageError(f"--format: {text!r} has no placeholder; {hint}")
         self._is_terminal = sys.stdout.isatty()
 

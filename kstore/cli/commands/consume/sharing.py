@@ -49,7 +49,10 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
             try:
                 count = print_next(connection, consumer, print_record)
             except BrokenPipeError:
-                warn("the pipe is closed: records in it are accepted, and held ones count as failed. Use -n, not head")
+                warn(
+                    "the pipe is closed: the records that were written to it are accepted, and those still held count"
+                    " as failed deliveries. Use -n instead of head"
+                )
                 raise
             left -= count
             if connection.is_refused:

@@ -110,14 +110,14 @@ def add_commands(commands: Commands) -> None:
 def delimiter(text: str) -> str:
     text = "\t" if text in ("tab", r"\t") else text
     if len(text) != 1 or text in '"\r\n':
-        raise argparse.ArgumentTypeError("give one character that is no quote or line end, or the word tab")
+        raise argparse.ArgumentTypeError("give one character that is not a quote or a line break, or the word tab")
     return text
 
 
 def columns(text: str) -> list[str]:
     names = [each.strip() for each in text.split(",")]
     if not all(names) or len(set(names)) < len(names):
-        raise argparse.ArgumentTypeError("give different names with commas between them, such as id,name")
+        raise argparse.ArgumentTypeError("give distinct names, separated by commas, such as id,name")
     return names
 
 
@@ -159,7 +159,7 @@ def run(options: argparse.Namespace) -> int:
     if options.topic not in topics:
         warn(f"{options.topic} does not exist, so the broker may create it{did_you_mean(options.topic, topics)}")
     if is_typed(options):
-        print("Type one record per line. Ctrl-D ends.", file=sys.stderr)
+        print("Type one record per line. Press Ctrl-D to finish.", file=sys.stderr)
     with HeldSignals() as signals:
         sending = Sending(connection, producer, options, signals)
         sending.watch_leaders(metadata)

@@ -28,7 +28,10 @@ def read_rows(
     names = [(each or "").strip() for each in header]
     origin = "--columns" if columns else f"the header in line {header_line}"
     if not columns and (data := next((name for name in names if DATA.fullmatch(name[:100])), None)):
-        warn(f"line {header_line} is taken as the header, but {data!r:.40} looks like data; without one, use --columns")
+        warn(
+            f"line {header_line} is taken as the header, but {data!r:.40} looks like data; if the file has no header,"
+            " use --columns"
+        )
     while names and not names[-1]:
         names.pop()  # spreadsheets save empty columns at the end
     if len(set(names)) < len(names):
@@ -49,7 +52,7 @@ def _read_cells(
     numbered = dropwhile(lambda each: not each[1].strip(), enumerate(lines, 1))
     number, first = next(numbered, (1, ""))
     if first.lstrip("[ ").startswith('{"'):
-        raise ValueError(f"line {number} is JSON and no header; use --input-format json")
+        raise ValueError(f"line {number} is JSON, not a CSV header; use --input-format json")
     if delimiter is None:
         delimiter, doubt = guess_delimiter(first, DELIMITERS)
         if doubt:

@@ -25,7 +25,9 @@ from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.progress import Progress
 from kstore.text_file import read_lines
 
-AS_VALUE = "all fields together are the value; with --json, they are the key, value and headers of the record"
+AS_VALUE = (
+    "all fields together are written as the value; add --json to use them as the key, value and headers of the record"
+)
 EMPTY_CELL = 'a row without a value is a tombstone, which deletes its key in a compacted topic; "" is empty text'
 
 
@@ -47,7 +49,7 @@ def read_records(options: argparse.Namespace, progress: Progress) -> Iterator[In
         except OSError as error:
             raise UsageError(f"{name}: {error.strerror or error}") from None
         except (EOFError, zlib.error) as error:
-            raise UsageError(f"{source}: the gzip is damaged: {error}") from None
+            raise UsageError(f"{source}: the gzip data is damaged: {error}") from None
 
 
 def _read_file(file: io.BufferedReader, source: str, options: argparse.Namespace) -> Iterable[Input]:
@@ -120,9 +122,9 @@ def _record_of_item(item: object, options: argparse.Namespace) -> RecordToSend:
             raise ValueError("an export has its own keys: leave out --key-field")
         return record_to_send(item)
     if options.keep_partitions:
-        raise ValueError("is no record of an export, so --keep-partitions needs --json")
+        raise ValueError("is not a record of an export, so --keep-partitions needs --json")
     if key_field is not None and key_field not in fields:
-        raise ValueError(f"has no field {key_field!r}, but {list(fields)!r:.200}")
+        raise ValueError(f"has no field {key_field!r}; its fields are {list(fields)!r:.200}")
     key = parse_bytes({"key": fields.get(key_field)}, "key")
     warnings = (AS_VALUE,) if ("key" in fields or "offset" in fields) and has_record_fields(fields) else ()
     return RecordToSend(key, json_text(item).encode(), [], warnings=warnings)

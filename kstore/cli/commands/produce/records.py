@@ -127,7 +127,7 @@ def warnings_of(row: JsonObject) -> Iterator[str]:
         if row.get(f"{name}_format") and row.get(f"{name}_base64"):
             yield f'"{name}" was decoded, so the original bytes in "{name}_base64" are written'
     if (timestamp := row.get("timestamp")) is not None and parse_timestamp(row) == 0:
-        yield "timestamp 0 is replaced by the present time, because librdkafka takes it for none"
+        yield "timestamp 0 is replaced by the current time, because librdkafka treats 0 as no timestamp"
     elif isinstance(timestamp, int) and timestamp in SECONDS:
         yield "the timestamp looks like seconds; as milliseconds it is in 1970, so retention may delete the record"
 

@@ -64,7 +64,7 @@ def hint_for_lines(name: str, head: bytes) -> str | None:
     if head.startswith(GZIP_MAGIC):
         return "this is gzip, but its bytes are sent as lines; --input-format lines, csv or json unpacks it"
     if head.startswith((b"PAR1\x15", b"PK\x03\x04", b"Obj\x01", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"BZh91AY")):
-        return "this is no text, but its bytes are sent as lines; convert it to CSV or JSON, or use --whole"
+        return "this is not text, but its bytes are sent as lines; convert it to CSV or JSON, or use --whole"
     data, encoding = split_mark(head)
     text, name = data.decode(encoding or "utf-8", "replace").lstrip(), name.lower()
     if name.endswith((".csv", ".tsv")) or text.startswith(("partition,offset,timestamp,", "sep=")):

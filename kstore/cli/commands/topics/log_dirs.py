@@ -40,9 +40,9 @@ def plan_moves(pool: Pool, entries: Mapping[Key, Entry]) -> Iterator[DirectoryMo
         for broker, path in entry.log_dirs.items():
             where = f"{entry.where}.log_dirs: broker {broker}"
             if (own := disks.get(broker)) is None:
-                raise CommandError(f"{where} is not live, or the right Describe on the cluster is missing")
+                raise CommandError(f"{where} is not live, or this client lacks the permission Describe on the cluster")
             if path not in own.paths:
-                raise CommandError(f"{where} has no log directory {path}, but {', '.join(own.paths)}")
+                raise CommandError(f"{where} has no log directory {path}; it has {', '.join(own.paths)}")
             if own.current_paths.get(key) != path or key in own.future_paths:
                 yield DirectoryMove(key, broker, own.current_paths.get(key), path)
 

@@ -55,9 +55,9 @@ def _read_partitions(name: str, source: str) -> list[object]:
     except EncodingError as error:
         raise UsageError(f"{source}: {error}") from None
     except (ValueError, RecursionError) as error:
-        raise UsageError(f"{source}: not a reassignment file of Kafka: {error}") from None
+        raise UsageError(f"{source}: not a reassignment file in Kafka's format: {error}") from None
     if not isinstance(found, dict) or not isinstance(partitions := found.get("partitions"), list):
-        raise UsageError(f'{source}: not a reassignment file of Kafka: it has no list "partitions"')
+        raise UsageError(f'{source}: not a reassignment file in Kafka\'s format: it has no list "partitions"')
     return partitions
 
 
@@ -86,7 +86,7 @@ def _parse_id(value: object, where: str) -> int:
 def _parse_replicas(value: object, where: str) -> list[int]:
     replicas = [_parse_id(each, where) for each in value] if isinstance(value, list) else []
     if not replicas or len(set(replicas)) < len(replicas):
-        raise UsageError(f"{where}: {json.dumps(value):.60} is not a list of different broker ids")
+        raise UsageError(f"{where}: {json.dumps(value):.60} is not a list of distinct broker ids")
     return replicas
 
 

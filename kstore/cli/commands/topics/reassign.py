@@ -106,7 +106,7 @@ def wait(client: ClusterClient, options: argparse.Namespace, plan: Plan) -> None
     try:
         wait_for_moves(client, {key: plan.target[key] for key in keys}, Deadline.after(options.wait), plan.directories)
     except KeyboardInterrupt as interrupt:
-        interrupt.args = ("interrupted, but the moves go on: --list shows them, and --cancel ends them",)
+        interrupt.args = ("interrupted, but the moves continue: --list shows them, and --cancel ends them",)
         raise
 
 

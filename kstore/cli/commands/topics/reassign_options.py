@@ -86,13 +86,13 @@ def add_execution(parser: argparse.ArgumentParser) -> None:
 
 def check_execution(options: argparse.Namespace) -> None:
     if options.wait is not None and not options.execute:
-        raise UsageError("--wait goes with --execute")
+        raise UsageError("--wait requires --execute")
 
 
 def broker_ids(text: str) -> list[int]:
     ids = [int(word) for word in text.split(",")]
     if any(one < 0 for one in ids) or len(set(ids)) != len(ids):
-        raise argparse.ArgumentTypeError(f"{text} is not a list of different broker ids")
+        raise argparse.ArgumentTypeError(f"{text} is not a list of distinct broker ids")
     return ids
 
 
@@ -102,13 +102,11 @@ def check(options: argparse.Namespace) -> None:
     if plans and not options.topics:
         raise UsageError("name the topics to move")
     if options.file and options.topics:
-        raise UsageError("--file has the partitions to move: name no topics")
+        raise UsageError("--file already lists the partitions to move: do not name any topics")
     if options.copies is not None and not options.brokers:
-        raise UsageError("--copies goes with --brokers")
+        raise UsageError("--copies requires --brokers")
     if (options.list or options.cancel or options.unthrottle) and (options.execute or options.throttle):
-        raise UsageError(
-            f"{'--execute' if options.execute else '--throttle'} goes with --brokers, --replicas or --file"
-        )
+        raise UsageError(f"{'--execute' if options.execute else '--throttle'} requires --brokers, --replicas or --file")
     check_execution(options)
 
 

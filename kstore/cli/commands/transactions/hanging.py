@@ -118,7 +118,7 @@ class Search:
             )
             (result,) = self._client.send_to(broker, DescribeConfigsRequest(resources=[resource]), 1).results
             if result.error_code == ClusterAuthorizationError.code:
-                self.missing.append(f"the right DescribeConfigs on the cluster, to read {MAX_TIMEOUT_KEY}")
+                self.missing.append(f"the permission DescribeConfigs on the cluster, to read {MAX_TIMEOUT_KEY}")
                 return DEFAULT_MAX_TIMEOUT_MS
             check(result.error_code, f"{MAX_TIMEOUT_KEY} of broker {broker.node_id}")
             longest_ms = max(longest_ms, int(result.configs[0].value or 0))
@@ -149,7 +149,7 @@ class Search:
         if response.error_code == SecurityDisabledError.code:
             return
         if response.error_code == ClusterAuthorizationError.code:
-            self.missing.append("the right Describe on the cluster, to see which transactional ids are hidden")
+            self.missing.append("the permission Describe on the cluster, to see which transactional ids are hidden")
             return
         check(response.error_code, "the ACLs of transactional ids")
         unknown = os.urandom(8).hex()
@@ -161,7 +161,7 @@ class Search:
                 tried[each.resource_name] = each.resource_name
         states = self._client.send(DescribeTransactionsRequest(transactional_ids=list(tried)), 0).transaction_states
         self.missing += [
-            f"the right Describe on the transactional id {tried[each.transactional_id]!r}"
+            f"the permission Describe on the transactional id {tried[each.transactional_id]!r}"
             for each in states
             if each.error_code == TransactionalIdAuthorizationError.code
         ]

@@ -35,7 +35,7 @@ from kstore.model import TopicPartition, uuid_to_text
 SIDE_DIRS = {
     DELETE_DIR_SUFFIX: "a partition that is being deleted",
     FUTURE_DIR_SUFFIX: "a copy of a partition that is being moved into this directory",
-    STRAY_DIR_SUFFIX: "a partition without a topic at the last start; not checked",
+    STRAY_DIR_SUFFIX: "a partition that had no topic at the last start; not checked",
 }
 
 
@@ -139,7 +139,9 @@ class DirectoriesCheck:
     def _check_place(self, partition: TopicPartition, label: str) -> None:
         other = self._places.setdefault(partition, label)
         if other != label:
-            self._findings.damaged(label, "duplicate", f"the partition is also in {other}; no broker starts with both")
+            self._findings.damaged(
+                label, "duplicate", f"the partition is also in {other}; a broker refuses to start with both copies"
+            )
 
     def _check_topic(self, partition: TopicPartition, check: PartitionCheck) -> None:
         topic, topic_id = partition.topic, check.topic_id
@@ -173,7 +175,7 @@ class DirectoriesCheck:
         try:
             return read_offsets(label)
         except CorruptRecordError as error:
-            self._findings.damaged(label, "checkpoint", f"{error}; delete it while no broker runs")
+            self._findings.damaged(label, "checkpoint", f"{error}; delete it while no broker is running")
             return {}
 
     def _check_checkpoints(
@@ -220,9 +222,9 @@ class DirectoriesCheck:
         for name in file_names(path):
             file = describe_file(os.path.join(path, name), os.path.join(path, name))
             if name.endswith((".tmp", ".part")):
-                self._findings.note(file.label, "left-over", "is an unfinished file without effect")
+                self._findings.note(file.label, "left-over", "is an unfinished file that has no effect")
             elif file.kind not in (OFFSETS, "properties") and name not in names_in(Location.LOG_DIR):
-                self._findings.note(file.label, "unknown", "not a file of a broker")
+                self._findings.note(file.label, "unknown", "not a file that a broker uses")
         with os.scandir(path) as entries:
             unknown = [e.name for e in entries if e.is_dir() and parse_partition_dir_name(e.name) is None]
         for name in sorted(unknown):

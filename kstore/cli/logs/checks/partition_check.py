@@ -53,7 +53,7 @@ T = TypeVar("T")
 ATTEMPTS = 5
 
 LEFT_OVERS = {
-    DELETED_SUFFIX: "waits for its deletion; the next start removes it",
+    DELETED_SUFFIX: "is waiting to be deleted; the next start removes it",
     CLEANED_SUFFIX: "an unfinished rewrite; the next start removes it",
     SWAP_SUFFIX: "a finished rewrite; the next start completes it",
 }
@@ -117,12 +117,12 @@ class PartitionCheck:
             self.findings.note(file.label, "left-over", LEFT_OVERS[file.state])
             return
         if name.endswith((".tmp", ".part")):
-            self.findings.note(file.label, "left-over", "is an unfinished file without effect")
+            self.findings.note(file.label, "left-over", "is an unfinished file that has no effect")
             return
         if name.endswith(READER_SUFFIXES) or (file.kind == OTHER and name in names_in(Location.PARTITION)):
             return
         if file.kind == OTHER:
-            self.findings.note(file.label, "unknown", "not a file of a broker")
+            self.findings.note(file.label, "unknown", "not a file that a broker uses")
             return
         if file.base_offset > LONG_MAX:
             self.findings.damaged(file.label, "offsets", "the number in its name is too large for an offset")
@@ -155,7 +155,7 @@ class PartitionCheck:
         for kind in (OFFSET_INDEX, TIME_INDEX):
             if kind not in paths and not self.is_live:  # A listing may come between two files of a segment.
                 name = file.label.removesuffix(LOG_SUFFIX) + f".{kind}"
-                self.findings.note(name, "missing", "is not there; the next start rebuilds it")
+                self.findings.note(name, "missing", "is missing; the next start rebuilds it")
         self._check_aborted(file, check)
 
     def _report_gap(self, file: LogFile) -> None:
@@ -207,7 +207,7 @@ class PartitionCheck:
         try:
             return self._read_when_complete(lambda: decode_snapshot(read_small_file(file.path)))
         except CorruptRecordError as error:
-            text = f"{error}; delete it while no broker runs, and an older one is used"
+            text = f"{error}; delete it while no broker is running, so that an older one is used"
             self.findings.damaged(file.label, "snapshot", text)
             return None
 
@@ -219,7 +219,7 @@ class PartitionCheck:
             self._snapshot(file)
         elif file.base_offset > self.log.end_offset:
             report = self.findings.damaged if self.situation.is_clean else self.findings.note
-            report(file.label, "snapshot", f"is of an offset behind the end of the log, {self.log.end_offset}")
+            report(file.label, "snapshot", f"is for an offset after the end of the log, {self.log.end_offset}")
         else:
             self._read_snapshot(file)
 
@@ -241,14 +241,14 @@ class PartitionCheck:
         runs = self.log.epochs
         if file is None:
             if runs:
-                text = "is not there; the next start reads the epochs from the log"
+                text = "is missing; the next start reads the epochs from the log"
                 self.findings.note(os.path.join(self.label, "leader-epoch-checkpoint"), "missing", text)
             return
         try:
             lines = parse_entries(read_small_file(file.path), "the file")
             entries = [parse_numbers(line, (INT_MAX, LONG_MAX), "the file") for line in lines]
         except CorruptRecordError as error:
-            self.findings.damaged(file.label, "epochs", f"{error}; delete it while no broker runs")
+            self.findings.damaged(file.label, "epochs", f"{error}; delete it while no broker is running")
             return
         self._compare_epochs(file.label, [EpochEntry(*entry) for entry in entries])
         self.findings.end_of_file(file.label)
@@ -265,7 +265,7 @@ class PartitionCheck:
             report(
                 label,
                 "epochs",
-                f"epoch {entries[-1][0]} begins at offset {entries[-1][1]}, behind the end of the log,"
+                f"epoch {entries[-1][0]} begins at offset {entries[-1][1]}, after the end of the log,"
                 f" {self.log.end_offset}",
             )
         start_offset = max(self.log.first_offset, self.situation.log_start_offset)
@@ -288,8 +288,8 @@ class PartitionCheck:
                 findings.damaged(
                     label,
                     "epochs",
-                    f"the batches from offset {run.first_offset} to {run.last_offset} are of epoch {run.epoch},"
-                    f" but of {said} in the file",
+                    f"the batches from offset {run.first_offset} to {run.last_offset} have epoch {run.epoch}, but the"
+                    f" file says {said}",
                 )
 
     # --- the rest ---
@@ -310,7 +310,7 @@ class PartitionCheck:
             return
         self.topic_id = parse_partition_metadata(content)
         if self.topic_id is None:
-            self.findings.damaged(label, "topic-id", f"holds {content[:60]!r}, no topic id")
+            self.findings.damaged(label, "topic-id", f"holds {content[:60]!r}, which is not a topic id")
 
     def files_now(self) -> set[tuple[str, int]]:
         """Names and inodes of the current segments and indexes. A rewrite changes the inodes."""

@@ -54,7 +54,7 @@ class ProducersCheck:
             return
         what = (
             f"producer {batch.producer_id} epoch {batch.producer_epoch}: sequence {batch.base_sequence} at offset"
-            f" {batch.base_offset} comes behind {last.last_sequence} at offset {last.last_offset}"
+            f" {batch.base_offset} comes after {last.last_sequence} at offset {last.last_offset}"
         )
         if batch.base_sequence == 0:
             # Report only a note, because a producer whose state has expired starts with sequence 0 again, before
@@ -79,5 +79,5 @@ class ProducersCheck:
                     "snapshot",
                     f"producer {entry.producer_id} ended with sequence {said.last_sequence} at offset"
                     f" {said.last_offset} in the snapshot, with {last.last_sequence} at {last.last_offset} in the log;"
-                    " delete the file while no broker runs",
+                    " delete the file while no broker is running",
                 )

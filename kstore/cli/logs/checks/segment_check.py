@@ -27,7 +27,7 @@ from kstore.log.segment.used_bytes import used_bytes, used_bytes_after_crash
 from kstore.model import LONG_MAX
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
-REBUILD = "delete the file while no broker runs, the next start rebuilds it"
+REBUILD = "delete the file while no broker is running, and the next start rebuilds it"
 # Time that a running broker gets to complete the last batch of a log.
 SETTLE_SECONDS = 1.0
 SETTLE_STEP = 0.02
@@ -223,11 +223,11 @@ class SegmentCheck:
         if epoch == -1 and not runs:
             return  # written before leader epochs existed
         if epoch < (runs[-1].epoch if runs else 0):
-            before = f"the one before of {runs[-1].epoch}" if runs else "which no leader has"
+            before = f"but the batch before it has epoch {runs[-1].epoch}" if runs else "which no leader has"
             self.findings.damaged(
                 self.label,
                 "epoch",
-                f"the batch at offset {batch.base_offset} is of leader epoch {epoch}, {before}",
+                f"the batch at offset {batch.base_offset} has leader epoch {epoch}, {before}",
                 position,
             )
         elif runs and epoch == runs[-1].epoch:
@@ -263,7 +263,7 @@ class SegmentCheck:
         situation = self.log.situation
         if damage.is_tail and not situation.is_clean and self._is_spare(damage):
             what = "zeros" if damage.reason == ZEROS else f"zeros and {damage.reason}"
-            text = f"{count_bytes(damage.size)} of {what} behind the last batch; the next start removes them"
+            text = f"{count_bytes(damage.size)} of {what} after the last batch; the next start removes them"
             self.findings.note(self.label, "preallocated", text, position)
             return
         if damage.is_tail and self.is_last and not situation.is_clean:
@@ -284,7 +284,7 @@ class SegmentCheck:
             text = f"the CRC of the message at offset {message.offset} is wrong"
             self.findings.damaged(self.label, "crc", text, position)
         if message.offset < self.end_offset:
-            text = f"the message at offset {message.offset} comes behind offset {self.end_offset - 1}"
+            text = f"the message at offset {message.offset} comes after offset {self.end_offset - 1}"
             self.findings.damaged(self.label, "offsets", text, position)
         self.end_offset = self.log.end_offset = max(self.end_offset, message.offset + 1)
         self.end_position = position + message.size

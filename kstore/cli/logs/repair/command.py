@@ -24,12 +24,15 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
             try:
                 resources.callback(DirLock(root_of(path)).release)
             except DirectoryInUseError as error:
-                raise UsageError(f"{error}; stop it for --execute") from None
+                raise UsageError(f"{error}; stop it before you use --execute") from None
         logs, backups = stored_logs(path), {} if backup_path is None else stored_logs(backup_path)
         plans = _plan(path, logs, backups, resources, may_give_up)
         for plan in plans if backup_path is not None else ():
             if plan.log.name not in backups and any(step.action is Action.GIVE_UP for step in plan.steps):
-                raise UsageError(f"{backup_path} lacks {plan.log.name}; to give up, name that partition without --from")
+                raise UsageError(
+                    f"{backup_path} lacks {plan.log.name}; to give up its damaged records, name that partition without"
+                    " --from"
+                )
         lost = [
             f"{name}, segment {base_offset}: its file is lost; try --from, or restore the whole partition"
             for name, log in logs.items()
@@ -47,7 +50,7 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
     if possible and executes:
         print(f"{count_text(len(possible), 'segment')} rewritten; damaged bytes are kept in *.log.damaged")
     elif possible:
-        print("nothing was changed; --execute does this")
+        print("nothing was changed; add --execute to do so")
     if left:
         print(f"still damaged: {count_text(left, 'range')}; give a backup with --from, or use --give-up")
     return FAILED if left or lost or (possible and not executes) else 0

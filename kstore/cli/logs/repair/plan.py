@@ -26,9 +26,9 @@ WITNESSES = 4
 
 
 class Action(Enum):
-    HEADER = "restore the header, the records are sound"
+    HEADER = "restore the header; the records are intact"
     BACKUP = "take them from the backup"
-    DROP = "remove the bytes, which have no retained record"
+    DROP = "remove the bytes, which contain no retained record"
     GIVE_UP = "GIVE THEM UP"
     NONE = "no sound copy"
 
@@ -185,4 +185,4 @@ class Planner:
         offered = self._backup.records_at(offsets)
         for offset, own in self._log.records_at(offsets).items():
             if own.isdisjoint(offered.get(offset, own)):
-                raise UsageError(f"{self._log.name}: the backup has other records, such as that at offset {offset}")
+                raise UsageError(f"{self._log.name}: the backup has different records, for example at offset {offset}")

@@ -90,7 +90,7 @@ def _sound_pieces(plan: SegmentPlan, file: DirectFile, position: int, end: int) 
     file.unreadable.clear()
     yield from _pieces(file, position, end)
     if not plan.unreadable.issuperset(file.unreadable):
-        raise OSError(errno.EIO, "a block that was sound cannot be read now", plan.segment.path())
+        raise OSError(errno.EIO, "a block that was readable cannot be read now", plan.segment.path())
 
 
 def _write(directory: DiskDirectory, name: str, pieces: Iterable[bytes], like: os.stat_result) -> None:
