@@ -156,7 +156,7 @@ class Batch(BatchCore):
             alone.append(timestamp, key, value, headers)
             if (size := len(alone.build())) > self._largest_batch:
                 raise MessageTooLargeError(
-                    f"a record makes a batch of {size} bytes, where {self._largest_batch} are possible"
+                    f"a record makes a batch of {size} bytes, but the limit is {self._largest_batch}"
                 )
         if self._is_green:
             return uninterrupted(self._add_filling, builder, full)

@@ -161,7 +161,10 @@ class Log(WritableLog):
         """
         if readonly:
             if shared or delete_finished is not None:
-                raise ValueError("readonly=True excludes shared and delete_finished. It also reads a shared log")
+                raise ValueError(
+                    "readonly=True cannot be combined with shared or delete_finished. It can read a shared log without"
+                    " shared=True"
+                )
             if path is None:
                 raise ValueError("there is nothing to read in a new log in memory")
             load("kstore.embedded.readonly.log")

@@ -84,7 +84,7 @@ def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True) -> d
     for name, value in options.items():
         key = name.replace("_", ".")
         if key not in TOPIC_KEYS:
-            raise InvalidConfigError(f"{name}: no log has an option of this name{_suggestion(name)}")
+            raise InvalidConfigError(f"{name}: a log has no option of this name{_suggestion(name)}")
         configs[key] = _text_of(name, value)
     validate(configs)
     return configs
@@ -102,7 +102,7 @@ def _text_of(name: str, value: OptionValue) -> str:
             accepted = "an int or a timedelta" if name.endswith("ms") else "a number, a bool, a str or a list of str"
             raise TypeError(f"{name} must be {accepted}, not {value!r:.80}") from None
     if not name.endswith(("_ms", ".ms")):
-        raise InvalidConfigError(f"{name}: this option is no time, so it does not take {value!r}")
+        raise InvalidConfigError(f"{name}: this option is not a duration, so it does not take {value!r}")
     if value < timedelta(0):
         raise InvalidConfigError(f"{name}: {value!r} is negative")
     return str(-(-value // MILLISECOND))

@@ -83,8 +83,8 @@ def check_is_single(directory: str) -> None:
     names = os.listdir(directory) if os.path.isdir(directory) else []
     if META_PROPERTIES in names:
         raise ConfigError(
-            f"{directory} belongs to a broker or a store of several topics: LogStore.open opens it. A single log that a"
-            ' store has opened is its store.log("log")'
+            f"{directory} belongs to a broker or a store of several topics: LogStore.open opens it. If it was a single"
+            ' log before a store opened it, that log is now store.log("log")'
         )
     if any(name.endswith(LOG_SUFFIX) for name in names):
         raise ConfigError(

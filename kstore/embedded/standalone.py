@@ -14,7 +14,7 @@ def config_of(directory: str, overrides: Sequence[str], *, host: str = "127.0.0.
     refuse_foreign_folders(directory)
     config = ServerConfig.from_arguments(directory, port, overrides, host=host)
     if config.log_dirs != (directory,):
-        raise ConfigError(f"{directory!r} has commas or spaces that Kafka's log.dirs has a meaning for")
+        raise ConfigError(f"{directory!r} contains commas or spaces that have a special meaning in Kafka's log.dirs")
     return config
 
 

@@ -89,7 +89,7 @@ def _check_types(function: Callable[..., object], arguments: dict[str, object]) 
         wanted = types[name]
         is_number = type(value) is int and issubclass(float, wanted)
         if not (is_number or isinstance(value, wanted)) or isinstance(value, bool) != (wanted is bool):
-            raise TypeError(f"{name}: {json.dumps(value)} is not of the type {getattr(wanted, '__name__', wanted)}")
+            raise TypeError(f"{name}: {json.dumps(value)} is not of type {getattr(wanted, '__name__', wanted)}")
 
 
 def _parse_arguments(body: bytes) -> dict[str, object]:

@@ -50,7 +50,7 @@ def broker_config(given: Config) -> dict[str, str]:
     config = DEFAULTS | as_text(given)
     config["broker.id"] = config.pop("node.id", config["broker.id"])
     if not config["broker.id"].isdecimal():
-        raise ConfigError(f"broker.id: {config['broker.id']!r} is not a number from 0 on")
+        raise ConfigError(f"broker.id: {config['broker.id']!r} is not a number of 0 or more")
     if not parse_endpoints(config["listeners"]):
         raise ConfigError("listeners: the value is empty")
     return config

@@ -41,7 +41,7 @@ def restore_snapshot(nodes: Nodes, snapshot: Snapshot) -> None:
     source = _kind(list(snapshot.directories), snapshot.znodes)
     target = _kind([node.id for node in nodes.all], nodes.znodes)
     if source != target:
-        raise ValueError(f"the snapshot is of {source}, and this is {target}")
+        raise ValueError(f"the snapshot was taken from {source}, but this is {target}")
     with nodes.all_stopped():
         if snapshot.znodes is not None and nodes.znodes is not None:
             nodes.znodes = _with_producer_ids(snapshot.znodes.copy(), nodes.znodes)

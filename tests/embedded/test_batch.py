@@ -84,7 +84,7 @@ def test_large_records_do_not_make_a_batch_of_others_too_large(tmp_path: Path) -
         with log.batch(linger_ms=60_000) as batch:
             for size in (100, 9_800, 100, 5_000, 5_000, 5_000):
                 batch.append(bytes(size))
-            with pytest.raises(kstore.MessageTooLargeError, match="batch of 10001 bytes, where 10000 are possible"):
+            with pytest.raises(kstore.MessageTooLargeError, match="batch of 10001 bytes, but the limit is 10000"):
                 batch.append(bytes(9_929))
             batch.append(bytes(9_928))
         assert [len(record.value or b"") for record in log.read()] == [100, 9_800, 100, 5_000, 5_000, 5_000, 9_928]

@@ -79,7 +79,7 @@ def test_faults_time_snapshots_and_the_address(server):
         ("POST /reset", "1\r\n{}\r\n", CHUNKED, 400, "does not end after its size"),
         ("POST /reset", None, {"Transfer-Encoding": "gzip"}, 400, "not chunked"),
         ("POST /faults/delay", "{}", {}, 400, "'seconds'"),
-        ("POST /faults/delay", '{"seconds": 1, "partition": "0"}', {}, 400, 'partition: "0" is not of the type int'),
+        ("POST /faults/delay", '{"seconds": 1, "partition": "0"}', {}, 400, 'partition: "0" is not of type int'),
         ("POST /faults/no_answer", '{"topics": 1}', {}, 400, "'topics' is not one of"),
         ("POST /restore", '{"name": "x"}', {}, 400, "no snapshot 'x'"),
         ("POST /advertise", '{"host": "a b", "port": 1, "broker": 1}', {}, 409, "a b"),

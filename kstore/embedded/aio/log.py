@@ -166,7 +166,7 @@ class AsyncReadonlyLog:
         Raises ValueError if the socket is blocking or uses TLS.
         """
         if sock.gettimeout() != 0 or not is_plain(sock):
-            raise ValueError("the socket must not block, and have no TLS of its own")
+            raise ValueError("the socket must be non-blocking, and must not use TLS")
         piece = Slice(await self._fetch(offset, max_bytes), offset)
         loop = asyncio.get_running_loop()
         sent = 0

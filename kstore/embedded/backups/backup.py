@@ -48,7 +48,7 @@ def backup(source: Path | Sequence[Path], target: Path, *, on_progress: OnProgre
         raise ValueError("source must have at least one directory")
     for root in roots:
         if os.path.commonpath([root, path]) in (root, path):
-            raise BackupError(f"the source {root} and the target {path} must lie outside of each other")
+            raise BackupError(f"the source {root} and the target {path} must not contain each other")
     limit_read_files()
     try:
         found = Source(roots)
@@ -107,6 +107,8 @@ def _check_complete(source: Source, content: Content, metadata_directory: str) -
         for number, partition in image.partitions.items():
             name = TopicPartition(topic, number)
             if tuple(partition.replicas) != (source.owner.node_id,):
-                raise BackupError(f"{name} has replicas on other brokers: a cluster gives no consistent backup")
+                raise BackupError(f"{name} has replicas on other brokers: a cluster cannot be backed up consistently")
             if name not in names:  # It may be a new one.
-                raise ChangedError(f"{name} is not in {', '.join(source.roots)}: name all of log.dirs", patience_s=3)
+                raise ChangedError(
+                    f"{name} is not in {', '.join(source.roots)}: name all directories in log.dirs", patience_s=3
+                )

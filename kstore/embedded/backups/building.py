@@ -146,7 +146,7 @@ class Building:
         )
         try:
             if self._log_dir.has_lost_batches:
-                raise BackupError(f"{source.path} is damaged. `kstore log verify` says more")
+                raise BackupError(f"{source.path} is damaged. `kstore log verify` shows the details")
             log.update_high_watermark(log.log_end_offset)
             log.first_dirty_offset = min(source.clean_offset, log.segments.active.base_offset)
             if (job := log.begin_close()) is not None:

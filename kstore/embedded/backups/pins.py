@@ -63,7 +63,10 @@ class Pin(NamedTuple):
                 if os.path.samestat(os.fstat(file.fileno()), self.status):
                     return file
                 file.close()
-        raise ChangedError(f"{self.path} was deleted or replaced before its turn: raise `ulimit -n` to keep it open")
+        raise ChangedError(
+            f"{self.path} was deleted or replaced before it was copied: raise `ulimit -n`, so that the backup can keep"
+            " it open"
+        )
 
 
 def _tail_crc(file: FileIO, end: int) -> int:

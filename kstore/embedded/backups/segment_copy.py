@@ -24,7 +24,7 @@ SYNC_BYTES = 8 * CHUNK_BYTES
 
 def damage(pin: Pin, reason: object) -> ChangedError:
     """A truncation or a write may look like damage, so the backup is tried once more."""
-    return ChangedError(f"{pin.path} is damaged: {reason}. `kstore log verify` says more", patience_s=0)
+    return ChangedError(f"{pin.path} is damaged: {reason}. `kstore log verify` shows the details", patience_s=0)
 
 
 def copy_segment(log: SourceLog, pin: Pin, following: Pin | None, path: str, advance: Callable[[int], None]) -> None:

@@ -95,8 +95,9 @@ class Source:
         self._metadata_root = homes[0] if homes else None
         if self.owner is not None and not homes:
             raise BackupError(
-                f"{roots[0]} has no metadata log. For a standalone broker name all of log.dirs and metadata.log.dir. A"
-                " broker of a cluster has only a part of the data, so it gives no consistent backup"
+                f"{roots[0]} has no metadata log. For a standalone broker, name all directories in log.dirs and"
+                " metadata.log.dir. A broker in a cluster has only part of the data, so it cannot be backed up"
+                " consistently"
             )
         if not homes and not partitions_in(roots[0]):
             raise BackupError(f"{roots[0]} has no log")
@@ -105,7 +106,7 @@ class Source:
         """Raises ChangedError, BackupError, OSError."""
         topic_ids = self._topic_ids()
         if len({name for _, name in topic_ids}) < len(topic_ids):
-            raise ChangedError("a partition lies in two directories", patience_s=1)
+            raise ChangedError("a partition is in two directories", patience_s=1)
         with broker_of(self._metadata_root) as broker:
             content = self._pin_alone(pins) if broker is None else self._pin_snapshot(pins, broker)
         if (root := self._metadata_root) is not None:
@@ -146,8 +147,9 @@ class Source:
         ends = self._transaction_log_ends()
         if any(ends.values()) and any(map(is_locked_by_kafka, self.roots)):
             raise BackupError(
-                f"Kafka runs on {self.roots[0]} and has had transactions. It cannot name one moment in all partitions,"
-                " so a copy could have half of a transaction: stop Kafka, or take a snapshot of the file system"
+                f"Kafka is running on {self.roots[0]} and has had transactions. Its partitions cannot be copied at one"
+                " common moment, so a copy could contain only part of a transaction: stop Kafka, or take a snapshot of"
+                " the file system"
             )
         content = self._find_readers()
         _pin_logs(content.logs, pins)
@@ -157,7 +159,10 @@ class Source:
             if has_moved and log.first_segment not in list_segments(log.path):
                 raise ChangedError(f"the first records of {log.path} keep being deleted")
         if self._transaction_log_ends() != ends:
-            text = f"the broker on {self.roots[0]} writes transactions and gives no offsets: upgrade it, or stop it"
+            text = (
+                f"the broker on {self.roots[0]} is writing transactions, but does not provide offsets for a backup:"
+                " upgrade it, or stop it"
+            )
             raise ChangedError(text, patience_s=1)
         return content
 
@@ -170,7 +175,7 @@ def _read_checkpoint(path: str) -> Mapping[TopicPartition, int]:
     try:
         return read_offsets(path)
     except CorruptCheckpointError as error:
-        raise BackupError(f"{error}. A start ignores such a file: delete it, and repeat the backup") from error
+        raise BackupError(f"{error}. A broker ignores such a file: delete it, and repeat the backup") from error
 
 
 def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:

@@ -55,10 +55,12 @@ class Target:
 
     def _check_place(self) -> None:
         if os.path.ismount(self.path):
-            raise BackupError(f"{self.path} is a mount point, which cannot be replaced: name a directory in it")
+            raise BackupError(f"{self.path} is a mount point, which cannot be replaced: name a directory inside it")
         with suppress(OSError):
             if os.path.samefile(self.path, os.curdir):  # The caller would stay in the replaced one, which is empty.
-                raise BackupError(f"{self.path} is the current directory, which a backup replaces: leave it first")
+                raise BackupError(
+                    f"{self.path} is the current directory, which a backup replaces: change to another directory first"
+                )
         above = next(filter(Path.is_dir, Path(self.path).parents))
         is_marked = (above / LOCK_FILE).exists() or (above / BACKUP_FILE).exists()
         if is_marked and any(has_segments(f"{above}/{name}") for name in partitions_in(str(above))):
@@ -83,7 +85,9 @@ class Target:
         try:
             manifest = Manifest(**json.loads(Path(self.path, BACKUP_FILE).read_bytes()))
         except (FileNotFoundError, ValueError, TypeError):
-            raise BackupError(f"{self.path} has other files and is no backup: name a new or empty directory") from None
+            raise BackupError(
+                f"{self.path} contains other files and is not a backup: name a new or empty directory"
+            ) from None
         if manifest.source != self._source:
             raise BackupError(f"{self.path} is a backup of another source: {manifest.source}, not {self._source}")
         if is_locked(self.path):

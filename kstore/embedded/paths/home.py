@@ -22,7 +22,8 @@ def expand_home(path: str | os.PathLike[str], has_data: Callable[[str], bool] = 
     if expanded == literal or not has_data(literal):
         return expanded
     warnings.warn(
-        f"{os.path.abspath(literal)} has data, so it is used and not {expanded}: move it there, or write ./{literal}",
+        f"{os.path.abspath(literal)} contains data, so it is used instead of {expanded}: move the data there, or write"
+        f" ./{literal}",
         stacklevel=3,
     )
     return literal

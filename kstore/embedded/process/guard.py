@@ -64,7 +64,7 @@ class Guard(Monitor):
             self._error_type = ForkedError
             self.refusal = (
                 f"{self.name} was opened by process {os.getppid()}, from which this one, {os.getpid()}, was forked:"
-                " open it in one of the two, after the fork"
+                " open it after the fork, in only one of the two"
             )
 
 

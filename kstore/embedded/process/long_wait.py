@@ -46,7 +46,7 @@ class LongWait:
         elif only_if_stopped:
             return
         else:
-            advice = "The wait ends when it goes on or ends"
+            advice = "The wait ends when that process continues or exits"
         self._warns_s = now_s + REPEAT_S
         _warn(self._name, now_s - self._began_s, describe_process(pid), advice)
 

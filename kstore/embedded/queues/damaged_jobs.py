@@ -54,7 +54,7 @@ def name_remedies(error: CorruptRecordError, queue: StoredQueue, log: Source, of
     """Adds the commands that help to the message of the error."""
     repair = _repair_text(log)
     if not (offsets := damaged_range(log, offset)):
-        error.args = (f"{error}. The queue {queue.path} cannot read on from offset {offset}. {repair}",)
+        error.args = (f"{error}. The queue {queue.path} cannot continue reading at offset {offset}. {repair}",)
         return
     last = offsets[-1]
     jobs, named = (f"jobs {offset} to {last}", f"{offset}:{last}") if last > offset else (f"job {offset}", str(offset))

@@ -231,7 +231,7 @@ class Dispenser:
             if offset in file.failed or is_delayed(file, self._log, offset):
                 continue
             if offset in running or not file.is_unfinished(offset) or not is_damaged(self._log, offset):
-                raise ValueError(f"{file.name} has no failed job at offset {offset}, and no delayed one or damaged one")
+                raise ValueError(f"{file.name} has no failed job at offset {offset}, and no delayed or damaged one")
         self.cancel(offsets)
 
     def cancel(self, offsets: Collection[int]) -> int:
@@ -290,20 +290,21 @@ class Dispenser:
         # In this order, because the recovery may come in between.
         if file.awaits_recovery or file.lost_offset() is not None:
             return RecoveryPendingError(
-                f"{file.name} is ahead of {self._log._topic_partition}, as after a power cut. It goes on when a writer"
-                " has opened the log. After another loss, run"
+                f"{file.name} is ahead of {self._log._topic_partition}, as after a power cut. It continues when a"
+                " writer has opened the log. If the records were lost in another way, run"
                 f" {file.command('reset', f'--to {file.last_known_offset()}')}"
             )
         if (first := file.deliveries.start_offset) < start_offset:
             return QueueError(
                 f"{file.name} has unfinished jobs from offset {first} on, but the records before {start_offset} were"
-                f" deleted. Call queue.skip_deleted() to go on without them, or run"
+                f" deleted. Call queue.skip_deleted() to continue without them, or run"
                 f" {file.command('discard', '--deleted')}"
             )
         offset = self._known_offset(error)
         return QueueError(
             f"{file.name} has lost its place in {self._log._topic_partition}: {error}. Call"
-            f" queue.reset({offset}) to go on without skipping a job, or run {file.command('reset', f'--to {offset}')}"
+            f" queue.reset({offset}) to continue without skipping a job, or run"
+            f" {file.command('reset', f'--to {offset}')}"
         )
 
     def _known_offset(self, error: OffsetOutOfRangeError) -> int:

@@ -131,7 +131,10 @@ def _name_or_path(reader: object) -> str:
     if not isinstance(reader, str):
         raise TypeError(f'delete_finished takes names or paths of readers, such as ["mailer"], not {reader!r:.80}')
     if not re.fullmatch(READER_NAME, reader) or reader.endswith(READER_SUFFIXES):
-        raise ValueError(f"delete_finished: {reader!r:.250} is no name of a reader; write a file as ./{reader:.250}")
+        raise ValueError(
+            f"delete_finished: {reader!r:.250} is not a valid name of a queue or cursor; to name a file, write"
+            f" ./{reader:.250}"
+        )
     return reader
 
 
@@ -168,7 +171,7 @@ def describe_failed_jobs(log: Source, need: Need, size: int) -> str:
     others = f", the first of {len(need.failed)}," if need.failed[1:] else ""
     return (
         f"{need.path}: the failed job at offset {need.failed[0]}{others} keeps {size} bytes of finished records from"
-        f" delete_finished. {command_for(log, need.path, 'discard', '--failed')} gives the failed jobs up, so that"
+        f" being deleted. {command_for(log, need.path, 'discard', '--failed')} gives up the failed jobs, so that"
         " delete_finished can free them. With `retry` in place of `discard` they run again"
     )
 
@@ -184,5 +187,8 @@ def _warn_of_unused_cursors(log: Source, needs: list[Need], least_bytes: int) ->
     for path in (each.path for each in needs if not each.has_committed):
         offset = min((each.offset for each in needs if each.has_committed), default=log._bounds()[1])
         if (size := kept_bytes(log, 0, offset)) >= least_bytes:
-            line = "%s: this cursor has never committed, and keeps %d bytes from delete_finished. Delete it if unused"
+            line = (
+                "%s: this cursor has never committed, and keeps %d bytes from being deleted. Delete the cursor if it"
+                " is unused"
+            )
             _rarely.log(path, logging.WARNING, line, path, size)

@@ -125,7 +125,7 @@ class Job(JobRecord):
     def _acknowledge(self, kind: int, delay_ms: int = USUAL_DELAY, error: str | None = None) -> None:
         lease = self._lease
         if not self._file.run(self._dispenser.acknowledge, self.record.offset, kind, lease.owner, delay_ms, error):
-            why = "has ended before" if lease.has_ended else "has returned to the queue, such as after lock_s"
+            why = "has already ended" if lease.has_ended else "has returned to the queue, for example after lock_s"
             lease.has_ended = True
             raise JobLostError(f"the job at offset {self.offset} of {self._file.path} {why}")
         if kind != RENEW:

@@ -130,7 +130,10 @@ class QueueFile(Guard, StoredQueue):
         ]
         stems = [each.removesuffix(SUFFIX) for each in others]
         if similar := get_close_matches(name.removesuffix(SUFFIX), stems, n=1, cutoff=0.8):
-            line = "%s: new queue beside %s. If the name is mistyped, delete this file, because it keeps all records"
+            line = (
+                "%s: new queue beside %s. If the name is mistyped, delete this file, because it keeps all records from"
+                " being deleted"
+            )
             logger.warning(line, self.path, similar[0])
 
     def compact(self) -> None:

@@ -45,7 +45,7 @@ class Settings(NamedTuple):
 def settings_of(options: QueueOptions, *, is_compacted: bool) -> Settings:
     """Raises TypeError and ValueError."""
     for name in options.keys() - QueueOptions.__annotations__.keys():
-        raise TypeError(f"a queue has no option {name!r}, but {', '.join(QueueOptions.__annotations__)}")
+        raise TypeError(f"a queue has no option {name!r}; its options are {', '.join(QueueOptions.__annotations__)}")
     delays, lock_s = options.get("retry_delay_s", 0), options.get("lock_s")
     if isinstance(delays, str | bytes) or not isinstance(delays, Sequence):
         delays = [delays]  # type: ignore[list-item]  # a text is refused below

@@ -52,7 +52,7 @@ class StoredQueue(JournalCore):
         header = HEADER.match(start)
         if header is None or crc32(header[1]).to_bytes(4) != header[5]:
             raise DamagedHeaderError(
-                f"{self.path} is damaged or is no queue file: delete it to get all jobs of the log again, or run"
+                f"{self.path} is damaged or is not a queue file: delete it to get all jobs of the log again, or run"
                 f" {self.command('reset', '--to start')}"
             )
         if header[2] != self._log_name:

@@ -200,7 +200,7 @@ class Cursor:
                 self._file.write(place, last_id, False, True)
         elif log._may_be_kafkas and place.offset > (end_offset := log._bounds()[1]):
             if awaits_recovery(log, commit.recovery_id, place.offset):
-                line = "%s is ahead of %s, as after a power cut. It goes on when a writer has opened the log"
+                line = "%s is ahead of %s, as after a power cut. It continues when a writer has opened the log"
                 _rarely.log(self.path, logging.WARNING, line, self.path, log._topic_partition)
                 self._is_ahead = True
                 return Place(end_offset)
@@ -237,9 +237,9 @@ class Cursor:
             losses = losses_since(recoveries_of(log), commit.recovery_id, commit.place.offset)
             offset = max(offset, min((each.end_offset for each in losses), default=0))
         return CursorError(
-            f"the cursor {self.path} has lost its place in {log._topic_partition}: {error}. Call cursor.reset() to go"
-            f" on at the start of the log. cursor.reset({offset}) skips no record that still exists, and neither does"
-            f" {command_for(log, self.path, 'seek', f'--to {offset}')}"
+            f"the cursor {self.path} has lost its place in {log._topic_partition}: {error}. Call cursor.reset() to"
+            f" continue at the start of the log. cursor.reset({offset}) skips no record that still exists, and neither"
+            f" does {command_for(log, self.path, 'seek', f'--to {offset}')}"
         )
 
     # --- delivered records ---

@@ -60,7 +60,7 @@ def parse_commit(content: bytes, path: str, name: str) -> Commit | None:
         return None
     line = re.fullmatch(LINES, content)
     if line is None or crc32(line[1]) != int(line[6], 16):
-        raise DamagedCursorError(f"{path} is damaged or is no cursor file: delete it to read the log from its start")
+        raise DamagedCursorError(f"{path} is damaged or is not a cursor file: delete it to read the log from its start")
     if line[2] != name.encode():
         raise CursorError(f"{path} is a cursor of {line[2].decode()}, not of {name}: choose another file")
     mark, crc = divmod(int((line[7] or b" ").translate(BITS), 2), 2**32)

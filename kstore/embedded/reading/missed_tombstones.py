@@ -51,7 +51,7 @@ class MissedTombstones:
         logger.warning(
             "%s: the cursor %s has missed tombstones that compaction has removed, offset=%d last_tombstone=%d. A table"
             " that it fills may keep deleted keys: empty it and call cursor.reset(). A larger delete_retention_ms lets"
-            " a cursor rest longer",
+            " a cursor stay idle for longer",
             self._log._topic_partition,
             self._cursor_path,
             offset,

@@ -47,7 +47,8 @@ def check_place(log: Source, place: Place) -> int:
         )
     if is_replaced(log, place):
         raise OffsetOutOfRangeError(
-            f"after a truncation or a power cut, offset {place.record_offset} has another record than it has read"
+            f"after a truncation or a power cut, offset {place.record_offset} has a different record than the one it"
+            " has read"
         )
     return end_offset
 
@@ -126,7 +127,7 @@ def awaits_recovery(log: Source, recovery_id: int, end_offset: int) -> bool:
 
 
 def warn_of_power_cut(logger: logging.Logger, kind: str, path: str, offset: int, old_offset: int) -> None:
-    line = "%s: a power cut has removed unflushed records that the %s had read, so it goes on at offset %d, not %d"
+    line = "%s: a power cut has removed unflushed records that the %s had read, so it continues at offset %d, not %d"
     logger.warning(line, path, kind, offset, old_offset)
 
 

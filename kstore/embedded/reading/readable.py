@@ -81,7 +81,7 @@ class ReadableLog(Source):
             start, stop = (f"log.end_offset - {-at}" if isinstance(at, int) and at < 0 else repr(at) for at in ends)
             if start.startswith("log."):
                 start = f"max(log.start_offset, {start})"
-            raise TypeError(f"a log takes no slice: use log.read({start}, {stop})")
+            raise TypeError(f"a log cannot be sliced: use log.read({start}, {stop})")
         offset = offset_of("the offset in log[offset]", wanted)
         start_offset, end_offset = self._bounds()
         if offset < 0:

@@ -57,7 +57,7 @@ def send(sock: "socket.socket", piece: Slice) -> None:
     """Sends all bytes, within the timeout of the socket. Raises TimeoutError, OSError."""
     timeout_s = sock.gettimeout()
     if timeout_s == 0:
-        raise ValueError("the socket does not block: await AsyncLog.send_slice, or set a time-out")
+        raise ValueError("the socket is non-blocking: await AsyncLog.send_slice, or set a timeout")
     if not is_plain(sock):
         sock.sendall(piece.read())
         return
@@ -71,4 +71,4 @@ def send(sock: "socket.socket", piece: Slice) -> None:
         if not went:
             left_ms = None if deadline is None else max(0, deadline - time.monotonic()) * 1000
             if not poll.poll(left_ms):
-                raise TimeoutError(f"{sent} of {piece.size} bytes went in {timeout_s} s")
+                raise TimeoutError(f"only {sent} of {piece.size} bytes were sent in {timeout_s} s")

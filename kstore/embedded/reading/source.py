@@ -181,7 +181,7 @@ class Source(ABC):
             return None
         if isolation == READ_COMMITTED:
             return self._committed_finder(end_offset)
-        raise ValueError(f"the isolation is {READ_UNCOMMITTED!r} or {READ_COMMITTED!r}, not {isolation!r}")
+        raise ValueError(f"isolation must be {READ_UNCOMMITTED!r} or {READ_COMMITTED!r}, not {isolation!r}")
 
     def _range(self, offset: int | None, until: int | None) -> tuple[int, int]:
         start, end = self._bounds()

@@ -312,7 +312,7 @@ class ReadonlyLog(LogInFiles):
 
     def _reader_directory(self, kind: str) -> str:
         raise ValueError(
-            f"a read-only log writes nothing into {self._path}: name the {kind}'s file, as in"
+            f"a read-only log cannot write into {self._path}: name the {kind}'s file, as in"
             f' log.{kind}(path="mailer.{kind}")'
         )
 

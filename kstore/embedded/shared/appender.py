@@ -127,7 +127,7 @@ class Appender(Guard, AppenderCore):
 
     def check_online(self, page: SharedPage) -> None:
         if page[HAS_FAILED]:
-            reason = self._log_dir.failure or "a failure of the disk or damage, which one process has logged"
+            reason = self._log_dir.failure or "a disk failure or damage, which the process that found it has logged"
             raise KafkaStorageError(f"{self.name} is offline until all processes have closed it: {reason}")
 
     @contextmanager

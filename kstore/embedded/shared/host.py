@@ -180,7 +180,7 @@ class SharedHost(Appender):
         """False while another member has other options for this kind of deletion. This process is a member."""
         if self._membership.all_agree_on(subject):
             return True
-        line = "%s: %s is paused, because the processes that have the log open differ in the options for it"
+        line = "%s: %s is paused, because the processes that have the log open use different options for it"
         _rarely.log((self.root, subject), logging.WARNING, line, self.root, subject.name.lower())
         return False
 

@@ -167,7 +167,9 @@ class SharedLog(WritableLog, LogInFiles):
         """Always raises ConfigError. A shared log cannot be truncated, because other processes rely on the records that
         they have appended.
         """
-        raise ConfigError("truncate_to is not possible with shared=True: open the log in one process without it")
+        raise ConfigError(
+            "truncate_to is not possible with shared=True: open the log in a single process, without shared=True"
+        )
 
     def compact(self) -> None:
         """Compacts the log now, like `Log.compact`. Appends can continue in the meantime."""

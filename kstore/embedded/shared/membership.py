@@ -178,8 +178,8 @@ class Membership:
             page[HAS_SEVERAL_OPTIONS] = True
             self._store(stored | dict.fromkeys(differing, SEVERAL))
             line = (
-                "%s: joining processes with other options: %s. Each process appends and flushes by its own. No record"
-                " is deleted that one of them would keep"
+                "%s: joining processes with other options: %s. Each process appends and flushes with its own options."
+                " A record is deleted only if all of them would delete it"
             )
             logger.warning(line, self._root, ", ".join(f"{name}={own[name]}" for name in differing))
         elif differing:

@@ -32,7 +32,7 @@ class FaultDispatcher:
             return PENDING  # Kafka reads no request of a connection before it has answered the one before
         if self._release is not None and request.api_version not in self._release.get(request.api_key, ()):
             if request.api_key != Api.API_VERSIONS:
-                reason = f"version {request.api_version} is not in the release of as_version"
+                reason = f"version {request.api_version} is not in the Kafka release that as_version names"
                 self._faults.refusals.add(request.api_key, request.client_id, None, reason)
             return _refuse(request, self._release)
         if request.api_version not in self._versions.get(request.api_key, ()):

@@ -177,7 +177,7 @@ class FaultList:
 
 def error_code_of(error: str | int) -> int:
     if isinstance(error, str) and error.startswith(("_", "RD_KAFKA_RESP_ERR__")):
-        raise ValueError(f"error={error!r} is an error within librdkafka, which no broker can send")
+        raise ValueError(f"error={error!r} is an internal error of librdkafka, which no broker can send")
     code = (
         error
         if isinstance(error, int)

@@ -22,7 +22,7 @@ try:
     from jwt.algorithms import ECAlgorithm
 except ImportError:
     cure = how_to_install("oauth", "PyJWT")
-    raise ImportError(f"TokenIssuer needs PyJWT, which is in kstore's extra oauth: {cure}") from None
+    raise ImportError(f"TokenIssuer needs PyJWT, which is in kstore's extra `oauth`: {cure}") from None
 
 ALGORITHM = "ES256"
 AUDIENCE = "kafka"

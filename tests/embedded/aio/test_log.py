@@ -192,7 +192,7 @@ def test_sending_slices_does_not_block_the_event_loop(run: Run, tmp_path: Path) 
                 assert await sending == (size, 40)
                 assert sum(batch.count for batch in iter_batches(received)) == 40
                 ours.setblocking(True)
-                with pytest.raises(ValueError, match="must not block"):
+                with pytest.raises(ValueError, match="must be non-blocking"):
                     await log.send_slice(ours, 0, 1)
 
     run(main())

@@ -221,7 +221,7 @@ def test_target_with_other_data_is_refused(root, log):
         ("moved", "backup", "another source"),
         ("source", "backup", "does not continue"),
         ("source", "moved", "other files"),
-        ("source", "source/inside", "outside of each other"),
+        ("source", "source/inside", "must not contain each other"),
         ("source/log-0", "new", "one partition"),
     ]:
         with pytest.raises(kstore.BackupError, match=reason):
@@ -239,7 +239,7 @@ def test_transactions_are_refused_under_the_lock_of_kafka_but_not_in_a_store(roo
         assert back_up(root).partitions == 1
     with (root / "source" / ".lock").open("w") as file:
         assert try_lock(file.fileno(), EXCLUSIVE)
-        with pytest.raises(kstore.BackupError, match="half of a transaction"):
+        with pytest.raises(kstore.BackupError, match="part of a transaction"):
             back_up(root)
 
 

@@ -29,6 +29,6 @@ def test_tilde_is_the_home_directory() -> None:
 def test_log_in_a_directory_named_tilde_stays_in_use(readonly: bool) -> None:
     with Log.open("./~/x") as log:
         log.append(b"old")
-    with pytest.warns(UserWarning, match="~/x has data"), Log.open("~/x", readonly=readonly) as log:
+    with pytest.warns(UserWarning, match="~/x contains data"), Log.open("~/x", readonly=readonly) as log:
         assert [each.value for each in log.read()] == [b"old"]
     assert not Path("home").exists()

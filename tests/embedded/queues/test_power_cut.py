@@ -32,7 +32,7 @@ def test_queue_goes_on_at_the_end_that_the_recovery_has_found(machine, caplog, n
     queue = machine.queue()
     assert (queue.counts()[:4], [job.offset for job in queue.failed()]) == ((new, 0, 0, 1), [7])
     assert drain(queue) == list(range(37, 37 + new))
-    assert caplog.text.count("goes on at offset 37, not 100") == 1
+    assert caplog.text.count("continues at offset 37, not 100") == 1
 
 
 @pytest.mark.parametrize("seed", range(amount(2, long=50)))
@@ -57,7 +57,7 @@ def test_readonly_worker_waits_for_the_writer(tmp_path, caplog):
         drain(machine.queue())
         path = machine.crash(4, starts=False)
         with kstore.Log.open(path, readonly=True).queue(path=path / "log-0/jobs.queue") as queue:
-            assert (queue.take(timeout_s=0), "It goes on when a writer" in caplog.text) == (None, True)
+            assert (queue.take(timeout_s=0), "It continues when a writer" in caplog.text) == (None, True)
             machine.start()
             fill(machine.log, 8)
             assert drain(queue) + drain(queue) == list(range(4, 12))

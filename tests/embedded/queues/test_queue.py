@@ -33,7 +33,7 @@ def test_block_accepts_and_exception_releases(writer, new_queue):
     with queue.take() as job:
         assert (job.key, job.delivery_count, queue.offset) == (b"k", 2, 0)
     assert (drain(new_queue()), queue.offset) == ([], 1)
-    with pytest.raises(kstore.JobLostError, match="has ended before"):
+    with pytest.raises(kstore.JobLostError, match="has already ended"):
         job.reject()
 
 
@@ -301,7 +301,7 @@ def test_topic_of_the_same_name_does_not_inherit_the_queue(tmp_path):
         ({"lock_s": 0}, "lock_s must be None or above 0"),
         ({"lock_s": float("nan")}, "lock_s must be .* not nan"),
         ({"isolation": "all"}, "not 'all'"),
-        ({"retries": 3}, "no option 'retries', but max_deliveries"),
+        ({"retries": 3}, "no option 'retries'; its options are max_deliveries"),
     ],
 )
 def test_bad_option_is_named(writer, options, text):

@@ -147,7 +147,7 @@ def test_other_file_is_refused_and_stays(log):
     fill(log, 1)
     cursor = log.cursor("reader")
     cursor.reset(1)
-    with pytest.raises(kstore.QueueError, match="is damaged or is no queue file"):
+    with pytest.raises(kstore.QueueError, match="is damaged or is not a queue file"):
         log.queue(path=cursor.path).take()
     assert cursor.offset == 1
 

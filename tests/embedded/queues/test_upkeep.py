@@ -51,7 +51,7 @@ def test_delayed_job_is_discarded_also_before_a_worker_has_read_it(log):
     queue = log.queue("jobs")
     log.append("now")
     log.append("later", not_before=HOUR)
-    with pytest.raises(ValueError, match="no delayed one"):
+    with pytest.raises(ValueError, match="no delayed or damaged one"):
         queue.discard(0, 1)
     queue.discard(*queue.delayed())
     assert (drain(queue), queue.offset) == ([0], 2)

@@ -13,7 +13,7 @@ from tests.cli.run import Kstore
 from tests.embedded.logs import compacted_log, fill, first_segment, flip, offsets, open_log
 from tests.embedded.reading.test_isolation import Transactions
 
-RESET = r"Call cursor.reset\(\) to go on at the start of the log"
+RESET = r"Call cursor.reset\(\) to continue at the start of the log"
 
 
 @pytest.fixture
@@ -109,7 +109,7 @@ def test_truncation_between_read_and_commit_is_noticed(writer, cursor):
     writer.truncate_to(1)
     fill(writer, 5, "new")
     cursor.commit()
-    with pytest.raises(kstore.CursorError, match="offset 2 has another record"):
+    with pytest.raises(kstore.CursorError, match="offset 2 has a different record"):
         cursor.read()
 
 
@@ -175,7 +175,7 @@ def test_damaged_or_foreign_file_is_neither_used_nor_overwritten(writer, cursor)
     flip(path, path.read_bytes().index(b"01 ") + 1, 0x02)
     damaged = path.read_bytes()
     for call in (cursor.read, cursor.commit, cursor.reset):
-        with pytest.raises(kstore.CursorError, match="is damaged or is no cursor file: delete it"):
+        with pytest.raises(kstore.CursorError, match="is damaged or is not a cursor file: delete it"):
             call()
     assert path.read_bytes() == damaged
 
@@ -215,7 +215,7 @@ def test_truncation_of_passed_markers_and_aborted_records_is_noticed(writer, cur
     cursor.reset(4) if reset else cursor.commit()
     writer.truncate_to(2)
     fill(writer, 4)
-    with pytest.raises(kstore.CursorError, match="offset 3 has another record"):
+    with pytest.raises(kstore.CursorError, match="offset 3 has a different record"):
         cursor.read()
 
 

@@ -37,7 +37,7 @@ def test_cursor_continues_at_the_end_that_the_recovery_has_found(machine, caplog
     fill(machine.log, new)
     assert (machine.cursor().offset, machine.log.delete_finished("reader")) == (4, 4)
     assert forward(machine.cursor()) + forward(machine.cursor()) == list(range(4, 4 + new))
-    assert caplog.text.count("the cursor had read, so it goes on at offset 4, not 10") == 1
+    assert caplog.text.count("the cursor had read, so it continues at offset 4, not 10") == 1
 
 
 @pytest.mark.parametrize("seed", range(amount(1, long=50)))
@@ -71,7 +71,7 @@ def test_readonly_cursor_waits_for_the_writer(tmp_path, caplog):
         forward(machine.cursor())
         path = machine.crash(4, starts=False)
         cursor = kstore.Log.open(path, readonly=True).cursor(path=path / "log-0/reader.cursor")
-        assert (forward(cursor), cursor.offset, "It goes on when a writer" in caplog.text) == ([], 10, True)
+        assert (forward(cursor), cursor.offset, "It continues when a writer" in caplog.text) == ([], 10, True)
         following = cursor.follow(timeout_s=0)
         machine.start()
         fill(machine.log, 8)

@@ -147,6 +147,6 @@ def test_damaged_base_offset_does_not_take_the_known_place_of_another_batch(writ
 
 def test_advice_for_a_negative_slice_works(writer):
     writer.extend(["a", "b", "c"])
-    with pytest.raises(TypeError, match="takes no slice") as caught:
+    with pytest.raises(TypeError, match="cannot be sliced") as caught:
         writer[-5:-1]
     assert [record.value for record in eval(str(caught.value).partition("use ")[2], {"log": writer})] == [b"a", b"b"]

@@ -72,12 +72,12 @@ def test_a_peer_that_does_not_read_is_a_timeout(log: kstore.Log, sockets: tuple[
     for _ in range(4):
         log.extend(bytes(100_000) for _ in range(10))
     sockets[0].settimeout(0.01)
-    with pytest.raises(TimeoutError, match=r"of \d+ bytes went in 0.01 s"):
+    with pytest.raises(TimeoutError, match=r"of \d+ bytes were sent in 0.01 s"):
         log.send_slice(sockets[0], 0, 1 << 30)
 
 
 def test_a_socket_that_does_not_block_is_refused(log: kstore.Log, sockets: tuple[socket.socket, socket.socket]) -> None:
     log.append(b"value")
     sockets[0].setblocking(False)
-    with pytest.raises(ValueError, match="does not block"):
+    with pytest.raises(ValueError, match="is non-blocking"):
         log.send_slice(sockets[0], 0, 1)
