@@ -66,112 +66,138 @@ FILES = {
     Location.LOG_DIR: (
         KnownFile(
             META_PROPERTIES,
-            "ids of the cluster, the node and the directory",
-            "made again; in a cluster the broker counts as one that lost data",
+            "the ids of the cluster, the node and the directory",
+            "it is recreated; in a cluster, the broker is treated as one that has lost data",
             is_copied=True,
         ),
         KnownFile(
             LOCK_FILE,
-            "locked while a broker or the library uses the directory",
-            "made again. Never delete it while the directory is in use",
+            "a lock that is held while a broker or the library uses the directory",
+            "it is recreated. Never delete it while the directory is in use",
         ),
-        KnownFile(CLEAN_SHUTDOWN_FILE, "the last stop was in order", "the next start recovers the logs"),
+        KnownFile(
+            CLEAN_SHUTDOWN_FILE, "shows that the last shutdown was clean", "the logs are recovered at the next startup"
+        ),
         KnownFile(
             BOOTSTRAP_CHECKPOINT,
-            "the first metadata records, from formatting",
-            "no effect after the first start",
+            "the first metadata records, written when the directory was formatted",
+            "no effect after the first startup",
             is_copied=True,
         ),
-        KnownFile(RECOVERY_POINT_CHECKPOINT, "offsets up to which the logs are flushed", "more is recovered"),
-        KnownFile(LOG_START_OFFSET_CHECKPOINT, "log starts that DeleteRecords has moved", "deleted records may return"),
-        KnownFile(HIGH_WATERMARK_CHECKPOINT, "high watermarks", "taken from the logs"),
+        KnownFile(
+            RECOVERY_POINT_CHECKPOINT,
+            "the offset up to which each log is flushed",
+            "recovery has to check more of each log",
+        ),
+        KnownFile(
+            LOG_START_OFFSET_CHECKPOINT, "the start offsets that DeleteRecords has moved", "deleted records may return"
+        ),
+        KnownFile(HIGH_WATERMARK_CHECKPOINT, "the high watermarks", "they are derived from the logs"),
         KnownFile(
             CLEANER_OFFSET_CHECKPOINT,
-            "offsets up to which the logs are compacted",
-            "logs are compacted from their start",
+            "the offset up to which each log is compacted",
+            "the logs are compacted from their start again",
         ),
         KnownFile(
             INCARNATION_FILE,
-            "in a cluster, the proof that no records were lost since the last registration",
-            "as after a crash of the machine; under controllers `.kafka_cleanshutdown` is a proof too",
+            "in a cluster, proves that the broker has lost no records since it last registered",
+            "the broker is treated as after a crash of the machine. Under KRaft controllers, `.kafka_cleanshutdown`"
+            " also serves as proof",
         ),
         KnownFile(
             KEEP_FILE,
-            "empty; tells [a store](library-details.md#background-work) that `log.cleanup.policy` lacks `delete`",
-            "made again by the broker",
+            "empty; tells [a store](library-details.md#background-work) that `log.cleanup.policy` does not include"
+            " `delete`",
+            "the broker recreates it",
             is_copied=True,
         ),
-        KnownFile(RESERVE_FILE, "space for [a full disk](full-disk.md#the-reserve), without content", "made again"),
-        KnownFile(PROBE_FILE, "exists for a moment, to test whether a full disk has space again", "no effect"),
+        KnownFile(
+            RESERVE_FILE,
+            "no data; reserves space for when [the disk is full](full-disk.md#the-reserve)",
+            "it is recreated",
+        ),
+        KnownFile(PROBE_FILE, "exists only briefly, to test whether a full disk has space again", "no effect"),
         KnownFile(
             SHARED_FILE,
-            "locks and memory of a [shared log](library-details.md#shared-logs)",
-            "made again. Never delete it while the log is open",
+            "the locks and the shared memory of a [shared log](library-details.md#shared-logs)",
+            "it is recreated. Never delete it while the log is open",
         ),
-        KnownFile(APPENDS_FILE, "empty; a lock of a shared log in [the portable build](macos.md)", "the same"),
+        KnownFile(
+            APPENDS_FILE,
+            "empty; serves as a lock for a shared log in [the portable build](macos.md)",
+            "it is recreated. Never delete it while the log is open",
+        ),
         KnownFile(
             SNAPSHOT_OFFSETS_FILE,
-            "a broker's offsets for a running [backup](backup.md#a-backup-without-a-stop)",
-            "the run begins again",
+            "the offsets that a broker provides for a running [backup](backup.md#a-backup-without-a-stop)",
+            "the backup starts again",
         ),
-        KnownFile(BACKUP_FILE, "in a backup, its source and its files", "the next run refuses this target"),
+        KnownFile(
+            BACKUP_FILE,
+            "in a backup, names the source and lists the files",
+            "the next backup refuses this directory as its target",
+        ),
         KnownFile(
             FAILED_FILE,
             "empty; exists from [a disk error](troubleshooting.md#a-disk-reports-errors) until the next recovery",
-            "recovery trusts the page cache",
+            "recovery trusts the page cache, which may hold data that never reached the disk",
         ),
         KnownFile(
-            PULSE_FILE, "4 KiB that a broker in a cluster overwrites to find [a hung disk](hung-disk.md)", "made again"
+            PULSE_FILE,
+            "4 KiB that a broker in a cluster overwrites to detect [a hung disk](hung-disk.md)",
+            "it is recreated",
         ),
         KnownFile(
             SCRUB_FILE,
-            "the place of [the scrub](damage.md), and the segments with known damage, as JSON",
-            "a new round begins",
+            "the position of [the scrub](damage.md), and the segments with known damage, as JSON",
+            "the scrub starts a new round",
         ),
     ),
     Location.PARTITION: (
-        KnownFile(LEADER_EPOCH_CHECKPOINT, "start offset of each leader epoch", "rebuilt", is_copied=True),
+        KnownFile(LEADER_EPOCH_CHECKPOINT, "the start offset of each leader epoch", "it is rebuilt", is_copied=True),
         KnownFile(
             PARTITION_METADATA,
-            "id of the topic",
-            "rebuilt; under controllers the log is fetched again if it has other replicas",
+            "the id of the topic",
+            "it is rebuilt. Under KRaft controllers, the broker fetches the log again if there are other replicas",
             is_copied=True,
         ),
-        KnownFile(QUORUM_STATE, "in `__cluster_metadata-0`, the last epoch", "made again", is_copied=True),
+        KnownFile(QUORUM_STATE, "in `__cluster_metadata-0`, the last epoch", "it is recreated", is_copied=True),
         KnownFile(
             REMOVED_TOMBSTONE_FILE,
             "the highest offset of a tombstone that compaction has removed",
-            "a cursor that has missed it gets no warning",
+            "a cursor that has missed a tombstone gets no warning",
             is_copied=True,
         ),
         KnownFile(
             CLEANER_NOTES_FILE,
-            "when tombstones and deleted records are due for [removal](guarantees.md#7-deleted-data-leaves-the-files)",
-            "the log is read once, and those records wait `segment.ms` again",
+            "the times at which tombstones and deleted records are due for"
+            " [removal](guarantees.md#7-deleted-data-leaves-the-files)",
+            "the cleaner reads the log once, and those records wait for another `segment.ms`",
         ),
         KnownFile(
             COPY_FILE,
-            "while a compacted replica is [copied](compaction.md#in-a-cluster) or added: its leader",
+            "the leader of a compacted replica, while that replica is being [copied](compaction.md#in-a-cluster) or"
+            " added",
             "deleted keys may return",
         ),
         KnownFile(
             GAP_FILE,
-            "until a log is fetched again: the offset of a segment that was removed by hand",
+            "the offset of a segment that was removed by hand, until the log has been fetched again",
             "the scrub finds the gap, unless the log is compacted",
         ),
         KnownFile(
             TRUNCATION_MARK,
             "empty; exists from a truncation until its fsync",
-            "a power cut after a kill may undo the truncation",
+            "if the process is killed and the power then fails, the truncation may be undone",
         ),
         KnownFile(
             REINDEX_FILE,
-            "exists while a start rebuilds the indexes of an interrupted compaction",
+            "exists while the indexes are rebuilt at startup, after an interrupted compaction",
             "wrong indexes may stay until the scrub finds them",
         ),
         KnownFile(
             RECOVERIES_FILE,
-            "in a log of the library, the end of its last flush, and its end after each crash and truncation",
+            "in a log of the library, the end offset at the last flush, and after each crash and truncation",
             "a [queue](queues.md#a-log-that-loses-records) or cursor may need a reset after a power cut",
         ),
         KnownFile(".kstore_settled", "empty; release 0.3.0 wrote it for compacted replicas", "no effect"),
