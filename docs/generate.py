@@ -75,9 +75,9 @@ def notes_on(key: ConfigKey) -> str:
     if key.name == "group.coordinator.rebalance.protocols":
         notes.append("without ZooKeeper the default is `classic,consumer`")
     if key.name == "log.message.timestamp.after.max.ms":
-        notes.append("as in Kafka 3.9; the default of Kafka 4 is one hour")
+        notes.append("the default is Kafka 3.9's; in Kafka 4 it is one hour")
     if key.name in DEFAULTS_OF_KAFKA_4:
-        notes.append(f"as in Kafka 4; the default of 3.9 is `{default}`")
+        notes.append(f"the default is Kafka 4's; in Kafka 3.9 it is `{default}`")
     elif key.name in OWN_DEFAULTS:
         notes.append(f"Kafka's default: `{default}`")
     if "3" in mode.split(","):

@@ -140,7 +140,7 @@ def validate(configs: Mapping[str, str | None], defaults: Mapping[str, ConfigVal
     for name, text in configs.items():
         key = TOPIC_KEYS.get(name)
         if key is None:
-            raise InvalidConfigError(f"{name}: no topic has a configuration of this name")
+            raise InvalidConfigError(f"{name}: a topic has no configuration key of this name")
         if text is None:
             raise InvalidConfigError(f"{name}: a topic's configuration cannot be null")
         values[name] = key.parse(text)
@@ -148,4 +148,6 @@ def validate(configs: Mapping[str, str | None], defaults: Mapping[str, ConfigVal
     if least > most:  # type: ignore[operator]
         raise InvalidConfigError(f"min.compaction.lag.ms: {least} is more than max.compaction.lag.ms, {most}")
     if values.get("remote.storage.enable"):
-        raise InvalidConfigError("remote.storage.enable: 'true' is not possible, this broker has no remote storage")
+        raise InvalidConfigError(
+            "remote.storage.enable: 'true' is not possible, because this broker has no remote storage"
+        )

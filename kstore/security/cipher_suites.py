@@ -45,7 +45,7 @@ def _versions(names: list[str], warn: Warn) -> list[ssl.TLSVersion]:
     versions = [VERSIONS[name] for name in names if name in VERSIONS]
     others = [name for name in names if name not in VERSIONS]
     if not versions or not set(others) <= set(OLD_PROTOCOLS):
-        raise ConfigError(f"{PROTOCOLS}: kstore has {' and '.join(VERSIONS)}, not {', '.join(others)}")
+        raise ConfigError(f"{PROTOCOLS}: kstore supports {' and '.join(VERSIONS)}, not {', '.join(others)}")
     if others:
         warn(f"{PROTOCOLS}: these are insecure and are left out: {', '.join(others)}")
     return versions

@@ -152,7 +152,9 @@ def check_modules(modules: Sequence[LoginModule], source: str) -> None:
     """Raises ConfigError for a login that needs Java code or a delegation token."""
     for module in modules:
         if module.name not in MODULES:
-            raise ConfigError(f"{source}: kstore cannot load the Java class {module.name}; it has {', '.join(MODULES)}")
+            raise ConfigError(
+                f"{source}: kstore cannot load the Java class {module.name}; it supports {', '.join(MODULES)}"
+            )
         if module.options.get("tokenauth", "").lower() == "true":
             raise ConfigError(f"{source}: kstore has no delegation tokens")
 

@@ -13,21 +13,21 @@ def principal_mistake(principal: str, *, may_be_mapped: bool) -> str | None:
     if kind != "User":
         return "every principal begins with User:"
     if re.search(r"(?i)[,\s]user:", name) or ("," in name and "=" not in name):
-        return "this is one name; only semicolons separate super users, and an ACL has one principal"
+        return "this is read as a single name; only semicolons separate super users, and an ACL has one principal"
     if mistake := _name_mistake(name):
         return mistake
     return _subject_mistake(name) if re.match(r"/?\w+ ?=.", name) and not may_be_mapped else None
 
 
 def scram_name_mistake(name: str) -> str | None:
-    return _name_mistake(name) or (None if name.isascii() else "a login with SCRAM has only ASCII names")
+    return _name_mistake(name) or (None if name.isascii() else "SCRAM supports only ASCII names")
 
 
 def _name_mistake(name: str) -> str | None:
     if not name:
         return "the name is empty"
     if name != name.strip() or name[0] in QUOTES or not name.isprintable():
-        return "spaces, quotes and invisible characters count as a part of the name"
+        return "spaces, quotes and invisible characters count as part of the name"
     if name.lower().startswith("user:"):
         return "the name itself begins with User:"
     return None

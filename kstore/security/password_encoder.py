@@ -33,7 +33,7 @@ class Encryption(NamedTuple):
         """Derives the encryption key from the secret with PBKDF2. Raises ConfigError."""
         if self.key_factory not in DIGESTS or self.cipher not in IV_BYTES or self.key_bits not in (128, 192, 256):
             raise ConfigError(
-                f"kstore has {CBC} and {GCM} with PBKDF2 keys of 128, 192 or 256 bits, not {self.cipher} with"
+                f"kstore supports {CBC} and {GCM} with PBKDF2 keys of 128, 192 or 256 bits, not {self.cipher} with"
                 f" {self.key_factory} and {self.key_bits} bits"
             )
         digest = DIGESTS[self.key_factory]

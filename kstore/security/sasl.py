@@ -54,7 +54,7 @@ def check_mechanism(key: str, mechanism: str | None, known: tuple[str, ...] = CL
     if mechanism is None or mechanism not in known:
         fact = "is not set, which means GSSAPI (Kerberos)" if mechanism is None else f"has {mechanism or 'no name'}"
         purpose = " for its own logins" if mechanism == OAUTHBEARER else ""
-        raise ConfigError(f"{key} {fact}; kstore has only {', '.join(known)}{purpose}")
+        raise ConfigError(f"{key} {fact}; kstore supports only {', '.join(known)}{purpose}")
     return mechanism
 
 

@@ -81,7 +81,7 @@ def read_key_store(settings: Mapping[str, str]) -> KeyStore | None:
         if path:
             raise ConfigError(f"{KEYSTORE} and {KEY if key else CHAIN} are both set; leave one out")
         if not key or not chain:
-            raise ConfigError(f"{KEY} and {CHAIN} belong together, but {CHAIN if key else KEY} is not set")
+            raise ConfigError(f"{KEY} and {CHAIN} must be set together, but {CHAIN if key else KEY} is not set")
         with _reading(CHAIN):
             certificates = _pem_certificates(chain)
         with _reading(KEY):
@@ -97,7 +97,7 @@ def read_key_store(settings: Mapping[str, str]) -> KeyStore | None:
         if store.key_pem is None or not store.own:
             raise ValueError("has no private key with a certificate")
         if settings.get(KEY_PASSWORD) not in (None, "", settings.get(KEYSTORE_PASSWORD)):
-            raise ValueError(f"{KEY_PASSWORD} is wrong: the key has the password of the store")
+            raise ValueError(f"{KEY_PASSWORD} is wrong: the key is protected by the password of the store")
         return KeyStore(source, store.key_pem, _chain(store.own[0], store.others))
 
 
@@ -204,7 +204,7 @@ def _pkcs12(data: bytes, settings: Mapping[str, str], password_key: str) -> _Pkc
 
     password = settings.get(password_key, "")
     if "\0" in password:
-        raise ValueError(f"{password_key} has a character of value 0")
+        raise ValueError(f"{password_key} contains a NUL character")
     try:
         # Ignore the parser's warnings, because they are about encodings that Java accepts.
         with warnings.catch_warnings(action="ignore"):

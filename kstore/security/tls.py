@@ -87,7 +87,9 @@ class TlsConfig:
         is_small = len(self.trust_store.certificates) <= MAX_ANNOUNCED_AUTHORITIES
         with calls.secret_file(self.trust_store.pem.encode()) as path:
             if not (is_small and announce_authorities(context, path)):
-                self._warn("clients are not told the trusted authorities: one with several keys may use the wrong one")
+                self._warn(
+                    "clients are not told the trusted authorities: a client with several keys may use the wrong one"
+                )
 
 
 def check_handshake(client: TlsConfig, server: ssl.SSLContext) -> None:

@@ -108,8 +108,8 @@ class AppendRules(AppendRulesCore):
             data += piece
             if len(data) > self.max_message_bytes:
                 raise MessageTooLargeError(
-                    f"{self.topic_partition} takes batches of up to {self.max_message_bytes} bytes, this one has more"
-                    f" with compression.type={COMPRESSION_NAMES[self.target_compression]}"
+                    f"{self.topic_partition} accepts batches of up to {self.max_message_bytes} bytes, but this one is"
+                    f" larger with compression.type={COMPRESSION_NAMES[self.target_compression]}"
                 )
         return RecordBatch(finish_packed(data, self.target_compression))
 

@@ -36,8 +36,8 @@ def keep_damaged_end(directory: Directory, segment: Segment, position: int) -> N
         directory.delete(name + UNFINISHED)
         if error.errno in TRANSIENT_ERRNOS:
             raise KafkaStorageError(
-                f"{directory.path}: the last {size} bytes of segment {segment.base_offset} are damaged, and there is no"
-                f" room to keep them before they are cut off: {error}"
+                f"{directory.path}: the last {size} bytes of segment {segment.base_offset} are damaged, and there is"
+                f" no room to save a copy before they are cut off: {error}"
             ) from error
         raise
     logger.error(

@@ -28,13 +28,13 @@ def authorizer_config(
         return None
     expected = ZOOKEEPER_AUTHORIZER if is_in_cluster else STANDARD_AUTHORIZER
     if name not in (ZOOKEEPER_AUTHORIZER, STANDARD_AUTHORIZER):
-        fault(CLASS_KEY, f"kstore cannot load the Java class {name}; it has {expected}")
+        fault(CLASS_KEY, f"kstore cannot load the Java class {name}; it supports {expected}")
     elif name != expected:
         mode = "with" if is_in_cluster else "without"
         fault(CLASS_KEY, f"{name} cannot store its ACLs {mode} zookeeper.connect; write {expected}")
     for key in values:
         if key.startswith("authorizer.zookeeper."):
-            fault(key, "kstore reads ACLs through the connection of zookeeper.connect only")
+            fault(key, "kstore reads ACLs only through the connection that zookeeper.connect configures")
     super_users = frozenset(filter(None, map(str.strip, values.get(SUPER_USERS, "").split(";"))))
     for principal in sorted(super_users):
         if ":" not in principal:

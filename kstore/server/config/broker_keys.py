@@ -11,29 +11,32 @@ real ones.
 # Why a key has no effect in kstore. Each one that is set is logged at the start. "refused" stops the start instead.
 REASONS = {
     "cluster": "it applies only in a cluster (zookeeper.connect)",
-    "cores": "partitions are recovered on all cores, and each task waits its own interval first",
-    "formats": "the first bytes of a store show whether it is PEM or PKCS12",
+    "cores": "kstore recovers partitions on all cores, and each background task first waits for its own interval",
+    "formats": "kstore detects from a store's first bytes whether it is PEM or PKCS12",
     "kraft": "it applies only under KRaft controllers (process.roles=broker)",
     "later": "kstore does not do this yet",
     "loop": "one event loop does the work of these threads and queues",
-    "magic": "kstore keeps records of format version 2 only and never converts them",
-    "mechanisms": "kstore has no GSSAPI, and gets no OAuth token of its own",
-    "metrics": "kstore loads no reporters and keeps its own figures",
-    "newgroups": "the coordinators of kstore have no such choice",
+    "magic": "kstore stores only records of format version 2, and never converts them",
+    "mechanisms": "kstore does not support GSSAPI, and does not request OAuth tokens for itself",
+    "metrics": "kstore loads no metrics reporters, and collects its own metrics",
+    "newgroups": "kstore's coordinators have no such setting",
     "openssl": "kstore uses OpenSSL instead of Java's providers",
     "plugins": "kstore cannot load Java classes",
-    "purgatory": "waiting requests are forgotten when they are answered",
-    "quorum": "it is a setting of Kafka's controllers, or of its copy of their log",
-    "quotas": "the only quotas of kstore are byte rates",
+    "purgatory": "kstore removes a waiting request as soon as it is answered, so there is nothing to purge",
+    "quorum": "it is a setting of Kafka's controllers, or of a Kafka broker's copy of their log",
+    "quotas": "kstore supports only quotas on byte rates",
     "replication": "kstore does not do this between brokers yet",
-    "shares": "the feature share.version turns share groups on, or with ZooKeeper group.coordinator.rebalance.protocols",
+    "shares": (
+        "share groups are turned on by the feature share.version, or with ZooKeeper by"
+        " group.coordinator.rebalance.protocols"
+    ),
     "streams": "kstore has no streams groups",
     "tiers": "kstore has no remote storage",
     "tokens": "kstore has no delegation tokens",
     "transactions": "kstore has no two-phase commit",
-    "unstable": "kstore offers no unfinished APIs",
-    "versions": "ssl.enabled.protocols chooses the versions of TLS",
-    "zookeeper": "it is a setting of Java's ZooKeeper client or of the migration to KRaft, and kstore has neither",
+    "unstable": "kstore offers no unstable APIs",
+    "versions": "ssl.enabled.protocols chooses the TLS versions",
+    "zookeeper": "it is a setting of Java's ZooKeeper client or of the migration to KRaft, and kstore uses neither",
 }
 
 SECTIONS = {

@@ -32,7 +32,7 @@ REFUSALS = {
     "sasl.client.callback.handler.class": NO_CLASSES,
     "sasl.login.callback.handler.class": NO_CLASSES,
     "sasl.login.class": NO_CLASSES,
-    "sasl.server.callback.handler.class": f"{NO_CLASSES}, but has Kafka's own for PLAIN and OAUTHBEARER",
+    "sasl.server.callback.handler.class": f"{NO_CLASSES}, but supports Kafka's own handlers for PLAIN and OAUTHBEARER",
     "security.providers": NO_CLASSES,
     "ssl.engine.factory.class": NO_CLASSES,
 }
@@ -65,14 +65,16 @@ def faults_in(properties: Sequence[Property]) -> list[str]:
     for entry in properties:
         if previous and previous.is_sensitive and not _looks_like_key(entry.key):
             # The line is not shown, because it is probably a part of the secret.
-            faults.append(f"{entry.origin}: is no key; if it continues {previous.name}, end the line before it with \\")
+            faults.append(
+                f"{entry.origin}: is not a key; if it continues {previous.name}, end the line before it with \\"
+            )
             continue
         previous = find_broker_key(entry.key)
         fault = _fault_of(entry.key, entry.value, may_be_plugins=has_plugin)
         if fault and has_swallowed_secret(entry.key, entry.value):
             fault = f"{entry.key}: {SWALLOWED_LINE}"
         if "\0" in entry.value:
-            fault = f"{entry.key}: has a character of value 0"
+            fault = f"{entry.key}: contains a NUL character"
         if fault:
             faults.append(f"{entry.origin}: {fault}")
     return faults
@@ -100,7 +102,7 @@ def _fault_of(name: str, text: str, *, may_be_plugins: bool) -> str | None:
 
 
 def _successor(name: str, text: str) -> str:
-    return f"Kafka has no such key any more; {GONE[name].format(value=text.strip())}"
+    return f"Kafka no longer has this key; {GONE[name].format(value=text.strip())}"
 
 
 def _unknown(name: str, may_be_plugins: bool) -> str | None:

@@ -68,7 +68,7 @@ def _provider(name: str, static: Mapping[str, str], environment: Mapping[str, st
             allowed = _allowed_paths(name, static)
             return lambda path, key: _from_directory(_checked(path, allowed), key)
     known = "EnvVarConfigProvider, FileConfigProvider and DirectoryConfigProvider"
-    raise ConfigError(f"{PREFIX}{name}.class is {kind or 'not set'}; kstore has Kafka's {known}")
+    raise ConfigError(f"{PREFIX}{name}.class is {kind or 'not set'}; kstore supports Kafka's {known}")
 
 
 def _allowed_paths(name: str, static: Mapping[str, str]) -> list[str]:
@@ -78,7 +78,7 @@ def _allowed_paths(name: str, static: Mapping[str, str]) -> list[str]:
 def _checked(path: str, allowed: Sequence[str]) -> Path:
     """Normalizes a path. Raises ConfigError if it is empty or outside of allowed.paths."""
     if not path:
-        raise ConfigError("no path stands between the provider and the key")
+        raise ConfigError("the path between the provider and the key is missing")
     normal = Path(os.path.normpath(path))
     if allowed and not any(normal.is_relative_to(os.path.normpath(each)) for each in allowed):
         raise ConfigError(f"{normal} is not in allowed.paths, {','.join(allowed)}")

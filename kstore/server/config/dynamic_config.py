@@ -78,10 +78,10 @@ def after_operations(
             key = find_key(name)
             if key is None or key.type != "list":
                 verb = "append to" if operation == APPEND else "subtract from"
-                raise InvalidConfigError(f"{name}: nothing can {verb} it, for it is not a list")
+                raise InvalidConfigError(f"{name}: cannot {verb} it, because it is not a list")
             result[name] = _changed_list(result.get(name, key.default), operation, value or "")
         else:
-            raise InvalidRequestError(f"{name}: {operation} is no operation")
+            raise InvalidRequestError(f"{name}: {operation} is not a valid operation")
     return result
 
 
@@ -128,7 +128,9 @@ def find_topic_key(name: str) -> ConfigKey | None:
 def check_broker_name(name: str, broker_id: int) -> None:
     """Raises InvalidRequestError unless `name` is this broker's id, or empty for all brokers."""
     if name and not (name.isdecimal() and name.isascii() and int(name) == broker_id):
-        raise InvalidRequestError(f"broker {name!r} is not this one, {broker_id}, nor empty for all")
+        raise InvalidRequestError(
+            f"broker {name!r} is neither this broker's id, {broker_id}, nor empty for all brokers"
+        )
 
 
 def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker: bool) -> ServerConfig:
@@ -175,7 +177,7 @@ def _broker_fault(name: str, text: str, *, per_broker: bool) -> str | None:
 
 def _check_threads(name: str, *, before: int, after: int) -> None:
     if not max(1, before // 2) <= after <= before * 2:
-        raise InvalidRequestError(f"{name}: {after} is less than half of {before}, or more than twice as many")
+        raise InvalidRequestError(f"{name}: {after} is less than half of {before}, or more than twice that")
 
 
 def usable_dynamic(configs: Mapping[str, str], *, per_broker: bool) -> dict[str, str]:

@@ -87,7 +87,7 @@ def check_security(given: Mapping[str, str], protocols: Mapping[str, str], fault
     warnings = list(_unused_keys(given, protocols))
     for key, text in given.items():
         if base_name(key) == "sasl.login.callback.handler.class" and text.strip() in LOGIN_HANDLERS:
-            warnings.append(f"{key} has no effect: kstore gets no OAuth token of its own")
+            warnings.append(f"{key} has no effect: kstore does not request OAuth tokens for itself")
         elif (reason := REFUSALS.get(base_name(key))) and not _is_harmless(key, text.strip()):
             if is_open:
                 warnings.append(f"{key} has no effect: {reason}")

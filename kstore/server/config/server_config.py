@@ -334,14 +334,14 @@ class ServerConfig:
         self.listeners = tuple(endpoint for endpoint in listeners if endpoint.listener not in controllers)
         for endpoint in listeners:
             if endpoint.listener in controllers and self.controllers is not None:
-                self._fault("listeners", f"{endpoint} belongs to the controllers; leave it out of a broker's")
+                self._fault("listeners", f"{endpoint} belongs to the controllers; leave it out of a broker's listeners")
             elif endpoint.listener in controllers:
                 self.notes.append(f"listener {endpoint} is not bound: this broker is its own controller")
         origins = [entry.origin for entry in self.properties if entry.key == "listeners"]
         is_of_port = origins[-1:] == [PORT_ARGUMENT]
         self.is_for_localhost = is_of_port and all(endpoint.host == IPV4_LOOPBACK for endpoint in listeners)
         if not self.listeners and not self._faults:
-            self._fault("listeners", "none is left for clients; write for example PLAINTEXT://:9092")
+            self._fault("listeners", "no listener is left for clients; add one, for example PLAINTEXT://:9092")
         self._set_protocols(listeners)
         advertised = listeners
         if self.value("advertised.listeners"):
@@ -370,7 +370,9 @@ class ServerConfig:
         for name in self.static:
             if needs_secured_listener(name):
                 self._fault(
-                    name, "kstore would be open, because all listeners are PLAINTEXT; secure one or leave it out"
+                    name,
+                    "kstore would be open to everyone, because all listeners are PLAINTEXT; secure a listener, or"
+                    " leave this key out",
                 )
 
     def _check_security(self) -> None:
@@ -431,7 +433,7 @@ class ServerConfig:
         overrides = "max.connections.per.ip.overrides"
         self.ip_connection_limits = self._parsed(overrides, parse_ip_overrides)
         if self.max_connections_per_ip == 0 and not self.ip_connection_limits:
-            self._fault("max.connections.per.ip", f"0 lets in only those in {overrides}, which is empty")
+            self._fault("max.connections.per.ip", f"0 allows only the addresses in {overrides}, which is empty")
         self.listener_connection_limits = {}
         for layer in (self.static, self.cluster, self.broker):
             for name, text in layer.items():
@@ -442,7 +444,7 @@ class ServerConfig:
     def _set_groups(self) -> None:
         for name in ("offsets.topic.compression.codec", "share.coordinator.state.topic.compression.codec"):
             if not 0 <= self.value(name) <= 4:
-                self._fault(name, "must be 0 none, 1 gzip, 2 snappy, 3 lz4 or 4 zstd")
+                self._fault(name, "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)")
         if self.group_max_session_timeout_ms < self.group_min_session_timeout_ms:
             least = self.group_min_session_timeout_ms
             self._fault("group.max.session.timeout.ms", f"is less than group.min.session.timeout.ms, {least}")
@@ -478,7 +480,7 @@ class ServerConfig:
             )
         self.metadata_dir = self.value("metadata.log.dir") or (self.log_dirs or ("",))[0]
         if self.log_cleaner_threads < 1:
-            self._fault("log.cleaner.threads", "must be 1 or more; log.cleaner.enable=false is for no cleaning")
+            self._fault("log.cleaner.threads", "must be 1 or more; to turn cleaning off, set log.cleaner.enable=false")
         elif self.log_cleaner_dedupe_buffer_size // self.log_cleaner_threads < MIB:
             self._fault("log.cleaner.dedupe.buffer.size", "must be 1 MiB or more for each of log.cleaner.threads")
         self.topic_defaults = {name: broker_default(name, self.value) for name in TOPIC_KEYS}
@@ -489,7 +491,7 @@ class ServerConfig:
             if milliseconds < least:
                 self._fault(self._given_key(name), f"{milliseconds} ms is less than {least} ms")
         if self.topic_defaults["retention.ms"] == 0:
-            self._fault(self._given_key("retention.ms"), "must be -1 for ever, or 1 and more; not 0")
+            self._fault(self._given_key("retention.ms"), "must be -1 for no limit, or 1 or more, but not 0")
 
     def _given_key(self, topic_key: str) -> str:
         """The broker key with the default of `topic_key`. Several keys may define it in different units."""
@@ -507,7 +509,7 @@ class ServerConfig:
         self.control_plane_listener = str(self.value("control.plane.listener.name") or name).upper()
         if self.replica_selector_class not in (None, *SELECTORS):
             known = " or ".join(SELECTORS)
-            self._fault("replica.selector.class", f"kstore has {known}, not {self.replica_selector_class}")
+            self._fault("replica.selector.class", f"kstore supports {known}, not {self.replica_selector_class}")
         if self.num_replica_fetchers < 1:
             self._fault("num.replica.fetchers", "must be 1 or more")
         timeout_ms = self.value("zookeeper.connection.timeout.ms")
@@ -515,18 +517,24 @@ class ServerConfig:
         self.zookeeper_security = NO_SECURITY
         advertised = {endpoint.listener: endpoint for endpoint in self.advertised_listeners}
         if self.is_in_cluster and self.inter_broker_listener not in advertised:
-            self._fault("listeners", f"{self.inter_broker_listener}, for the other brokers, is not among them")
+            self._fault(
+                "listeners", f"{self.inter_broker_listener}, the listener for the other brokers, is not among them"
+            )
         if not self.zookeeper_connect:
             return
         self._check_broker_id()
         if self.value("process.roles"):
-            self._fault("process.roles", "a broker has ZooKeeper or KRaft controllers, not both; leave one key out")
+            self._fault("process.roles", "a broker uses ZooKeeper or KRaft controllers, not both; leave one key out")
         version = self.value("inter.broker.protocol.version")
         if not str(version).startswith("3.9"):
-            self._fault("inter.broker.protocol.version", f"kstore speaks 3.9 with other brokers, not {version}")
+            self._fault(
+                "inter.broker.protocol.version", f"kstore uses protocol version 3.9 with other brokers, not {version}"
+            )
         if self.value("control.plane.listener.name"):
             if self.control_plane_listener == self.inter_broker_listener:
-                self._fault("control.plane.listener.name", f"{self.control_plane_listener} is the brokers' listener")
+                self._fault(
+                    "control.plane.listener.name", f"{self.control_plane_listener} is already the inter-broker listener"
+                )
             elif not any(endpoint.listener == self.control_plane_listener for endpoint in self.advertised_listeners):
                 self._fault("control.plane.listener.name", f"{self.control_plane_listener} is not among the listeners")
         if self.value("zookeeper.metadata.migration.enable"):
@@ -554,7 +562,10 @@ class ServerConfig:
             for entry in self.properties
         )
         if is_given and self.broker_id_generation_enable and self.node_id > most:
-            self._fault("broker.id", f"{self.node_id} is above reserved.broker.max.id, {most}: such ids are made up")
+            self._fault(
+                "broker.id",
+                f"{self.node_id} is above reserved.broker.max.id, {most}: such ids are reserved for generated ones",
+            )
 
 
 def with_providers(properties: list[Property], environment: Mapping[str, str] = os.environ) -> list[Property]:

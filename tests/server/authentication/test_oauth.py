@@ -58,7 +58,7 @@ def start(start_broker: StartBroker, issuer: TokenIssuer) -> Start:
         ({HANDLER: "com.example.Handler"}, "cannot load Java classes"),
         ({f"{OAUTH}jwt.validator.class": "com.example.Validator"}, "cannot load the Java class"),
         ({f"{OWN}sasl.jaas.config": f"{PLAIN_MODULE} required;"}, "must name .*OAuthBearerLoginModule"),
-        ({URL: "127.0.0.1/keys"}, "is none of https://"),
+        ({URL: "127.0.0.1/keys"}, "is not one of https://"),
         ({URL: "http://127.0.0.1:x/"}, "Port could not"),
         ({URL: "http://a:b@127.0.0.1/"}, "must not have a user"),
         ({URL: "file:/missing.json"}, "No such file"),
@@ -98,7 +98,7 @@ def test_start_needs_provider_allowed_address_and_pyjwt(
     with pytest.raises(ConfigError, match="is not in -D"):
         start()
     monkeypatch.setitem(sys.modules, "jwt", None)
-    with pytest.raises(ConfigError, match="extra oauth"):
+    with pytest.raises(ConfigError, match="extra `oauth`"):
         start()
 
 
@@ -114,7 +114,7 @@ def test_start_retries(start: Start, issuer: TokenIssuer, monkeypatch: pytest.Mo
         (f"{HANDLER}={UNSIGNED_HANDLER}", "every client can log in as any user"),
         (f"{OAUTH}expected.audience=", "tokens with an audience are refused"),
         (f"{URL}=http://provider.invalid/keys", "has no TLS"),
-        (f"{OWN}sasl.login.callback.handler.class={LOGIN_HANDLERS[0]}", "no OAuth token of its own"),
+        (f"{OWN}sasl.login.callback.handler.class={LOGIN_HANDLERS[0]}", "does not request OAuth tokens for itself"),
         ("sasl.enabled.mechanisms=PLAIN", f"{HANDLER} has no effect"),
     ],
 )

@@ -41,7 +41,7 @@ def cluster_config(pki: Pki, *lines: str) -> ServerConfig:
     [
         ("sasl.enabled.mechanisms", None, "is not set, which means GSSAPI"),
         ("sasl.enabled.mechanisms", "", "has no name"),
-        ("sasl.enabled.mechanisms", "PLAIN,GSSAPI", "has GSSAPI; kstore has only PLAIN"),
+        ("sasl.enabled.mechanisms", "PLAIN,GSSAPI", "has GSSAPI; kstore supports only PLAIN"),
         ("listener.name.sasl_ssl.sasl.enabled.mechanisms", "OAUTHBEARER", "OAUTHBEARER needs listener.name"),
         ("listener.name.sasl_ssl.plain.connections.max.reauth.ms", "1h", "reauth.ms"),
         ("delegation.token.secret.key", PASSWORD, "no delegation tokens"),

@@ -47,14 +47,18 @@ def test_references_are_replaced_where_they_stand(secrets: Path) -> None:
         ("${env:DATA}", {"env_param_allowlist_pattern": "KAFKA_.*"}, "DATA is not in allowlist.pattern, KAFKA_"),
         ("${env:DATA}", {"env_param_allowlist_pattern": "("}, "allowlist.pattern '\\('"),
         ("${env:path:DATA}", {}, "an environment variable has no path"),
-        ("${file:count}", {}, "no path stands between"),
+        ("${file:count}", {}, "the path between the provider and the key is missing"),
         ("${file:SECRETS/none:count}", {}, "none: cannot be read: No such file"),
         ("${file:SECRETS/kafka.properties:none}", {}, "kafka.properties has no key none"),
         ("${file:SECRETS/kafka.properties:count}", {"file_param_allowed_paths": "/run"}, "not in allowed.paths, /run"),
         ("${dir:SECRETS/../x:rack}", {"dir_param_allowed_paths": "SECRETS"}, "not in allowed.paths"),
         ("${dir:SECRETS:none}", {}, "none: cannot be read: No such file"),
         ("${dir:SECRETS:../rack}", {}, "is not the name of a file"),
-        ("${own:DATA}", {}, "config.providers.own.class is org.example.Own; kstore has Kafka's EnvVarConfigProvider"),
+        (
+            "${own:DATA}",
+            {},
+            "config.providers.own.class is org.example.Own; kstore supports Kafka's EnvVarConfigProvider",
+        ),
     ],
 )
 def test_invalid_reference_in_a_value_is_reported(secrets: Path, text: str, more: dict[str, str], message: str) -> None:

@@ -142,7 +142,7 @@ def test_dynamic_broker_keys_are_accepted(configs: Mapping[str, str], per_broker
         ({"log.retention.ms": "soon"}, "'soon' is not a long"),
         ({"log.retention.ms": "0"}, "log.retention.ms: must be -1"),
         ({"max.connections.per.ip.overrides": "x"}, "host:connections"),
-        ({"max.connections.per.ip": "0"}, "max.connections.per.ip: 0 lets in only"),
+        ({"max.connections.per.ip": "0"}, "max.connections.per.ip: 0 allows only"),
         ({"listeners": "PLAINTEXT://:1"}, "when it starts"),
         ({"ssl.keystore.location": "/x"}, "for one listener"),
         ({"num.io.threads": "17"}, "17 is less than half of 8, or more than twice"),

@@ -187,7 +187,7 @@ def test_directory_of_another_broker_is_not_taken_outside_a_container(image: Ima
 def test_directory_beside_the_volume_gets_warnings(image: Image) -> None:
     image.format(VOLUME)
     outside, unused = image.load(KAFKA_LOG_DIRS=f"{image.root}{VOLUME}2").warnings
-    assert f"{VOLUME}2 is in no volume" in outside
+    assert f"{VOLUME}2 is not in a volume" in outside
     assert f"{VOLUME} has the data of a broker, but is not used" in unused
 
 

@@ -36,9 +36,9 @@ def warnings(directory: Path, *lines: str, encoding: str = "utf-8") -> list[str]
         ('log.dirs="/data"', '"/data"', "includes its quotes"),
         ("log.dirs='/a', '/b'", "'/a'", "includes its quotes"),
         ("log.dirs=\\u201c/data\\u201d", "“/data”", "includes its quotes"),
-        ("log.dirs=~/data", "~/data", "without a home directory or variables"),
-        ("log.dirs=/a, $HOME/data", "/a", "without a home directory or variables"),
-        ("log.dirs=/data/${env:DISK}", "/data/${env:DISK}", "without a home directory or variables"),
+        ("log.dirs=~/data", "~/data", "without expanding a home directory or variables"),
+        ("log.dirs=/a, $HOME/data", "/a", "without expanding a home directory or variables"),
+        ("log.dirs=/data/${env:DISK}", "/data/${env:DISK}", "without expanding a home directory or variables"),
         ("log.dirs=/a;/b", "/a;/b", "only commas separate directories"),
         ("log.dirs=/a /b", "/a /b", "only commas separate directories"),
         ("log.dirs=data\\topics", "data\topics", "has an invisible character"),
@@ -121,7 +121,7 @@ def test_check_prints_values_and_warnings_without_secrets(tmp_path: Path, capsys
         "the configuration is valid",
     ]
     assert "ssl.key.password: the value is UTF-8" in errors
-    assert "ssl.key.password: the value includes the text behind #" in errors
+    assert "ssl.key.password: the value includes the text after #" in errors
     assert "geh" not in errors
 
 
@@ -130,7 +130,7 @@ def test_commands_warn_about_names_and_client_files(
 ) -> None:
     address = f"127.0.0.1:{broker.port}"
     assert kstore(["users", "add", "jürgen", "--password", "secret", "-b", address]) == 0
-    assert "no client can log in as 'jürgen': a login with SCRAM has only ASCII names" in capsys.readouterr().err
+    assert "no client can log in as 'jürgen': SCRAM supports only ASCII names" in capsys.readouterr().err
     kstore(["acls", "add", "--user", "alice,bob", "--operation", "Read", "--cluster", "-b", address])
     assert "'User:alice,bob' probably matches no client" in capsys.readouterr().err
     assert kstore(["users", "list", "-b", address, "--config", write(tmp_path, "ssl.key.password=gehéim")]) == 0

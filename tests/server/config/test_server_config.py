@@ -198,9 +198,9 @@ def test_a_custom_key_needs_a_plugin_and_must_not_look_like_one_of_kafkas(tmp_pa
 )
 def test_key_of_an_earlier_kafka_names_its_successor(tmp_path: Path, line: str, successor: str) -> None:
     name = line.partition("=")[0]
-    assert faults(tmp_path, line) == [f"server.properties:1: {name}: Kafka has no such key any more; {successor}"]
+    assert faults(tmp_path, line) == [f"server.properties:1: {name}: Kafka no longer has this key; {successor}"]
     notes = ServerConfig.from_file(write(tmp_path, f"{line}\nmetric.reporters=com.example.Reporter\n")).notes
-    assert f"{name} has no effect: Kafka has no such key any more; {successor}" in notes
+    assert f"{name} has no effect: Kafka no longer has this key; {successor}" in notes
 
 
 def test_keys_of_kafkas_own_plugins_are_known(tmp_path: Path) -> None:

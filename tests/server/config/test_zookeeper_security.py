@@ -54,7 +54,7 @@ def test_a_member_needs_no_id_of_its_own(tmp_path: Path) -> None:
 
 
 def test_broker_id_in_the_range_of_generated_ids_is_refused(tmp_path: Path) -> None:
-    said = "1001 is above reserved.broker.max.id, 1000: such ids are made up"
+    said = "1001 is above reserved.broker.max.id, 1000: such ids are reserved for generated ones"
     assert faults(tmp_path, "broker.id=1001") == [f"server.properties:2: broker.id: {said}"]
     assert member(tmp_path, "broker.id=1001", "broker.id.generation.enable=false").node_id == 1001
     assert member(tmp_path, "broker.id=1001", "reserved.broker.max.id=2000").node_id == 1001
@@ -105,7 +105,7 @@ def test_system_properties_stand_in_for_keys_that_are_not_set(tmp_path: Path, mo
     ("option", "said"),
     [
         ("-Dzookeeper.ssl.keyStore.location=/k.jks", "from -Dzookeeper.ssl.keyStore.location in KAFKA_OPTS: /k.jks"),
-        ("-Dzookeeper.ssl.crl=true", "from -Dzookeeper.ssl.crl in KAFKA_OPTS: kstore does not ask"),
+        ("-Dzookeeper.ssl.crl=true", "from -Dzookeeper.ssl.crl in KAFKA_OPTS: kstore does not check"),
         ("-Dzookeeper.ssl.keyStore.passwordPath=/p", "does not support -Dzookeeper.ssl.keyStore.passwordPath"),
         ("-Dzookeeper.ssl.hostnameVerification=yes", "'yes' is neither true nor false"),
         ("-Dzookeeper.client.secure=on", "'on' is neither true nor false"),
@@ -126,10 +126,10 @@ def test_unsupported_system_property_is_refused_by_name(
         ("zookeeper.ssl.keystore.location=/no.pem", "/no.pem: No such file or directory"),
         ("zookeeper.ssl.truststore.location=/no.pem", "/no.pem: No such file or directory"),
         ("zookeeper.ssl.truststore.password=x", "certificates in a PEM file have no password"),
-        ("zookeeper.ssl.crl.enable=true", "kstore does not ask whether a certificate was revoked"),
-        ("zookeeper.ssl.ocsp.enable=true", "kstore does not ask whether a certificate was revoked"),
-        ("zookeeper.ssl.enabled.protocols=TLSv1.1", "kstore offers TLSv1.2 and TLSv1.3"),
-        ("zookeeper.ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "those that Python's ssl module does"),
+        ("zookeeper.ssl.crl.enable=true", "kstore does not check whether a certificate was revoked"),
+        ("zookeeper.ssl.ocsp.enable=true", "kstore does not check whether a certificate was revoked"),
+        ("zookeeper.ssl.enabled.protocols=TLSv1.1", "kstore always offers both TLSv1.2 and TLSv1.3"),
+        ("zookeeper.ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "the cipher suites of Python's ssl module"),
         ("zookeeper.ssl.endpoint.identification.algorithm=LDAPS", "'LDAPS' is neither HTTPS nor empty"),
         ("zookeeper.set.acl=true", "znodes with ACLs need an owner"),
         ("zookeeper.metadata.migration.enable=true", "kstore does not do this yet"),
@@ -178,7 +178,7 @@ def test_a_login_that_kstore_cannot_make_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "f"
     environment = {"KAFKA_OPTS": f"-Djava.security.auth.login.config={file}"}
     file.write_text('Client { com.sun.Krb5LoginModule required keyTab="k"; };')
-    with pytest.raises(ConfigError, match=r"f: Client is a login by com\.sun\.Krb5LoginModule"):
+    with pytest.raises(ConfigError, match=r"f: Client logs in with com\.sun\.Krb5LoginModule"):
         login_from(environment)
     file.write_text('Client { DigestLoginModule required username="k"; };')
     with pytest.raises(ConfigError, match="f: Client has no password"):

@@ -11,7 +11,7 @@ VOTERS = "controller.quorum.voters"
 BOOTSTRAP = "controller.quorum.bootstrap.servers"
 LISTENER_NAMES = "controller.listener.names"
 PROTOCOL_MAP = "listener.security.protocol.map"
-NO_RAFT = "kstore is no controller for other nodes: see docs/backends.md, and examples/compose-cluster.yaml"
+NO_RAFT = "kstore cannot be a controller for other nodes: see docs/backends.md, and examples/compose-cluster.yaml"
 
 Fault = Callable[[str, str], None]
 
@@ -39,7 +39,7 @@ def read_controllers(
     """The controllers of a node with `process.roles=broker`, else None. `has_map` is true if PROTOCOL_MAP is set."""
     roles, voters, servers = value("process.roles"), value(VOTERS), value(BOOTSTRAP)
     if roles and "broker" not in roles:
-        fault("process.roles", f"write broker, or broker,controller for a node of its own; {NO_RAFT}")
+        fault("process.roles", f"write broker, or broker,controller for a standalone node; {NO_RAFT}")
     if roles != ["broker"]:
         _check_own_quorum(voters, servers, node_id, fault)
         return None
@@ -48,7 +48,7 @@ def read_controllers(
     by_id = _parse_voters(voters, node_id, fault)
     addresses = [address for text in servers if (address := _parse_address(BOOTSTRAP, text, fault))]
     if not voters and not servers:
-        fault("process.roles", f"a broker needs {BOOTSTRAP} or {VOTERS}; write broker,controller for a node of its own")
+        fault("process.roles", f"a broker needs {BOOTSTRAP} or {VOTERS}; write broker,controller for a standalone node")
     listener = (value(LISTENER_NAMES) or "").split(",")[0].strip().upper()
     if not listener:
         fault(LISTENER_NAMES, "a broker needs the name of the controllers' listener, such as CONTROLLER")

@@ -114,7 +114,7 @@ def login_from(environment: Mapping[str, str]) -> Login | None:
         return None
     source = f"{properties[LOGIN_FILE]}: {section}"
     if modules and not modules[0].name.endswith(LOGIN_MODULES):
-        raise ConfigError(f"{source} is a login by {modules[0].name}; kstore has DigestLoginModule only")
+        raise ConfigError(f"{source} logs in with {modules[0].name}; kstore supports only DigestLoginModule")
     login = login_of(modules, source)
     return Login(login.username, login.password)
 
@@ -182,12 +182,12 @@ def _tls(settings: _Settings) -> Tls:
         fault(f"{PREFIX}truststore.password", "certificates in a PEM file have no password; leave it out")
     for key in ("crl.enable", "ocsp.enable"):
         if value(PREFIX + key):
-            fault(PREFIX + key, "kstore does not ask whether a certificate was revoked; leave it out")
+            fault(PREFIX + key, "kstore does not check whether a certificate was revoked; leave it out")
     protocols = value(f"{PREFIX}enabled.protocols")
     if protocols and set(protocols) != OFFERED:
-        fault(f"{PREFIX}enabled.protocols", "kstore offers TLSv1.2 and TLSv1.3, neither alone; leave it out")
+        fault(f"{PREFIX}enabled.protocols", "kstore always offers both TLSv1.2 and TLSv1.3; leave it out")
     if value(f"{PREFIX}cipher.suites"):
-        fault(f"{PREFIX}cipher.suites", "kstore offers those that Python's ssl module does; leave it out")
+        fault(f"{PREFIX}cipher.suites", "kstore offers the cipher suites of Python's ssl module; leave it out")
     algorithm = str(value(IDENTIFICATION) or "")
     if algorithm.upper() not in ("", "HTTPS"):
         fault(IDENTIFICATION, f"{algorithm!r} is neither HTTPS nor empty")

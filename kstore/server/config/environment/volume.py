@@ -55,7 +55,7 @@ def directory_warnings(directories: Sequence[str], root: str) -> Iterator[str]:
     used = sorted(set(map(os.path.realpath, directories)))
     for path in used:
         if not any(f"{path}/".startswith(f"{each}/") for each in mounts):
-            yield f"{path} is in no volume, so its records are lost when the container is removed or recreated"
+            yield f"{path} is not in a volume, so its records are lost when the container is removed or recreated"
     for path in dict.fromkeys([*with_data, *_mounted_defaults(root)]):
         if path not in used:
             state = "has the data of a broker" if path in with_data else "is in a volume"

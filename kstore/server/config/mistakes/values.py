@@ -53,7 +53,7 @@ def _mistakes_of(entry: Property) -> Iterator[str]:
     if is_utf8:
         yield r"is UTF-8, but was read as Latin-1; write such characters as \uXXXX"
     if "#" in value and _has_comment(value) and entry.origin != "--data-dir":
-        yield "includes the text behind #; a comment needs a line of its own"
+        yield "includes the text after #; a comment needs a line of its own"
     if any(len(each) > 1 and each[0] in OPENING_QUOTES and each[-1] in CLOSING_QUOTES for each in (value, *items)):
         yield "includes its quotes; leave them out"
     if is_shown(entry.key) and not is_utf8 and not value.isprintable():
@@ -61,7 +61,7 @@ def _mistakes_of(entry: Property) -> Iterator[str]:
     if is_shown(entry.key) and "=" in value and re.search(r"\w\.[a-z.]+ ?=", value) and not name.endswith(".rules"):
         yield "seems to include the next line, because its line ends with a backslash"
     if is_path and any(each.startswith(("~", "$", "%")) or "${" in each for each in items):
-        yield "is taken as it is, without a home directory or variables; write the full path"
+        yield "is used literally, without expanding a home directory or variables; write the full path"
     if name == "log.dirs" and any(mark in each.partition("#")[0] for each in items for mark in (";", " /", ":/")):
         yield "has a directory with a separator in its name; only commas separate directories"
 

@@ -29,11 +29,11 @@ def read_token_rules(listener: str, settings: Settings, jaas_options: Settings, 
     if settings.get(HANDLER) not in SERVER_HANDLERS:
         raise ConfigError(
             f"OAUTHBEARER needs listener.name.{listener.lower()}.{HANDLER}={SIGNED_HANDLER}. Without it Kafka accepts"
-            f" unsigned tokens, which every client can forge; for that, in a test, name {UNSIGNED_HANDLER}"
+            f" unsigned tokens, which every client can forge; to allow that in a test, name {UNSIGNED_HANDLER}"
         )
     if find_spec("jwt") is None:
         cure = how_to_install("oauth", "PyJWT")
-        raise ConfigError(f"OAUTHBEARER needs PyJWT, which is in kstore's extra oauth: {cure}")
+        raise ConfigError(f"OAUTHBEARER needs PyJWT, which is in kstore's extra `oauth`: {cure}")
     if settings[HANDLER] == UNSIGNED_HANDLER:
         warn(f"tokens are unsigned, so every client can log in as any user; {OAUTH_PREFIX}* has no effect")
         return _unsigned_rules(jaas_options)
@@ -55,7 +55,7 @@ def _unsigned_rules(jaas_options: Settings) -> UnsignedRules:
 
     skew_ms = option("AllowableClockSkewMs", "0")
     if not skew_ms.isdecimal():
-        raise ConfigError(f"{UNSIGNED_OPTION}AllowableClockSkewMs is not a number from 0 on")
+        raise ConfigError(f"{UNSIGNED_OPTION}AllowableClockSkewMs is not a number of 0 or more")
     return UnsignedRules(
         subject_claim=option("PrincipalClaimName", "sub"),
         scope_claim=option("ScopeClaimName", "scope"),
@@ -92,9 +92,9 @@ def _check_url(url: str, warn: Warn) -> None:
         raise ValueError("the address must not have a user or a password")
     is_file = parts.scheme == "file" and parts.netloc in ("", "localhost") and parts.path
     if not (is_file or (parts.scheme in ("http", "https") and parts.hostname and parts.port != 0)):
-        raise ValueError(f"{without_query(url)!r} is none of https://HOST/PATH, http://HOST/PATH and file:/PATH")
+        raise ValueError(f"{without_query(url)!r} is not one of https://HOST/PATH, http://HOST/PATH and file:/PATH")
     if parts.scheme == "http" and parts.hostname not in ("localhost", "127.0.0.1", "::1"):
-        warn(f"{JWKS_URL} has no TLS, so the keys can be replaced on their way")
+        warn(f"{JWKS_URL} has no TLS, so the keys can be replaced in transit")
 
 
 def _issuer(settings: Settings, warn: Warn) -> str | None:
