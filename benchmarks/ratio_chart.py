@@ -43,6 +43,7 @@ def draw_panel(axes: Axes, bars: Sequence[Bar], title: str) -> None:
     for row, (median, high) in enumerate(zip(medians, highs, strict=True)):
         axes.annotate(f"{median:.2f}", (high, row), (4, 0), textcoords="offset points", va="center")
     axes.axvline(1, color=LINE_COLOR, linestyle="--", linewidth=1)
+    axes.annotate("Kafka", (1, 0), (4, 0), textcoords="offset points", va="center", color=LINE_COLOR)
     axes.set(xlim=(0, 1.1 * max(1, *highs)), ylim=(len(bars) - 0.4, -0.6))
     axes.set_title(title, loc="left", fontweight="bold", fontsize=10)
     axes.spines.right.set_visible(False)
