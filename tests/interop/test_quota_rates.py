@@ -1,6 +1,6 @@
 """librdkafka clients with a quota of 1 MB/s get that rate, and a client without a quota is not slowed.
 
-`pytest -s -m slow` prints the figures of docs/quotas.md. With KSTORE_INTEROP they are those of Kafka.
+`pytest -s -m slow` measures for a minute and prints the results. With KSTORE_INTEROP it measures Kafka instead.
 """
 
 import time
