@@ -31,17 +31,30 @@ def new_parser() -> argparse.ArgumentParser:
         description="A broker that speaks Apache Kafka's protocol over its own log files.",
     )
     parser.add_argument("properties", nargs="?", metavar="server.properties", help="Kafka's configuration file")
-    parser.add_argument("--override", action="append", default=[], metavar="KEY=VALUE", help="a key of that file")
+    parser.add_argument(
+        "--override",
+        action="append",
+        default=[],
+        metavar="KEY=VALUE",
+        help="set a key, overriding the file; repeatable",
+    )
     parser.add_argument(
         "--from-environment", action="store_true", help="read KAFKA_* and CLUSTER_ID, as Kafka's container images do"
     )
-    parser.add_argument("--data-dir", metavar="DIR", help="without a file: where the logs are kept")
-    parser.add_argument("--port", type=int, default=9092, help="without a file: the port on localhost (0: any)")
+    parser.add_argument(
+        "--data-dir", metavar="DIR", help="the directory for the logs, if you give no configuration file"
+    )
+    parser.add_argument(
+        "--port",
+        type=int,
+        default=9092,
+        help="the port on localhost, if you give no configuration file (default: 9092; 0 chooses a free one)",
+    )
     parser.add_argument(
         "--metrics-port",
         type=metrics_address,
         metavar="[HOST:]PORT",
-        help="serve /metrics (Prometheus), /healthz and /readyz there; on localhost without a host",
+        help="serve /metrics (Prometheus), /healthz and /readyz on this port; the host defaults to localhost",
     )
     parser.add_argument(
         "--create-topic",
@@ -49,7 +62,7 @@ def new_parser() -> argparse.ArgumentParser:
         action="append",
         default=[],
         metavar="NAME[:PARTITIONS[:REPLICAS]]",
-        help="create this topic at the start, unless it exists; repeatable",
+        help="create this topic at startup, unless it exists; repeatable",
     )
     parser.add_argument(
         "--scrub-rate",
@@ -61,14 +74,16 @@ def new_parser() -> argparse.ArgumentParser:
         "--scrub-interval",
         type=scrub_interval_ms,
         metavar="TIME",
-        help="begin such a check this often (default: 7d); SIGUSR1 begins one now",
+        help="how often to start that check (default: 7d); SIGUSR1 starts one now",
     )
     parser.add_argument(
         "--mapped-appends",
         action="store_true",
         help="save CPU by copying small appends of busy logs into a memory mapping; for ext4 and XFS",
     )
-    parser.add_argument("--check", action="store_true", help="only check and print the configuration, and open nothing")
+    parser.add_argument(
+        "--check", action="store_true", help="check and print the configuration, without starting the broker"
+    )
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
     return parser
 

@@ -70,7 +70,7 @@ def test_wrong_type_names_the_argument(write, writer, value, options, message):
 
 
 def test_values_out_of_range_name_the_argument(write):
-    with pytest.raises(ValueError, match="key is no valid Unicode at position 1"):
+    with pytest.raises(ValueError, match="key is not valid Unicode at position 1"):
         write(b"", key="a\udc80")
     with pytest.raises(OverflowError, match="timestamp_ms must fit"):
         write(b"", timestamp_ms=2**63)
@@ -155,7 +155,7 @@ def test_json_of_a_record(writer):
     writer.extend(['{"a": [1.5]}', None, "no json", b"\xff\xfe\xfd"])
     assert (writer[0].json(), writer[0].json(parse_float=str), writer[1].json()) == ({"a": [1.5]}, {"a": ["1.5"]}, None)
     for offset in (2, 3):
-        with pytest.raises(json.JSONDecodeError, match=f"the value at offset {offset} is no JSON"):
+        with pytest.raises(json.JSONDecodeError, match=f"the value at offset {offset} is not JSON"):
             writer[offset].json()
 
 

@@ -147,7 +147,7 @@ def test_extend_with_an_invalid_record_appends_nothing(log: kstore.Log) -> None:
 
 def test_append_at_a_taken_expected_offset_raises_conflict(log: kstore.Log) -> None:
     assert log.append(b"first", expected_offset=0) == 0
-    with pytest.raises(kstore.OffsetConflictError, match="goes on at offset 1, not at 0") as caught:
+    with pytest.raises(kstore.OffsetConflictError, match="expected offset 0, but the next offset is 1") as caught:
         log.append(b"second", expected_offset=0)
     assert (caught.value.expected, caught.value.actual) == (0, 1)
     assert values(log) == [b"first"]

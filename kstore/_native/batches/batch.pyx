@@ -393,7 +393,7 @@ cdef object header_error(int64_t status, const uint8_t *p, Py_ssize_t available,
         why = f"batch at position {position} has message format {p[KS_BATCH_MAGIC]}"
         return placed(UnsupportedForMessageFormatError(why), position)
     if available < KS_LOG_OVERHEAD:
-        return placed(CorruptRecordError(f"{available} bytes at position {position} are no batch"), position)
+        return placed(CorruptRecordError(f"{available} bytes at position {position} are not a batch"), position)
     length = ks_load32(p + 8)
     if status == KS_ETRUNCATED:
         why = f"batch at position {position} has length {length}, but only {available} bytes are there"

@@ -375,7 +375,7 @@ def finish_packed(bytearray batch not None, int compression):
     cdef uint8_t *data = <uint8_t *> PyByteArray_AS_STRING(batch)
     cdef Py_ssize_t size = len(batch)
     if not KS_BATCH_HEADER_SIZE <= size <= INT32_MAX or not 0 <= compression <= 4:
-        raise ValueError(f"{size} bytes with codec {compression} are no batch")
+        raise ValueError(f"{size} bytes with codec {compression} are not a batch")
     ks_store32(data + KS_BATCH_LENGTH, <int32_t> (size - KS_LOG_OVERHEAD))
     attributes = ks_load16(data + KS_BATCH_ATTRIBUTES) & ~KS_CODEC_MASK | compression
     ks_store16(data + KS_BATCH_ATTRIBUTES, <int16_t> attributes)

@@ -77,10 +77,10 @@ cdef class Record:
         try:
             return json.loads(self.value, **options)
         except json.JSONDecodeError as error:
-            why = f"the value at offset {self.offset} is no JSON: {error.msg}"
+            why = f"the value at offset {self.offset} is not JSON: {error.msg}"
             raise json.JSONDecodeError(why, error.doc, error.pos) from None
         except UnicodeDecodeError as error:
-            why = f"the value at offset {self.offset} is no JSON: {error.reason}"
+            why = f"the value at offset {self.offset} is not JSON: {error.reason}"
             raise json.JSONDecodeError(why, self.value.decode("latin-1"), error.start) from None
 
     def _values(self):

@@ -155,7 +155,7 @@ cdef class BatchCheck:
         elif last >= self.end_offset:
             problem = f"reaches into the next segment, which begins at {self.end_offset}"
         else:
-            problem = f"comes behind offset {self.next_offset - 1}: offsets do not increase"
+            problem = f"comes after offset {self.next_offset - 1}: offsets do not increase"
             # The previous batch may have moved up if there is room for it before this one.
             room = first - self.previous_offset - (self.next_offset - self.last_base_offset)
             if room >= 0:

@@ -47,7 +47,7 @@ cdef class IndexCheck:
     def end(self, end_offset, end_position):
         """Reports the entries that point behind the segment. To be called after the last batch."""
         while self.is_pending:
-            self.refuse(f"points behind the segment, which ends at offset {end_offset}, position {end_position}")
+            self.refuse(f"points beyond the segment, which ends at offset {end_offset}, position {end_position}")
             self.advance()
 
 
@@ -87,7 +87,7 @@ cdef class OffsetIndexCheck(IndexCheck):
             self.advance()
 
     def end(self, end_offset, end_position):
-        self.refuse_open(f"has an offset behind the segment, which ends at offset {end_offset}")
+        self.refuse_open(f"has an offset beyond the segment, which ends at offset {end_offset}")
         IndexCheck.end(self, end_offset, end_position)
 
 

@@ -43,7 +43,7 @@ cpdef bytes bytes_of(str name, object data):
         try:
             return str.encode(data)
         except UnicodeEncodeError as error:
-            raise ValueError(f"{name} is no valid Unicode at position {error.start}: {data!r:.80}") from None
+            raise ValueError(f"{name} is not valid Unicode at position {error.start}: {data!r:.80}") from None
     if PyObject_CheckBuffer(data):
         return bytes(memoryview(data))
     hint = "; json.dumps makes a str of it" if isinstance(data, (dict, list, int, float)) else ""

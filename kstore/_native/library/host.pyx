@@ -34,7 +34,7 @@ cpdef int check_next_offset(object name, int64_t end_offset, object expected_off
         if not hasattr(expected_offset, "__index__"):
             raise TypeError(f"expected_offset must be an int or None, not {expected_offset!r:.80}")
         raise OffsetConflictError(
-            f"{name} goes on at offset {end_offset}, not at {expected_offset}",
+            f"{name}: expected offset {expected_offset}, but the next offset is {end_offset}",
             expected=expected_offset,
             actual=end_offset,
         )

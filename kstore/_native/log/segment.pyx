@@ -67,7 +67,7 @@ cdef class SegmentCore:
         """Writes and indexes one or more valid batches. Raises OSError with nothing written."""
         cdef const uint8_t *data = batches
         if ks_batch_size(data, len(batches)) < 0:
-            raise ValueError(f"{len(batches)} bytes are no batch")
+            raise ValueError(f"{len(batches)} bytes are not a batch")
         position = self.write(batches, 0, len(batches), ks_load64(data + KS_BATCH_MAX_TIMESTAMP))
         self.index_batches(data, position, len(batches))
 

@@ -109,7 +109,7 @@ cdef inline int64_t later(int64_t now_ms, int64_t by_ms) noexcept:
 
 cdef int check_range(int64_t first_offset, int64_t last_offset) except -1:
     if not 0 <= first_offset <= last_offset < INT64_MAX:
-        raise ValueError(f"offsets {first_offset} to {last_offset} are no range")
+        raise ValueError(f"offsets {first_offset} to {last_offset} are not a range")
     return 0
 
 
@@ -293,7 +293,7 @@ cdef class Deliveries:
     cpdef int apply(self, Change change) except -1:
         """Sets the status of a range, whatever it was. It also serves to skip deleted records, and to undo a change."""
         if change is None:
-            raise TypeError("None is no Change")
+            raise TypeError("None is not a Change")
         check_range(change.first_offset, change.last_offset)
         cdef Py_ssize_t i, low = self.index_of(change.first_offset), high = self.index_of(change.last_offset + 1)
         cdef int64_t count = 0

@@ -152,7 +152,7 @@ cdef class JournalCore(Monitor):
         """Replays the entries behind the header, which ends with a CRC. False if there is a damaged one."""
         cdef const uint8_t *data = content
         if not CRC_SIZE <= header_size <= len(content):
-            raise ValueError(f"{len(content)} bytes have no header of {header_size}")
+            raise ValueError(f"{len(content)} bytes are too few for a header of {header_size} bytes")
         self.deliveries, self.failed, self.limit = deliveries, {}, limit
         self.record_offset, self.record_checksum, self.recovery_id = -1, 0, 0
         self.position, self.crc = header_size, <uint32_t>ks_load32(data + header_size - CRC_SIZE)

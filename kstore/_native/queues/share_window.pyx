@@ -499,7 +499,7 @@ cdef int64_t check_form(object batch, int64_t previous, int highest_kind) except
     cdef list kinds = batch.acknowledge_types
     cdef int kind
     if not previous <= first <= last:
-        raise InvalidRequestError(f"offsets {first} to {last} are no range after offset {previous}")
+        raise InvalidRequestError(f"offsets {first} to {last} are not a range after offset {previous}")
     if not kinds or (len(kinds) > 1 and last - len(kinds) != first - 1):
         raise InvalidRequestError(f"offsets {first} to {last} have {len(kinds)} types of acknowledgement")
     for kind in kinds:

@@ -249,7 +249,7 @@ cdef class LeaderCore:
         """
         cdef ReplicaState state = self.follower(replica_id)
         if state is None:
-            facts = f"broker {replica_id} is no follower of {self.log.topic_partition}"
+            facts = f"broker {replica_id} is not a follower of {self.log.topic_partition}"
             raise NotLeaderOrFollowerError(facts) if current_leader_epoch < 0 else UnknownLeaderEpochError(facts)
         if 0 <= broker_epoch < state.broker_epoch:
             raise NotLeaderOrFollowerError(

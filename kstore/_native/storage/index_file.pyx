@@ -437,7 +437,7 @@ cdef class Index:
     cdef int check_size(self) except -1:
         if self._file_size % <int64_t> self._entry_size != 0:
             raise CorruptIndexError(
-                f"{self.path} has {self._file_size} bytes, no multiple of {self._entry_size}"
+                f"{self.path} has {self._file_size} bytes, which is not a multiple of {self._entry_size}"
             )
         return 0
 

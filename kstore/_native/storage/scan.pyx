@@ -95,7 +95,7 @@ cdef object walk_error(int64_t status, str path, int64_t position):
         why = f"batch of message format 0 or 1 at position {position} of {path}"
         error = UnsupportedForMessageFormatError(why)
     elif status == KS_ECORRUPT:
-        error = CorruptRecordError(f"the bytes at position {position} of {path} are no batch")
+        error = CorruptRecordError(f"the bytes at position {position} of {path} are not a batch")
     else:
         try:
             raise_status(status, path)
