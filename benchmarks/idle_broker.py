@@ -6,6 +6,7 @@ intervals, and the CPU time of Kafka's JIT compilers is left out. The run takes 
 misses its goal.
 """
 
+import signal
 import sys
 import tempfile
 import time
@@ -107,6 +108,7 @@ def main(groups: list[str]) -> int:
     if unknown := set(groups).difference(row.group for row in ROWS):
         sys.exit(f"no such group of rows: {', '.join(sorted(unknown))}\n{__doc__}")
     allow_all_open_files()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # This also ends the brokers.
     rows = [row for row in ROWS if row.group in groups or not groups]
     rates = measure([side for row in rows for side in (row.base, row.measured)])
     lines, has_missed = [], False

@@ -171,19 +171,15 @@ class Leader(LeaderCore):
         if not isinstance(state, Committed):
             return NO_EFFECTS
         leader_end = self.log.log_end_offset
-        lagging = frozenset(
+        lagging = [
             replica
-            for replica in state.isr - {self.broker_id}
-            if not self.followers[replica].is_caught_up(
-                leader_end=leader_end,
-                lag_ms=self.lag_time_max_ms,
-                monotonic_ms=monotonic_ms,
-            )
-        )
+            for replica, follower in self.followers.items()
+            if replica in state.isr and not follower.is_caught_up(leader_end, self.lag_time_max_ms, monotonic_ms)
+        ]
         if not lagging:
             # A follower that was about to join may lag now, and no longer holds back the high watermark.
             return self.advance_high_watermark()
-        self.isr_state = PendingShrink(state.isr, lagging)
+        self.isr_state = PendingShrink(state.isr, frozenset(lagging))
         for replica in sorted(lagging):
             logger.info(
                 "%s: shrink ISR, isr=%s leaving=%d follower_end=%d log_end=%d not_caught_up_ms=%d",

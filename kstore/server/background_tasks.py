@@ -33,6 +33,8 @@ log = logging.getLogger(__name__)
 
 LOG_TICK_MS = 500
 SPACE_CHECK_MS = 500
+# A directory without changes is measured only in one of so many checks, because each one wakes a thread.
+IDLE_SPACE_CHECKS = 10
 MOST_CLEANERS = 64
 # Checkpoints and deletions that are completed in one turn of the event loop.
 WORK_AT_ONCE = 256
@@ -71,6 +73,7 @@ class Tasks:
         self._scrubs: list[Scrub] = []
         self._stopped = asyncio.Event()
         self._stopping = False
+        self._space_checks = 0
 
     def start(self) -> None:
         context = self._context
@@ -167,7 +170,10 @@ class Tasks:
         """Finds disks that are full or have space again. It is a task of its own, because flushes may take long."""
         context = self._context
         has_space_again = False
+        self._space_checks += 1
         for check in space_checks(context):
+            if not check.is_urgent and self._space_checks % IDLE_SPACE_CHECKS:
+                continue
             # Not one of the disk threads, because the watchdog would take the check for a waiting client.
             await context.loop.run_in_executor(None, check.run)
             has_space_again |= check.complete()

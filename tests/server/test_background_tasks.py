@@ -6,6 +6,7 @@ from pathlib import Path
 
 from kstore.clock import ManualClock
 from kstore.log.dirs.background_work import RetentionWork
+from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.file_table import INCARNATION_FILE
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
@@ -14,7 +15,7 @@ from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterC
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.rate_limited_logger import RateLimitedLogger
-from kstore.server.background_tasks import Tasks
+from kstore.server.background_tasks import IDLE_SPACE_CHECKS, Tasks
 from kstore.server.metadata import catalog
 from kstore.server.responses import new_producer_id
 from tests.fix_broker import batch
@@ -205,3 +206,22 @@ def test_deletions_beyond_one_turn_are_all_done(start_broker, monkeypatch) -> No
     assert len(list(directory.glob("t-*"))) == 7
     client.ask(DeleteTopicsRequest(topic_names=["t"]), 5)
     wait_until(lambda: not list(directory.glob("t-*")), timeout=30, what="the directories are removed")
+
+
+def test_space_of_an_idle_directory_is_measured_rarely_and_after_each_change(start_broker, monkeypatch):
+    async def count_runs(app):
+        runs.clear()
+        for _ in range(2 * IDLE_SPACE_CHECKS):
+            await app.tasks.check_space()
+        return len(runs)
+
+    for interval in ("SPACE_CHECK_MS", "LOG_TICK_MS"):
+        monkeypatch.setattr(f"kstore.server.background_tasks.{interval}", 3_600_000)
+    runs, broker = [], start_broker()
+    monkeypatch.setattr(SpaceCheck, "run", lambda check: runs.append(check))
+    client = broker.connect()
+    client.create_topic("idle")
+    broker.run(count_runs)
+    assert broker.run(count_runs) == 2
+    client.produce("idle", batch(b"value"))
+    assert broker.run(count_runs) == 3

@@ -78,7 +78,7 @@ class FlushQueue:
             self._waiting.move_to_end(log, last=False)
 
     def add_forgotten(self, wanting: Iterable[PartitionLog]) -> None:
-        """Takes the logs for which `flush.messages` wants a flush, and adds those that had none since the last call.
+        """Takes the logs for which `flush.messages` wants a flush. Adds each one that had none since the last call.
 
         No request flushes them after a failed flush or a change of the key, and their records would stay hidden.
         """

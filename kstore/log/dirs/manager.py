@@ -7,7 +7,7 @@ calls `complete`. A directory has `.kafka_cleanshutdown` only after a clean shut
 
 import logging
 import os
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 from itertools import islice
@@ -270,12 +270,9 @@ class LogManager(LogTable):
         """The checks of all directories that are online. They find out whether a disk is full, and fill its reserve."""
         if not keeps_reserve:
             return [SpaceCheck(log_dir, 0) for log_dir in self.live_dirs]
-        if len(self.dirs) == 1:
-            counts = {self.dirs[0]: len(self.logs)}
-        else:
-            counts = Counter(log.log_dir for log in self.logs.values())
+        counts = self._partitions_by_dir()
         return [
-            SpaceCheck(log_dir, RESERVE_BYTES + counts[log_dir] * RESERVE_BYTES_PER_PARTITION)
+            SpaceCheck(log_dir, RESERVE_BYTES + counts[log_dir.path] * RESERVE_BYTES_PER_PARTITION)
             for log_dir in self.live_dirs
         ]
 

@@ -12,12 +12,19 @@ logger = logging.getLogger(__name__)
 class SpaceCheck:
     """Measures one directory and fills its reserve. Any thread calls `run`, then the owner of the logs `complete`."""
 
-    __slots__ = ("_is_full", "_log_dir", "_reserve_bytes", "_was_short")
+    __slots__ = ("_change_round", "_is_full", "_log_dir", "_reserve_bytes", "_was_short")
 
     def __init__(self, log_dir: LogDir, reserve_bytes: int) -> None:
         self._log_dir = log_dir
         self._reserve_bytes = reserve_bytes
         self._is_full = self._was_short = False
+        self._change_round = log_dir.collect_changes()
+
+    @property
+    def is_urgent(self) -> bool:
+        """False if the disk had space at the last check, and no log has changed since. Only other programs can have
+        filled it then."""
+        return self._log_dir.space.is_short or self._change_round != self._log_dir.measured_round
 
     def run(self) -> None:
         self._was_short = self._log_dir.space.is_short
@@ -35,6 +42,7 @@ class SpaceCheck:
         elif space.is_full and not self._is_full:
             logger.info("%s: the disk has space again", path)
         space.is_full = self._is_full
+        self._log_dir.measured_round = self._change_round
         return self._was_short and not self._is_full
 
 

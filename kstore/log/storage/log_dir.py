@@ -113,6 +113,7 @@ class LogDir(LogDirCore):
         "is_of_library",
         "keeps_segments",
         "may_have_lost_pages",
+        "measured_round",
         "needs_descriptors",
         "partition_dirs_created",
         "partition_dirs_synced",
@@ -152,6 +153,8 @@ class LogDir(LogDirCore):
         self.keeps_segments = False
         self.needs_descriptors = False
         self.space = DiskSpace(path)
+        # The `change_round` in which the space was last measured.
+        self.measured_round = 0
         self.writeback: Writeback | None = None
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)

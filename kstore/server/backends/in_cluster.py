@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
-from kstore.isolation import isolated
+from kstore.isolation import log_failure
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.model import TopicPartition
 from kstore.replica.stalls import TICK_MS
@@ -70,12 +70,14 @@ class ClusterBackend(MetadataBackend, ABC):
         """Proposes to remove lagging replicas from the ISR."""
         context = self._context
         slices = TimeSlices()
-        for partition in list(context.replicas):
+        for partition in [each for each in context.replicas if each.leader is not None]:
             await slices.give_way()
             if time.monotonic() - self._last_turn_s >= 2 * TICK_MS / 1000:
                 await self.excuse_followers()
-            with isolated("%s: checking the ISR", partition.topic_partition):
+            try:
                 context.effects.deliver(partition.maybe_shrink_isr(context.clock.monotonic_ms()))
+            except Exception as error:
+                log_failure(error, "%s: checking the ISR", partition.topic_partition)
         self._fetchers.match_config()
 
     async def excuse_followers(self) -> None:
