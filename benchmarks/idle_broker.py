@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from statistics import mean, median
+from statistics import median
 from typing import NamedTuple
 
 from benchmarks.apis.contest import MEMORY, say
@@ -115,8 +115,9 @@ def main(groups: list[str]) -> int:
     for row in rows:
         base, measured = rates[row.base], rates[row.measured]
         ratio = ratio_of_pairs(base, measured).median
-        has_missed |= row.goal is not None and ratio > row.goal
-        figures = median(base), median(measured), ratio, mean(measured) / mean(base)
+        ratio_of_sums = sum(measured) / sum(base)  # The median leaves out the work that only one round has.
+        has_missed |= row.goal is not None and max(ratio, ratio_of_sums) > row.goal
+        figures = median(base), median(measured), ratio, ratio_of_sums
         lines.append([row.title, *(f"{each:.2f}" for each in figures), str(row.goal or "")])
     print(markdown(("idle", "CPU, ms/s: first", "second", "ratio", "ratio of the sums", "goal"), lines))
     return has_missed

@@ -13,7 +13,8 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.storage.log_dir import CHECKPOINTS
 from kstore.model import LONG_MAX, TopicPartition
 from tests.embedded.logs import quick_directory
-from tests.log.build import NOW, append, batch, checkpoint, create, fill, marker
+from tests.log.build import NOW, append, batch, batches_of, checkpoint, create, fill, marker
+from tests.log.held_files import held
 
 SECOND, MINUTE, HOUR = 1000, 60_000, 3_600_000
 COMPACT = {"cleanup_policy": ("compact",)}
@@ -69,7 +70,7 @@ def test_deleted_log_is_forgotten_and_does_not_postpone_its_successor(tmp_path, 
 
 
 def calls_of_idle_minutes(manager, partitions):
-    """The calls of Python functions in five idle minutes, after the work on the new logs has ended."""
+    """The calls of Python functions in eleven idle minutes, after the work on the new logs has ended."""
     for partition in range(partitions):
         config = (
             {},
@@ -80,15 +81,16 @@ def calls_of_idle_minutes(manager, partitions):
         log = create(manager, partition, **config)
         fill(log, 3)
         log.roll(now_ms=NOW)
-        fill(log, 3)
+        fill(log, 2)
+        fill(log, 1, producer_id=7, producer_epoch=0, base_sequence=0)
         log.maybe_increment_log_start_offset(1 if partition % 8 < 4 else 4)
-    times = range(0, 20 * MINUTE, 10 * SECOND)
-    for elapsed_ms in times[:-30]:
+    times = range(0, 26 * MINUTE, 10 * SECOND)
+    for elapsed_ms in times[:-66]:
         manager.run_due(NOW + elapsed_ms, elapsed_ms)
     calls = []
     sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_code.co_name))
     try:
-        for elapsed_ms in times[-30:]:
+        for elapsed_ms in times[-66:]:
             manager.run_due(NOW + elapsed_ms, elapsed_ms)
     finally:
         sys.setprofile(None)
@@ -99,6 +101,20 @@ def test_idle_logs_cost_no_calls(managers):
     with quick_directory() as root:
         few, many = (calls_of_idle_minutes(managers(Path(root, str(count))), count) for count in (8, 40))
     assert few == many
+
+
+def test_file_that_a_read_opens_in_an_idle_log_is_closed_again(tmp_path, managers):
+    manager = managers(tmp_path)
+    log = create(manager)
+    fill(log, 1)
+    log.roll(now_ms=NOW)
+    sealed = f"{log.directory.path}/{0:020}.log"
+    for minute in range(5):
+        manager.run_due(NOW + minute * MINUTE)
+    batches_of(log)
+    assert sealed in held(tmp_path)
+    manager.run_due(NOW + 5 * MINUTE)
+    assert sealed not in held(tmp_path)
 
 
 class Twin:
@@ -177,7 +193,7 @@ class Twin:
             key: (
                 [(segment.base_offset, segment.size) for segment in log.segments],
                 (log.log_start_offset, log.recovery_point, log.first_dirty_offset),
-                (log.cleaner_notes, log.future_segments),
+                (log.cleaner_notes, log.future_segments, list(log.producer_state.producers)),
             )
             for key, log in self.manager.logs.items()
         }
@@ -191,6 +207,8 @@ def test_work_is_the_same_as_with_a_visit_to_every_log(managers, seed):
         "retention_check_ms": 4 * SECOND,
         "flush_checkpoint_ms": 30 * SECOND,
         "start_offset_checkpoint_ms": 6 * SECOND,
+        "producer_id_expiration_ms": 50 * SECOND,
+        "producer_id_expiration_check_ms": 8 * SECOND,
         "cleaner_config": CleanerConfig(backoff_ms=3 * SECOND),
     }
     with quick_directory() as root:

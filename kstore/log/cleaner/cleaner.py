@@ -250,6 +250,8 @@ class LogCleaner:
                 self._dirty_ratios[log.topic_partition] = part.ratio
             if self._schedule_of(log).is_due(part, now_ms):
                 return part
+            if any(segment.is_time_confirmed is False for segment in log.segments):
+                return trimmed  # A read may correct that timestamp, which is not noted as a change.
             due_ms = min(due_ms, self._schedule_of(log).next_due_ms(part, now_ms))
         if due_ms > now_ms:
             self._agenda.postpone(log, due_ms)

@@ -37,7 +37,8 @@ def roll_idle_segments(
         try:
             if has_head and writes >= ROLLS_PER_CHECK:
                 continue
-            writes += has_head and deleted_head.note(log, now_ms)
+            if has_head and deleted_head.note(log, now_ms):
+                writes += 1
             due_ms = _roll_due_ms(log, now_ms, monotonic_ms) if rolls else LONG_MAX
             if due_ms > now_ms:
                 if monotonic_ms is not None:

@@ -212,6 +212,7 @@ class LogTable:
         self.producer_id_expiration_ms = producer_id_expiration_ms
         for log in self.logs.values():
             log.producer_state.expiration_ms = producer_id_expiration_ms
+            log.note_change()
 
     def get(self, topic_partition: TopicPartition) -> PartitionLog | None:
         return self.logs.get(topic_partition)
@@ -366,9 +367,10 @@ class LogTable:
         self.moves.give_up(topic_partition, now_ms=now_ms)
         self.without_space.discard(topic_partition)
         if (place := self.not_loaded.pop(topic_partition, None)) is not None:
-            place[0].changed_partitions[topic_partition] = None  # The checkpoints still have its entries.
-            if rename_for_delete(*place, topic_partition):
-                self._deleted.add_directory(*place, now_ms)
+            log_dir, directory = place
+            log_dir.changed_partitions[topic_partition] = None  # The checkpoints still have its entries.
+            if rename_for_delete(log_dir, directory, topic_partition):
+                self._deleted.add_directory(log_dir, directory, now_ms)
             return True
         log = self.logs.get(topic_partition)
         if log is None:

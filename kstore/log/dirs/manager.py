@@ -154,6 +154,7 @@ class LogManager(LogTable):
         self._holds_retention = False
         self._retention_rolls = False
         self._retention_agenda = Agenda(self.logs, self.dirs)
+        self._producer_agenda = Agenda(self.logs, self.dirs)
         self._roll_agenda = Agenda(self.logs, self.dirs)
         self._flush_round_agenda = Agenda(self.logs, self.dirs)
         self._flush_ms_agenda = Agenda(self.logs, self.dirs)
@@ -198,9 +199,10 @@ class LogManager(LogTable):
         if not self._due:
             self._due = {name: monotonic_ms + interval for name, interval in self._intervals.items()}
         if self._is_due("producers", monotonic_ms):
-            for log in self.logs.values():
+            for log in self._producer_agenda.due_logs(now_ms, monotonic_ms):
                 with isolated("%s: expiring producers", log.topic_partition):
                     log.remove_expired_producers(now_ms)
+                    self._producer_agenda.postpone(log, log.producer_state.next_expiry_ms())
         if self._is_due("retention", monotonic_ms) and not self._to_retain:
             self._to_retain = deque(self._retention_agenda.due_logs(now_ms, monotonic_ms))
         work += self.continue_retention(now_ms)
@@ -225,8 +227,8 @@ class LogManager(LogTable):
             self._changed(LOG_START_OFFSET_CHECKPOINT) if self._is_due("start_offsets", monotonic_ms) else []
         )
         if self._is_due("high_watermarks", monotonic_ms) or start_offsets:
-            # High watermarks are written before log start offsets, because a start uses the latter only up to the
-            # former.
+            # High watermarks are written before log start offsets, because without a checksum the next process trusts
+            # the latter only up to the former.
             work += self._changed(HIGH_WATERMARK_CHECKPOINT)
             work += self._changed(CLEANER_OFFSET_CHECKPOINT)
         work += start_offsets

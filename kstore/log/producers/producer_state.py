@@ -96,8 +96,15 @@ class ProducerState(ProducerStateCore):
     def is_empty(self) -> bool:
         return not self.producers and not self.unreplicated
 
+    def _expiry_ms(self, entry: ProducerEntry) -> int:
+        return entry.last_timestamp + self.expiration_ms if entry.current_txn_first_offset < 0 else LONG_MAX
+
     def _is_expired(self, entry: ProducerEntry, now_ms: int) -> bool:
-        return entry.current_txn_first_offset < 0 and now_ms - entry.last_timestamp >= self.expiration_ms
+        return now_ms >= self._expiry_ms(entry)
+
+    def next_expiry_ms(self) -> int:
+        """The time at which the first producer expires unless it appends again, or LONG_MAX."""
+        return min(map(self._expiry_ms, self.producers.values()), default=LONG_MAX)
 
     def remove_expired(self, now_ms: int) -> int:
         """Removes producers that were idle for `expiration_ms` and have no open transaction. Returns how many."""
