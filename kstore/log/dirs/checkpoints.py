@@ -54,6 +54,10 @@ class Checkpoints:
         not_loaded = self.not_loaded.get(log_dir.path, ())
         stored = log_dir.checkpoints[name].offsets
         offsets = {tp: stored[tp] for tp in not_loaded if tp in stored}
+        if name == LOG_START_OFFSET_CHECKPOINT and not log_dir.checkpoints[name].has_checksum:
+            # No log has confirmed these starts, and the next process would trust them because of the new checksum.
+            high_watermarks = log_dir.checkpoints[HIGH_WATERMARK_CHECKPOINT].offsets
+            offsets = {tp: start for tp, start in offsets.items() if start <= high_watermarks.get(tp, 0)}
         for log in logs_in(log_dir, self._logs):
             if name == RECOVERY_POINT_CHECKPOINT:
                 offsets[log.topic_partition] = log.recovery_point

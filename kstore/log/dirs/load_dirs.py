@@ -62,8 +62,8 @@ class PartitionDir(NamedTuple):
     log_start_offset: int = 0
     high_watermark: int = 0
     first_dirty_offset: int = -1
-    # True if a checksum has shown that the log start is not damaged.
-    is_start_intact: bool = False
+    # True if the log may end below its start: a crash can have taken its tail, and the start has a right checksum.
+    trusts_start: bool = False
 
 
 class LogDirLoader:
@@ -197,7 +197,7 @@ class LogDirLoader:
                     start_offsets.get(key, 0),
                     high_watermarks.get(key, 0),
                     dirty_offsets.get(key, -1),
-                    log_dir.checkpoints[LOG_START_OFFSET_CHECKPOINT].has_checksum,
+                    not clean and log_dir.checkpoints[LOG_START_OFFSET_CHECKPOINT].has_checksum,
                 )
                 loads.append(partial(self._load, found))
                 left_behind.pop(key, None)
@@ -214,7 +214,7 @@ class LogDirLoader:
             found.config,
             log_dir=found.log_dir,
             log_start_offset=found.log_start_offset,
-            high_watermark=None if found.is_start_intact else found.high_watermark,
+            high_watermark=None if found.trusts_start else found.high_watermark,
             recovery_point=found.recovery_point,
             clean_shutdown=found.clean_shutdown,
             now_ms=self._now_ms,

@@ -409,21 +409,28 @@ class LogTable:
         return [] if work is None else [work]
 
     def begin_log_starts(self, log_dir: LogDir, logs: Iterable[PartitionLog]) -> LogStartsWork:
-        """Work that stores the log starts of these logs of a directory. It visits no other log.
+        """Work that stores the log starts of these logs of a directory. It usually visits no other log.
 
         After a power cut a log may end below its start, and the next process has to tell that from a damaged file. It
-        does so by the file's checksum. Without one it needs the high watermarks, so they are written first then.
+        does so by the file's checksum. Without one it needs the high watermarks, so both files are renewed in full.
         """
-        if log_dir not in self.live_dirs:
-            return LogStartsWork(log_dir, [])
         checkpoint = log_dir.checkpoints[LOG_START_OFFSET_CHECKPOINT]
-        pieces = [] if checkpoint.has_checksum else self.begin_checkpoint(log_dir, HIGH_WATERMARK_CHECKPOINT)
+        # A full disk may have no space for the checksum.
+        if not checkpoint.has_checksum or log_dir.space.is_short or log_dir.failure is not None:
+            names = (HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT)
+            return LogStartsWork(log_dir, [work for name in names for work in self.begin_checkpoint(log_dir, name)])
         starts = {
             log.topic_partition: log.log_start_offset
             for log in logs
             if log.log_dir is log_dir and self.logs.get(log.topic_partition) is log
         }
-        return LogStartsWork(log_dir, [*pieces, CheckpointWork(log_dir, checkpoint.begin_update(starts))])
+        return LogStartsWork(log_dir, [CheckpointWork(log_dir, checkpoint.begin_update(starts))])
+
+    @property
+    def lines_of_log_starts(self) -> int:
+        """An estimate of the lines that `begin_log_starts` writes for all directories."""
+        checkpoints = [log_dir.checkpoints[LOG_START_OFFSET_CHECKPOINT] for log_dir in self.dirs]
+        return sum(len(each.offsets) if each.has_checksum else len(self.logs) for each in checkpoints)
 
     def logs_in(self, log_dir: LogDir) -> list[PartitionLog]:
         return logs_in(log_dir, self.logs)

@@ -209,7 +209,8 @@ def _check_log_start(options: LoadOptions, segments: Segments) -> int:
     A log may end below its start: records were deleted, then a power loss removed the tail. Its old records must stay
     deleted. But a log start is never above the high watermark, so if neither the checkpointed high watermark nor any
     batch reaches it, the checkpoint is damaged. Kafka deletes the whole log in this case
-    (LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd).
+    (LogLoader.deleteSegmentsIfLogStartGreaterThanLogEnd). The caller passes no high watermark if a checksum has already
+    shown that the start is intact.
     """
     log_start_offset = options.log_start_offset
     if options.high_watermark is None or log_start_offset <= options.high_watermark:

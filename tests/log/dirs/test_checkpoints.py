@@ -285,3 +285,37 @@ def test_deleted_records_stay_deleted_if_a_power_cut_takes_the_log_end_below_the
     os.truncate(tmp_path / "topic-0" / f"{0:020}.log", flushed_size)
     log = loaded(managers, tmp_path)
     assert (log.log_start_offset, log.log_end_offset) == (5, 5)
+
+
+def test_unchecked_log_start_of_an_offline_partition_gets_no_checksum(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    for partition in range(2):
+        fill(create(manager, partition), 3)
+    manager.close(NOW)
+    (tmp_path / "log-start-offset-checkpoint").write_text("0\n1\ntopic 0 90\n")
+    (tmp_path / "topic-0" / "partition.metadata").write_text("version: 7\ntopic_id: nonsense\n")
+    manager = managers(tmp_path)
+    assert TP in manager.offline
+    store_start(manager, manager.logs[TopicPartition("topic", 1)], 2)
+    manager.close_handles()
+    (tmp_path / "topic-0" / "partition.metadata").unlink()
+    assert offsets_of(batches_of(loaded(managers, tmp_path))) == [0, 1, 2]
+
+
+def test_log_start_beyond_the_end_is_not_trusted_after_a_clean_shutdown(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    fill(create(manager), 3)
+    manager.close(NOW)
+    write_offsets(str(tmp_path / "log-start-offset-checkpoint"), {TP: 90})
+    assert offsets_of(batches_of(loaded(managers, tmp_path))) == [0, 1, 2]
+
+
+def test_storing_a_log_start_keeps_the_pending_lowering_of_another(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    logs = [create(manager, partition) for partition in range(2)]
+    for log in logs:
+        fill(log, 5)
+    store_start(manager, logs[0], 4)
+    assert manager.dirs[0].checkpoints["log-start-offset-checkpoint"].begin_lowering(TP, 1) is not None
+    store_start(manager, logs[1], 3)
+    assert checkpoint(tmp_path, "log-start-offset-checkpoint") == {0: 1, 1: 3}
