@@ -18,6 +18,7 @@ from kstore.log.cleaner.cleaner import CleaningWork
 from kstore.log.dirs.background_work import FlushWork, RetentionWork, SyncWork, Work
 from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import LONG_MAX
 from kstore.server.context import Context
 from kstore.server.metadata.backend import Periodic
 from kstore.server.network.listener import SWEEP_MS, Listeners
@@ -48,6 +49,11 @@ def pause_ms(now_ms: float, interval_ms: int) -> float:
     return interval_ms if interval_ms < BEAT_MS else round((now_ms + interval_ms) / BEAT_MS) * BEAT_MS - now_ms
 
 
+def has_deadline(work: Work) -> bool:
+    """True for the flush of a log with `flush.ms`, which must not fall behind however many such logs there are."""
+    return isinstance(work, FlushWork) and work.log.config.flush_ms != LONG_MAX
+
+
 def space_checks(context: Context) -> list[SpaceCheck]:
     """The checks of `log.dirs` and of `metadata.log.dir`."""
     return [*context.replicas.logs.space_checks(), *context.backend.space_checks()]
@@ -67,7 +73,7 @@ class Tasks:
         # Logs whose retention has to read from the disk. Flushes do not wait for them.
         self._retentions: dict[PartitionLog, RetentionWork] = {}
         self._retaining: asyncio.Task[None] | None = None
-        # Runs the flushes that one tick does not begin. The next tick does not wait for it.
+        # Runs the flushes and syncs that one tick does not begin. The next tick does not wait for it.
         self._flushing: asyncio.Task[None] | None = None
         self._healer: Healer | None = None
         self._scrubs: list[Scrub] = []
@@ -203,7 +209,7 @@ class Tasks:
         for group in groups:
             finished: list[Work] = []
             work = DiskWork(partial(self._run_group, group, finished), partial(complete, finished))
-            self._context.disk_threads.submit(work, is_urgent=False)
+            self._context.disk_threads.submit(work, is_urgent=False, is_paced=not any(map(has_deadline, group)))
         if not groups:
             done.set_result(None)
         return done
@@ -233,11 +239,14 @@ class Tasks:
             self._retaining = None
 
     async def _flush_rest(self) -> None:
-        """Runs the flushes that are due, as fast as the disk takes them."""
-        logs = self._context.replicas.logs
+        """Runs the flushes and syncs that are due, as fast as the disk takes them."""
+        logs, slices = self._context.replicas.logs, TimeSlices()
         try:
             while logs.has_pending_flushes and not self._stopping:
-                await self._start_work([[work] for work in logs.continue_flushes()])
+                if due := logs.continue_flushes():
+                    await self._start_work([[work] for work in due])
+                else:
+                    await slices.give_way()
         finally:
             self._flushing = None
 

@@ -105,8 +105,8 @@ class LogManager(LogTable):
 
     # Maximum number of flushes that one call begins. Each costs the owner's thread some tens of microseconds.
     FLUSHES_PER_TICK = 16
-    # Maximum number of syncs that a tick begins in each directory. An append does not wait for the next tick.
-    SYNCS_PER_TICK = 1024
+    # Maximum number of syncs that one call begins in each directory. An append does not wait for its turn.
+    SYNCS_PER_TICK = 16
     # Maximum number of logs whose unused files a tick closes. It looks at each of their segments.
     RELEASES_PER_TICK = 256
     # Maximum number of logs that one slice of retention looks at. Each may roll a segment and rename its files.
@@ -219,7 +219,6 @@ class LogManager(LogTable):
             self._begin_sweep()
         self._release_descriptors()
         is_round_late = self._is_due("flush", monotonic_ms) and self._begin_flush_round(now_ms, monotonic_ms)
-        work += self._syncs()
         work += self._flushes(now_ms, monotonic_ms)
         if self._to_flush.end_round() or is_round_late:
             work += self._changed(RECOVERY_POINT_CHECKPOINT)
@@ -400,11 +399,11 @@ class LogManager(LogTable):
     @property
     def has_pending_flushes(self) -> bool:
         """True while `continue_flushes` has logs left."""
-        return bool(self._to_flush)
+        return bool(self._to_flush) or any(log_dir.unsynced_partitions for log_dir in self.live_dirs)
 
     def continue_flushes(self) -> list[Work]:
-        """Begins the next flushes that are due."""
-        work: list[Work] = []
+        """Begins the next flushes and syncs that are due."""
+        work = self._syncs()
         for log in self._to_flush.take(self.FLUSHES_PER_TICK):
             if self.logs.get(log.topic_partition) is not log:
                 continue
@@ -441,7 +440,7 @@ class LogManager(LogTable):
         """Does all work that is due in this thread, and returns how many pieces it was. For tests."""
         done = 0
         tick = partial(self.tick, now_ms, now_ms if monotonic_ms is None else monotonic_ms)
-        while (work := tick()) or self.has_pending_retention or self._to_flush:
+        while (work := tick()) or self.has_pending_retention or self.has_pending_flushes:
             for piece in work:
                 piece.run()
                 piece.complete(now_ms)

@@ -3,8 +3,9 @@
 Work that an append or a response waits for is urgent. It starts before all other work, and has threads that the other
 work cannot occupy. A network disk takes about as long for 16 simultaneous fsyncs as for one.
 
-Other work is paced by its CPU time (`BackgroundPace`). On a fast disk its threads hardly wait, so 16 of them would take
-the cores and the GIL from the event loop for seconds, for example after thousands of partitions were created.
+Other work is paced by its CPU time (`BackgroundPace`), unless it has a deadline. On a fast disk its threads hardly
+wait, so 16 of them would take the cores and the GIL from the event loop for seconds, for example after thousands of
+partitions were created.
 """
 
 import asyncio
@@ -76,6 +77,8 @@ class DiskThreads:
         self._threads = LazyThreads("disk", THREADS)
         self._urgent: deque[ThreadWork] = deque()
         self._background: deque[ThreadWork] = deque()
+        # Background work with a deadline, which goes first and ignores the pace.
+        self._unpaced: deque[ThreadWork] = deque()
         self._running = 0
         self._running_in_background = 0
         self._pace = BackgroundPace()
@@ -93,11 +96,11 @@ class DiskThreads:
         """True if urgent work would wait for a thread. Any thread may ask."""
         return self._running >= THREADS
 
-    def submit(self, work: ThreadWork, *, is_urgent: bool) -> None:
+    def submit(self, work: ThreadWork, *, is_urgent: bool, is_paced: bool = True) -> None:
         if self._is_closed:
             self._loop.call_soon(work.on_done, asyncio.CancelledError())
             return
-        (self._urgent if is_urgent else self._background).append(work)
+        (self._urgent if is_urgent else self._background if is_paced else self._unpaced).append(work)
         self._start()
 
     async def run(self, function: Callable[[], object], *, is_urgent: bool = True) -> None:
@@ -125,7 +128,11 @@ class DiskThreads:
         while self._running < THREADS:
             if self._urgent:
                 work, is_background = self._urgent.popleft(), False
-            elif self._background and self._running_in_background < BACKGROUND_THREADS and self._take_start():
+            elif self._running_in_background >= BACKGROUND_THREADS:
+                return
+            elif self._unpaced:
+                work, is_background = self._unpaced.popleft(), True
+            elif self._background and self._take_start():
                 work, is_background = self._background.popleft(), True
             else:
                 return
@@ -172,7 +179,7 @@ class DiskThreads:
             work.on_done(failure)
         except Exception as error:
             log_failure(error, "completing work of a disk thread")
-        if self._urgent or self._background:
+        if self._urgent or self._background or self._unpaced:
             self._start()
         if self._idle is not None and not self._running:
             self._idle.set()

@@ -554,3 +554,16 @@ def test_flush_behind_a_failed_one_does_not_count(tmp_path: Path, managers: Make
     with pytest.raises(KafkaStorageError):
         log.complete_flush(second, now_ms=NOW)
     assert log.recovery_point == 0
+
+
+def test_syncs_of_many_new_partitions_do_not_hold_up_a_tick_or_a_flush(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    timed = create(manager, 0, flush_ms=1)
+    manager.run_due(NOW)
+    for partition in range(1, 3 * manager.SYNCS_PER_TICK):
+        create(manager, partition)
+    fill(timed, 1)
+    work = manager.tick(NOW + 1, NOW + 1)
+    assert len(work) == manager.SYNCS_PER_TICK + 1
+    assert manager.flushing == {timed}
+    assert manager.has_pending_flushes

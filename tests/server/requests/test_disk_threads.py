@@ -84,3 +84,22 @@ def test_urgent_work_does_not_wait_for_the_pace(monkeypatch: pytest.MonkeyPatch)
 
     asyncio.run(run())
     assert order == ["urgent"]
+
+
+def test_work_with_a_deadline_does_not_wait_for_the_pace(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(disk_threads, "BACKGROUND_SHARE", 1e-9)
+    order: list[str] = []
+
+    async def run() -> None:
+        threads, done = DiskThreads(asyncio.get_running_loop()), asyncio.Semaphore(0)
+        for _ in range(2):
+            await threads.run(compute, is_urgent=False)
+        threads.submit(DiskWork(partial(order.append, "paced"), lambda _error: None), is_urgent=False)
+        for _ in range(2 * BACKGROUND_THREADS):
+            work = DiskWork(partial(order.append, "deadline"), lambda _error: done.release())
+            threads.submit(work, is_urgent=False, is_paced=False)
+        for _ in range(2 * BACKGROUND_THREADS):
+            await done.acquire()
+
+    asyncio.run(run())
+    assert order == 2 * BACKGROUND_THREADS * ["deadline"]
