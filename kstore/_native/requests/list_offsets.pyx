@@ -21,8 +21,8 @@ LEADER_EPOCH_FROM = 4
 cdef enum:
     # The replica id in the request of a consumer.
     CONSUMER = -1
-    # Further topics of a request are left to the search, which runs in slices.
-    TOPICS_AT_ONCE = 100
+    # After so many partitions, the further topics of a request are left to the search, which runs in slices.
+    PARTITIONS_AT_ONCE = 1000
 
 
 cdef class ListOffsetsCore(Handler):
@@ -47,6 +47,7 @@ cdef class ListOffsetsCore(Handler):
 
     cdef object handle(self, Request request):
         cdef list rows, others, results = []
+        cdef Py_ssize_t count = 0
         version = request.api_version
         if version not in self.programs:
             self.programs[version] = self.compile(version)
@@ -55,12 +56,13 @@ cdef class ListOffsetsCore(Handler):
         cdef list topics = asked.topics
         cdef set repeated = repeated_partitions(topics)
         for topic in topics:
-            if repeated or len(results) == TOPICS_AT_ONCE:
+            if repeated or count >= PARTITIONS_AT_ONCE:
                 break
             rows, others = ListOffsetsCore.ends_of(self, request, asked, topic)
             if others or not rows:
                 break
             results.append(new_row(self.topic_type, (topic.name, rows)))
+            count += len(rows)
         if len(results) < len(topics):
             return self.search(request, asked, results, repeated)
         header = encode_response_header(request.api_key, version, request.correlation_id)

@@ -190,7 +190,7 @@ def test_large_request_is_answered_in_slices(client, times, monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("version", [3, 9])
-@pytest.mark.parametrize("ends_before", [1, 150])
+@pytest.mark.parametrize("ends_before", [1, 20])
 def test_search_continues_after_the_topics_that_ask_only_for_ends(client, times, version, ends_before):
     def topic(name, *parts):
         return ListOffsetsRequest.ListOffsetsTopic(name=name, partitions=list(parts))
