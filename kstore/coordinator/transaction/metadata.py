@@ -39,7 +39,7 @@ PREPARE_ABORT = TransactionState.PREPARE_ABORT
 COMPLETE_COMMIT = TransactionState.COMPLETE_COMMIT
 COMPLETE_ABORT = TransactionState.COMPLETE_ABORT
 
-# The states of a transaction that is being ended. A tuple is faster than a set, which needs the hash of the state.
+# The states of a transaction that is being ended.
 PREPARED = PREPARE_COMMIT, PREPARE_ABORT
 NO_PARTITIONS = PartitionSet()
 

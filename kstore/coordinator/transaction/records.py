@@ -47,9 +47,18 @@ def _programs(version: int) -> tuple[Program, Program]:
     return of_value, of_topic
 
 
-@lru_cache(maxsize=1024)
 def transaction_key(transactional_id: str) -> bytes:
+    encode = _encode_key if len(transactional_id) > MAX_CACHED_ID_LENGTH else _cached_key
+    return encode(transactional_id)
+
+
+def _encode_key(transactional_id: str) -> bytes:
     return encode_versioned(TransactionLogKey.program(0), _Key(transactional_id))
+
+
+# Clients choose the ids, which can have 32 KB each.
+MAX_CACHED_ID_LENGTH = 256
+_cached_key = lru_cache(maxsize=1024)(_encode_key)
 
 
 def transaction_record(transactional_id: str, metadata: TransactionMetadata, version: int) -> Record:

@@ -182,6 +182,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
     # --- writing ---
 
     def _transaction_of(self, write: Write) -> object:
+        """A value that changes when a transaction of the write's producer begins or ends in this log."""
         producer = write.producer if write.marker is None else write.marker.producer
         if producer is None or (partition := self._context.replicas.partitions.get(self.topic_partition)) is None:
             return None
@@ -197,6 +198,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
             )
 
     def _share(self, write: Write) -> bool:
+        """Adds the write to the shared batch. False if it has to be appended on its own."""
         monotonic_ms = self._monotonic_ms()
         if self._shared is not None and monotonic_ms < self._shared.closes_ms:
             return self._shared.add(write)

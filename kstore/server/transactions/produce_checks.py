@@ -39,7 +39,10 @@ def add_partitions(operation: ProduceCore) -> "Addition | None":
 
 def verify_transaction(operation: ProduceCore, partition: Partition, position: int, size: int) -> "Verification | None":
     """Raises KafkaError if the batch is transactional and the partition does not belong to the transaction. Returns a
-    Verification if another broker has to be asked."""
+    Verification if another broker has to be asked.
+
+    `ProduceCore.is_added` skips this call for a batch that passes all checks here, so it needs each new check too.
+    """
     if not is_transactional(operation.buffer, position, size):
         return None
     transactional_id, version = operation.payload.transactional_id, operation.request.api_version
