@@ -111,9 +111,15 @@ def figures(runs: Mapping[str, list[Run]]) -> list[Figure]:
         theirs, ours = ([value(run) for run in runs[side]] for side in SIDES)
         return Figure(f"{NAME}{suffix}", f"{NAME}: {title}", unit, theirs, ours)
 
+    def rate(run: Run) -> float:
+        return run.records / run.seconds
+
     cpu = figure("", "exactly-once, 200 orders a second", "broker CPU us per commit", cpu_per_record)
     return [
         cpu._replace(is_kafka_cold=compiler_part(runs["kafka"]) > COLD_COMPILER_PART),
         figure("-compiled", "CPU without the JIT compilers", "us per commit", cpu_without_compilers),
-        figure("-commits", "commits", "per second", lambda run: run.records / run.seconds),
+        figure(
+            "-total", "CPU in total", "ms per second", lambda run: cpu_per_record(run) * rate(run) / 1000
+        ),
+        figure("-commits", "commits", "per second", rate),
     ]

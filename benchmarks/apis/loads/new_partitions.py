@@ -1,7 +1,7 @@
 """Loads that begin right after thousands of partitions were created and written to, on brokers of their own.
 
 kstore syncs the files of new partitions in the background, and flushes their records with its next checkpoint. The
-repeated loads wait for the end of those syncs.
+repeated loads wait for the end of those syncs. Kafka is not warmed up here, so these loads judge only kstore's waits.
 """
 
 from collections.abc import Callable
