@@ -55,7 +55,7 @@ class LogTable:
         self.directory_ids = self._log_dirs.directory_ids
         self.default_config = default_config
         self.logs: dict[TopicPartition, PartitionLog] = {}
-        # The number of logs in each directory that is online. None after a change other than a creation.
+        # The number of logs in each directory that is online. None after a change other than a creation or deletion.
         self._counts: Counter[str] | None = None
         self.offline: dict[TopicPartition, str] = {}
         # The places of the offline partitions that are not offline because of their log directory.
@@ -377,7 +377,8 @@ class LogTable:
             return False
         del self.logs[topic_partition]
         log.note_change()
-        self._counts = None
+        if self._counts is not None:
+            self._counts[log.log_dir.path] -= 1
         try:
             has_files = rename_for_delete(log.log_dir, log.directory, topic_partition)
         finally:
