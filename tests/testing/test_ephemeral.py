@@ -32,7 +32,7 @@ def test_snapshot_is_restored_many_times_and_elsewhere(brokers):
 
 
 def test_snapshot_of_another_kind_is_refused(kstore_broker, kstore_cluster):
-    with pytest.raises(ValueError, match="of the single broker 1, and this is a cluster"):
+    with pytest.raises(ValueError, match="from the single broker 1, but this is a cluster"):
         kstore_cluster.restore(kstore_broker.snapshot())
 
 
