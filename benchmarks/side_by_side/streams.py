@@ -118,8 +118,6 @@ def figures(runs: Mapping[str, list[Run]]) -> list[Figure]:
     return [
         cpu._replace(is_kafka_cold=compiler_part(runs["kafka"]) > COLD_COMPILER_PART),
         figure("-compiled", "CPU without the JIT compilers", "us per commit", cpu_without_compilers),
-        figure(
-            "-total", "CPU in total", "ms per second", lambda run: cpu_per_record(run) * rate(run) / 1000
-        ),
+        figure("-total", "CPU in total", "ms per second", lambda run: cpu_per_record(run) * rate(run) / 1000),
         figure("-commits", "commits", "per second", rate),
     ]

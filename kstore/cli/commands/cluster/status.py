@@ -21,7 +21,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
 
 if TYPE_CHECKING:
-    from confluent_kafka.admin import AdminClient
+    from confluent_kafka.admin import AdminClient, ClusterMetadata
 
     from kstore.cli.figures.monitor import Figures
 
@@ -136,12 +136,13 @@ def look(connection: Connection, admin: "AdminClient", options: argparse.Namespa
     from kstore.cli.figures.problems import Problems, read_problems
     from kstore.cli.figures.quorum import read_quorum
 
-    brokers = connection.metadata(admin).brokers
+    first = connection.metadata(admin)
+    brokers = first.brokers
     try:
         pool = Pool.from_options(options)
     except CommandError as error:  # Only librdkafka can use this login.
         problems, silent = Problems([], dict.fromkeys(brokers, str(error))), silent_brokers(connection, admin, brokers)
-        return with_problems(read_status(connection, admin, can_reach_brokers=True), problems, silent)
+        return with_problems(read_status(connection, admin), problems, silent)
     with pool:
         # The bootstrap address may have died since librdkafka has learned the others.
         pool.known |= {id: Address(each.host, each.port) for id, each in brokers.items()}
@@ -151,7 +152,9 @@ def look(connection: Connection, admin: "AdminClient", options: argparse.Namespa
         except CommandError as error:
             problems, silent = Problems([], dict.fromkeys(brokers, str(error)), has_failed_check=True), set()
         pool.timeout = timeout
-        status = read_status(connection, admin, can_reach_brokers=not problems.is_unreachable)
+        # librdkafka drops the bootstrap connection once it knows the advertised addresses, so it may not get another
+        # response behind a port forward.
+        status = read_status(connection, admin, first if problems.is_unreachable else None)
         return with_problems(with_quorum(status, read_quorum(pool)), problems, silent)
 
 
@@ -177,13 +180,14 @@ def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
     return {broker.id: broker.epoch for broker in brokers.values()}
 
 
-def read_status(connection: Connection, admin: "AdminClient", *, can_reach_brokers: bool) -> Status:
-    metadata = connection.metadata(admin)
+def read_status(connection: Connection, admin: "AdminClient", known: "ClusterMetadata | None" = None) -> Status:
+    """With `known` it asks no broker."""
+    metadata = connection.metadata(admin) if known is None else known
     partitions = [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
     # Fetch min.insync.replicas only for topics that lack replicas, because it matters for no others.
     lacking = sorted({partition.topic for partition in partitions if partition.lacks_replicas})
-    racks = racks_of(connection, admin) if can_reach_brokers else {}
-    min_isr = min_isr_of(connection, admin, lacking) if can_reach_brokers else {}
+    racks = racks_of(connection, admin) if known is None else {}
+    min_isr = min_isr_of(connection, admin, lacking) if known is None else {}
     nodes = {node.id: (f"{node.host}:{node.port}", racks.get(node.id)) for node in metadata.brokers.values()}
     return status_of(metadata.cluster_id, nodes, metadata.controller_id, partitions, min_isr)
 
