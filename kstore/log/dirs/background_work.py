@@ -61,6 +61,8 @@ class FlushQueue:
     def __init__(self, flushing: set[PartitionLog]) -> None:
         self._flushing = flushing
         self._waiting: OrderedDict[PartitionLog, None] = OrderedDict()
+        # The waiting logs whose `flush.ms` is over. They get half of the turns, so that no round holds them up.
+        self._overdue: OrderedDict[PartitionLog, None] = OrderedDict()
         # The end offsets at the beginning of the round, of the logs that have not reached them. None between rounds.
         self._round: dict[PartitionLog, int] | None = None
         # The recovery points of the logs for which `flush.messages` wanted a flush at the last look.
@@ -77,6 +79,9 @@ class FlushQueue:
             self._waiting[log] = None
             self._waiting.move_to_end(log, last=False)
 
+    def add_overdue(self, log: PartitionLog) -> None:
+        self._waiting[log] = self._overdue[log] = None
+
     def add_forgotten(self, wanting: Iterable[PartitionLog]) -> None:
         """Takes the logs for which `flush.messages` wants a flush. Adds each one that had none since the last call.
 
@@ -86,7 +91,13 @@ class FlushQueue:
         self.add(log for log, point in self._wanting.items() if before.get(log) == point)
 
     def take(self, count: int) -> list[PartitionLog]:
-        return [self._waiting.popitem(last=False)[0] for _ in range(min(count, len(self._waiting)))]
+        taken: list[PartitionLog] = []
+        while self._waiting and len(taken) < count:
+            log = next(iter(self._overdue if self._overdue and len(taken) < count // 2 else self._waiting))
+            del self._waiting[log]
+            self._overdue.pop(log, None)
+            taken.append(log)
+        return taken
 
     def begin_round(self, unflushed: Iterable[PartitionLog]) -> bool:
         """Adds the logs with unflushed records. True if the previous round has not ended."""

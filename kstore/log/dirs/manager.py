@@ -386,7 +386,7 @@ class LogManager(LogTable):
         if self._is_due("flush_ms", monotonic_ms) and any(log_dir.has_flush_interval for log_dir in self.dirs):
             for log in self._flush_ms_agenda.due_logs(now_ms, monotonic_ms):
                 if (due_ms := _flush_due_ms(log, now_ms, monotonic_ms)) <= now_ms:
-                    self._to_flush.add([log])
+                    self._to_flush.add_overdue(log)
                 else:
                     self._flush_ms_agenda.postpone(log, due_ms)
         if self._is_due("forgotten_flushes", monotonic_ms):

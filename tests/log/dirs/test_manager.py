@@ -567,3 +567,14 @@ def test_syncs_of_many_new_partitions_do_not_hold_up_a_tick_or_a_flush(tmp_path:
     assert len(work) == manager.SYNCS_PER_TICK + 1
     assert manager.flushing == {timed}
     assert manager.has_pending_flushes
+
+
+def test_flush_for_flush_ms_does_not_wait_for_the_round(tmp_path: Path, managers: MakeManager) -> None:
+    manager = managers(tmp_path)
+    logs = [create(manager, partition) for partition in range(3 * manager.FLUSHES_PER_TICK)]
+    logs.append(create(manager, len(logs), flush_ms=1))
+    manager.run_due(NOW)
+    for log in logs:
+        fill(log, 1)
+    manager.tick(NOW + MINUTE, NOW + MINUTE)
+    assert manager.flushing == {logs[-1], *logs[: manager.FLUSHES_PER_TICK - 1]}
