@@ -40,6 +40,7 @@ class BrokerLoop(asyncio.SelectorEventLoop):
     time = staticmethod(monotonic_s)
     # asyncio's socket, through which other threads wake the loop.
     _csock: socket.socket
+    _ssock: socket.socket
 
     def __init__(self) -> None:
         self._waits = PollerSelector()
@@ -52,7 +53,24 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         """None ends that, before the poller is closed."""
         if poller is not None:
             poller.take_over(self._waits.fileno())
+            # The poller also watches the socket for wake-ups, which saves asyncio's selector a round for each one.
+            self._waits.unregister(self._ssock)
+            poller.add_reader(self._ssock.fileno(), partial(self._on_wakeup, poller))
+        elif self._waits.poller is not None:
+            self._waits.poller.remove_reader(self._ssock.fileno())
+            self.add_reader(self._ssock, self._drain_wakeups)
         self._waits.poller = poller
+
+    def _on_wakeup(self, poller: Poller) -> None:
+        poller.has_woken_loop = True
+        self._drain_wakeups()
+
+    def _drain_wakeups(self) -> None:
+        """The bytes mean nothing, because the callbacks are already queued. Any rest causes another call."""
+        try:
+            self._ssock.recv(4096)
+        except (BlockingIOError, InterruptedError):
+            return
 
     def call_soon(
         self, callback: Callable[[*Arguments], object], *arguments: *Arguments, context: Context | None = None
