@@ -14,6 +14,7 @@ from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import Warmup, warm_page_cache
 from kstore.log.storage.delay import Delay
+from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS, DeletedFiles, LogDir
 from kstore.log.storage.offset_checkpoint import Replacement
 
@@ -195,6 +196,7 @@ class CheckpointWork:
         self.error: OSError | None = None
 
     def run(self) -> None:
+        self.error = None
         if self.log_dir.failure is not None:
             return  # The directory has failed since, and a failed fsync must not be repeated.
         try:
@@ -217,11 +219,21 @@ class LogStartsWork:
         self.pieces = pieces
 
     def run(self) -> None:
+        if not self.log_dir.space.is_short and self._write() not in NO_SPACE:
+            return
         with self.log_dir.space.loan(None):
-            for piece in self.pieces:
-                piece.run()
-                if piece.error is not None and piece.error.errno in DISK_FAILURE_ERRNOS:
-                    return  # The next file would repeat a failed fsync of the directory.
+            self._write()
+
+    def _write(self) -> int | None:
+        """Returns the number of the last error. A file that an earlier attempt has written is not written again."""
+        number = None
+        for piece in self.pieces:
+            piece.run()
+            if (error := piece.error) is not None:
+                number = error.errno
+                if number in DISK_FAILURE_ERRNOS:
+                    break  # The next file would repeat a failed fsync of the directory.
+        return number
 
     def complete(self, now_ms: int) -> None:
         for piece in self.pieces:

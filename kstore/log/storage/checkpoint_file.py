@@ -12,12 +12,13 @@ The new content is written to `<name>.tmp`, fsynced, and renamed over the old fi
 import errno
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from zlib import crc32
 
 from kstore._native.storage.new_files import open_file
 from kstore._native.storage.offset_lines import format_offset_lines
 from kstore._native.system import calls
 from kstore.errors import CorruptIndexError, CorruptRecordError
-from kstore.log.storage.file_checksum import Checksum, read_checksum, write_checksum
+from kstore.log.storage.file_checksum import read_checksum, write_checksum
 from kstore.model import LONG_MAX, TopicPartition
 
 VERSION = 0
@@ -90,12 +91,16 @@ def fsync_directory(directory: str) -> None:
         os.close(descriptor)
 
 
-def replace_file(path: str, content: bytes, *, sync: bool = True) -> None:
-    """Replaces a file so that a crash leaves the old or the new content, never a part. Raises OSError."""
-    write_and_close(open_temporary(path), content, sync=sync)
+def replace_file(path: str, content: bytes, *, sync: bool = True) -> bool:
+    """Replaces a file so that a crash leaves the old or the new content, never a part.
+
+    Returns True if the new file has a checksum. Raises OSError.
+    """
+    is_checksummed = write_and_close(open_temporary(path), content, sync=sync)
     install_temporary(path)
     if sync:
         fsync_directory(os.path.dirname(path))
+    return is_checksummed
 
 
 def open_temporary(path: str, like: os.stat_result | None = None) -> int:
@@ -107,14 +112,16 @@ def install_temporary(path: str) -> None:
     os.replace(path + ".tmp", path)
 
 
-def write_and_close(descriptor: int, content: bytes, *, sync: bool) -> None:
+def write_and_close(descriptor: int, content: bytes, *, sync: bool) -> bool:
+    """Returns True if the file has got a checksum."""
     try:
-        view = memoryview(content)
-        while view:
-            view = view[os.write(descriptor, view) :]
-        write_checksum(descriptor, Checksum().extended(content))
+        written = 0
+        while written < len(content):
+            written += os.write(descriptor, content[written:])
+        is_checksummed = write_checksum(descriptor, (len(content), crc32(content)))
         if sync:
             calls.sync(descriptor)
+        return is_checksummed
     finally:
         os.close(descriptor)
 
@@ -147,10 +154,10 @@ def read_file(path: str) -> bytes | None:
     return content
 
 
-def write_offsets(path: str, offsets: Mapping[TopicPartition, int]) -> None:
-    """Writes one offset for each partition."""
+def write_offsets(path: str, offsets: Mapping[TopicPartition, int]) -> bool:
+    """Writes one offset for each partition. Returns True if the file has got a checksum."""
     lines = format_offset_lines(offsets if isinstance(offsets, dict) else dict(offsets))
-    replace_file(path, b"%d\n%d\n%b" % (VERSION, len(offsets), lines))
+    return replace_file(path, b"%d\n%d\n%b" % (VERSION, len(offsets), lines))
 
 
 def has_checksum(path: str) -> bool:

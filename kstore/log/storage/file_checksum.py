@@ -9,7 +9,6 @@ file without the attribute is taken as it is.
 """
 
 import os
-from contextlib import suppress
 from struct import Struct
 from typing import NamedTuple
 from zlib import crc32
@@ -39,9 +38,13 @@ def read_checksum(file: int | str) -> Checksum:
     return Checksum(*FORMAT.unpack(stored)) if len(stored) == FORMAT.size else Checksum()
 
 
-def write_checksum(file: int | str, checksum: Checksum) -> None:
-    with suppress(OSError):  # The file system may have no attributes, or no space.
+def write_checksum(file: int | str, checksum: tuple[int, int]) -> bool:
+    """Takes the fields of a Checksum. False if the file system has no attributes, or no space."""
+    try:
         calls.write_attribute(file, ATTRIBUTE, FORMAT.pack(*checksum))
+    except OSError:
+        return False
+    return True
 
 
 def extend_checksum(descriptor: int, content: bytes, position: int) -> None:

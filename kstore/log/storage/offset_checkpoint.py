@@ -70,6 +70,9 @@ class OffsetCheckpoint:
         """All contents that the file may have now or later, the latest one last."""
         # The version is read first, because a thread sets it after `offsets`.
         written_version = self._written_version
+        if written_version == self._version:
+            self._pending = ()
+            return [self.offsets]
         self._pending = tuple(each for each in self._pending if each.version > written_version)
         return [self.offsets, *(each.offsets for each in self._pending)]
 
@@ -122,8 +125,7 @@ class OffsetCheckpoint:
         with self._lock:
             if version > self._written_version:
                 latest = self._pending[-1]
-                write_offsets(self.path, latest.offsets)
-                self.has_checksum = has_checksum(self.path)
+                self.has_checksum = write_offsets(self.path, latest.offsets)
                 self.offsets = latest.offsets
                 self._is_known = True
                 self._written_version = latest.version

@@ -9,7 +9,7 @@ from functools import partial
 from typing import NamedTuple
 
 from kstore.clock import Clock
-from kstore.isolation import isolated
+from kstore.isolation import log_failure
 from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
@@ -55,7 +55,9 @@ class LogStarts:
     def _on_written(self, work: LogStartsWork, waiters: list[Waiter], _failure: BaseException | None) -> None:
         work.complete(self._clock.now_ms())
         for each in waiters:
-            with isolated("%s: reporting log starts", work.log_dir.path):
+            try:
                 each.on_written(work.log_dir)
+            except Exception as error:
+                log_failure(error, "%s: reporting log starts", work.log_dir.path)
         if waiting := self._waiting.pop(work.log_dir):
             self._write(work.log_dir, waiting)
