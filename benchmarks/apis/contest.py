@@ -126,7 +126,7 @@ class Contest(NamedTuple):
         with self._staged(repeated.STAGE, self.directory) as runners:
             for load in loads:
                 times = (self.plan.load_s, self.plan.load_warm_up_s)
-                self._compare(load, runners, partial(warmed, partial(prepare_and_rest, load), load.traffic, *times))
+                self._compare(load, runners, partial(warmed, load.prepare, load.traffic, *times))
 
     def measure_restart_load(self, load: RestartLoad) -> None:
         with self._staged(load.stage, self.directory, is_warmed=False) as runners:
@@ -170,13 +170,6 @@ class Contest(NamedTuple):
             self.on_result(Result(case, samples))
 
 
-def prepare_and_rest(load: RepeatedLoad, scene: Scene) -> Step:
-    """The work for the load's new partitions would count in some of its runs. `new_partitions.py` measures it."""
-    step = load.prepare(scene)
-    wait_until_quiet([scene.broker.pid])
-    return step
-
-
 def small_records(scene: Scene) -> Step:
     return scene.repeat(scene.produce({SMALL.topic: 3}, event_batch()))
 
@@ -185,9 +178,13 @@ def warmed(
     prepare: Callable[[Scene], Step], traffic: Traffic, seconds: float, warm_up_s: float, runner: Runner
 ) -> Round:
     """Runs the step until the JIT compilers are quiet, or for `warm_up_s`. kstore only has to run it once."""
+    topics = len(runner.scene.topic_ids)
     step = prepare(runner.scene)
-    deadline, warm_runs = time.monotonic() + (warm_up_s if runner.scene.is_kafka else 0), 0
     runner.run(step, 0, traffic)
+    if len(runner.scene.topic_ids) > topics:
+        # The first syncs of new partitions would count in some of the runs. `loads/new_partitions.py` has them.
+        wait_until_quiet([runner.scene.broker.pid])
+    deadline, warm_runs = time.monotonic() + (warm_up_s if runner.scene.is_kafka else 0), 0
     while warm_runs < WARM_RUNS and time.monotonic() < deadline:
         is_warm = compiler_part(runner.run(step, seconds, traffic)) < WARM_COMPILER_PART
         warm_runs = warm_runs + 1 if is_warm else 0
