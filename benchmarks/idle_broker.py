@@ -2,8 +2,8 @@
 
 `kafka` compares with Kafka 4.4, `size` compares 10,000 partitions with 100, and `cluster` does the same for three
 brokers under ZooKeeper. Each partition holds a record. All brokers run at the same time, with Kafka's default
-intervals, and the CPU time of Kafka's JIT compilers is left out. The run takes about ten minutes, and fails if a ratio
-misses its goal.
+intervals, and the CPU time of Kafka's JIT compilers is left out. The run takes 10 minutes, or 20 with the clusters. It
+fails if a ratio misses its goal.
 """
 
 import signal
