@@ -62,7 +62,7 @@ class PartitionDir(NamedTuple):
     log_start_offset: int = 0
     high_watermark: int = 0
     first_dirty_offset: int = -1
-    # True if the log may end below its start: a crash can have taken its tail, and the start has a right checksum.
+    # True after a crash if the checkpoint of the log starts has a valid checksum. The log may then end below its start.
     trusts_start: bool = False
 
 

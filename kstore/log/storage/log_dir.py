@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-# The checkpoint files in the order in which they are written, because a start uses log start offsets only up to the
-# high watermark.
+# The checkpoint files in the order in which they are written. The high watermarks come before the log starts, because
+# the next process checks the log starts against them unless it can rely on their checksum.
 CHECKPOINTS = (
     RECOVERY_POINT_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,

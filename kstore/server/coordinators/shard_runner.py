@@ -177,6 +177,7 @@ class ShardRunner(ShardRunnerCore, Generic[ShardType]):
             self._set_timer()
 
     def write_markers(self, markers: Sequence[Any]) -> None:
+        """Only the decisions of a transaction shard have `markers`, so only its runner implements this."""
         raise NotImplementedError
 
     # --- writing ---
