@@ -7,6 +7,7 @@ none, it runs in the calling thread. ThreadPoolExecutor cannot do that, and its 
 import logging
 import threading
 import weakref
+from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
@@ -15,8 +16,40 @@ from typing import Any
 
 logger = logging.getLogger(__name__)
 
-# None ends the threads.
-WorkQueue = SimpleQueue[Callable[[], object] | None]
+
+class WorkQueue:
+    """A queue that wakes the thread that has waited for the shortest time.
+
+    A SimpleQueue lets all threads take turns, so each piece of work would find cold CPU caches. There is no lock,
+    because a finalizer calls `put`. Instead, each side first announces itself, and then looks for the other one.
+    """
+
+    def __init__(self) -> None:
+        self._work: deque[Callable[[], object] | None] = deque()
+        # Each waiting thread has put its bell here.
+        self._bells: list[SimpleQueue[None]] = []
+
+    def put(self, work: Callable[[], object] | None) -> None:
+        """None ends the threads."""
+        self._work.append(work)
+        self._wake_one()
+
+    def get(self, bell: SimpleQueue[None]) -> Callable[[], object] | None:
+        """Waits for work. `bell` belongs to the calling thread."""
+        while True:
+            try:
+                return self._work.popleft()
+            except IndexError:
+                self._bells.append(bell)
+            if self._work:  # It was put before the bell was there.
+                self._wake_one()
+            bell.get()
+
+    def _wake_one(self) -> None:
+        try:
+            self._bells.pop().put(None)
+        except IndexError:
+            return  # All threads are busy, and will look for work afterwards.
 
 
 class LazyThreads(Executor):
@@ -26,7 +59,7 @@ class LazyThreads(Executor):
         self._name = name
         self._count = count
         self._started = 0
-        self._queue: WorkQueue = SimpleQueue()
+        self._queue = WorkQueue()
         # Has an item for each piece of work that is queued or running. A list needs no lock.
         self._unfinished: list[None] = []
         self._end_threads = weakref.finalize(self, self._queue.put, None)
@@ -81,7 +114,8 @@ class LazyThreads(Executor):
 
 
 def _serve(queue: WorkQueue, unfinished: list[None]) -> None:
-    while (work := queue.get()) is not None:
+    bell: SimpleQueue[None] = SimpleQueue()
+    while (work := queue.get(bell)) is not None:
         work()
         del work  # Do not keep its files and buffers while waiting.
         unfinished.pop()

@@ -1,12 +1,14 @@
 """Thread pools on a system that refuses more threads."""
 
 import asyncio
+import sys
 import threading
 
 import pytest
 
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.requests.disk_threads import THREADS, DiskThreads
+from tests.judge.java import wait_until
 
 
 def refuse_threads(monkeypatch):
@@ -51,3 +53,37 @@ def test_close_cancels_queued_and_later_work():
     assert queued.cancelled()
     assert threads.submit(done.append, 2).cancelled()
     assert done == []
+
+
+def test_thread_that_has_waited_least_gets_the_work():
+    threads, together = LazyThreads("test", 4), threading.Barrier(4)
+    for future in [threads.submit(together.wait, 30) for _ in range(4)]:
+        future.result(30)
+    names = set()
+    for _ in range(8):
+        wait_until(lambda: len(threads._queue._bells) == 4, timeout=30, what="four waiting threads")
+        names.add(threads.submit(threading.current_thread).result(30).name)
+    assert len(names) == 1
+    threads.close()
+
+
+def test_no_work_waits_while_a_thread_is_free():
+    """Each round needs all threads at once, and begins while some of them are still on their way to sleep."""
+    threads, together = LazyThreads("test", 4), threading.Barrier(4)
+    interval_s = sys.getswitchinterval()
+    sys.setswitchinterval(1e-6)
+    try:
+        for _ in range(300):
+            for future in [threads.submit(together.wait, 30) for _ in range(4)]:
+                future.result(30)
+    finally:
+        sys.setswitchinterval(interval_s)
+        threads.close()
+
+
+def test_close_ends_all_threads():
+    threads, together = LazyThreads("test", 4), threading.Barrier(4)
+    futures = [threads.submit(lambda: (together.wait(30), threading.current_thread())) for _ in range(4)]
+    started = [future.result(30)[1] for future in futures]
+    threads.close()
+    wait_until(lambda: not any(thread.is_alive() for thread in started), timeout=30, what="the end of the threads")

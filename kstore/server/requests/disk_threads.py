@@ -159,14 +159,15 @@ class DiskThreads:
         self._threads.start(partial(self._run, work, is_background))
 
     def _run(self, work: ThreadWork, is_background: bool) -> None:
-        """Runs in a thread."""
-        failure, began_s = None, time.thread_time()
+        """Runs in a thread. Reading its CPU time is a system call, so urgent work is not timed."""
+        failure, began_s = None, time.thread_time() if is_background else 0
         try:
             work.run()
         except BaseException as error:
             failure = error
+        cpu_s = time.thread_time() - began_s if is_background else 0
         try:
-            self._loop.call_soon_threadsafe(self._on_done, work, is_background, failure, time.thread_time() - began_s)
+            self._loop.call_soon_threadsafe(self._on_done, work, is_background, failure, cpu_s)
         except RuntimeError:
             return  # The loop is closed, because the broker was stopped without waiting for its work.
 
