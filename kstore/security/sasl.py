@@ -186,4 +186,5 @@ def _new_nonce() -> bytes:
 
 
 def _xor(left: bytes, right: bytes) -> bytes:
-    return bytes(a ^ b for a, b in zip(left, right, strict=True))
+    assert len(left) == len(right)
+    return (int.from_bytes(left) ^ int.from_bytes(right)).to_bytes(len(left))

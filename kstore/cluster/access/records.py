@@ -4,6 +4,7 @@ The image keeps these records encoded (`ClusterImage.kept`), so a broker without
 """
 
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 
 from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS, CredentialChanges, Credentials, check_changes
@@ -77,12 +78,16 @@ def stored_credentials(image: ClusterImage, user: str) -> Credentials:
     credentials = {}
     for number, mechanism in MECHANISMS.items():
         for value in image.kept.get(("scram", user, number), ()):
-            record = decode_record(value).message
-            assert isinstance(record, UserScramCredentialRecord)
-            credentials[mechanism] = ScramCredential(
-                record.salt, record.stored_key, record.server_key, record.iterations
-            )
+            credentials[mechanism] = _decode_credential(value)
     return credentials
+
+
+@lru_cache(maxsize=256)
+def _decode_credential(value: bytes) -> ScramCredential:
+    """The result is cached, because each login needs it twice."""
+    record = decode_record(value).message
+    assert isinstance(record, UserScramCredentialRecord)
+    return ScramCredential(record.salt, record.stored_key, record.server_key, record.iterations)
 
 
 def credential_records(image: ClusterImage, user: str, changes: CredentialChanges) -> list[Message]:

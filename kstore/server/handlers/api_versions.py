@@ -8,7 +8,7 @@ Kafka: KafkaApis.handleApiVersionsRequest, ApiVersionsRequest.json
 """
 
 import re
-from functools import lru_cache
+from typing import NamedTuple
 
 from kstore._native.network.connection import Request
 from kstore.errors import (
@@ -19,10 +19,13 @@ from kstore.errors import (
     UnsupportedVersionError,
 )
 from kstore.protocol.api_keys import Api
+from kstore.protocol.framing import LENGTH_SIZE
+from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.replica.peer_questions import WATCHDOG_CLIENT
-from kstore.server.apis import APIS, Served
+from kstore.server.apis import APIS, Apis
 from kstore.server.context import Context
+from kstore.server.metadata.backend import Features
 from kstore.server.responses.respond import respond
 
 # librdkafka uses compression only if version 0 of Produce is in the range (KAFKA-18659).
@@ -33,6 +36,18 @@ LEVEL_0_FROM = 4
 NO_NODE = -1
 
 SOFTWARE = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
+
+
+class Offer(NamedTuple):
+    """Everything that a response without an error depends on, apart from its version."""
+
+    apis: Apis
+    features: Features
+    may_switch: bool
+
+
+# Version -> the latest offer and its encoded response. Every new connection asks, and the offer seldom changes.
+_encoded: dict[int, tuple[Offer, bytes]] = {}
 
 
 def handle(context: Context, request: Request) -> object:
@@ -48,14 +63,24 @@ def handle(context: Context, request: Request) -> object:
     if request.client_id == WATCHDOG_CLIENT and not context.hung_disks.answer_watchdog():
         # Another broker asks whether this one could take its place (rule hang-leave).
         return respond(request, ApiVersionsResponse(error_code=KafkaStorageError.code))
-    ranges = ranges_of(tuple(context.backend.apis.items()), may_switch=context.consumer_protocol_switch is not None)
-    features = context.backend.features()
-    answer = ApiVersionsResponse(
-        api_keys=ranges,
+    version, backend = request.api_version, context.backend
+    offer = Offer(backend.apis, backend.features(), context.consumer_protocol_switch is not None)
+    known, body = _encoded.get(version, (None, b""))
+    if offer != known:
+        body = response_for(offer, version).encode(version)
+        _encoded[version] = offer._replace(apis=dict(offer.apis)), body
+    header = encode_response_header(Api.API_VERSIONS, version, request.correlation_id)
+    return (len(header) + len(body)).to_bytes(LENGTH_SIZE) + header + body
+
+
+def response_for(offer: Offer, version: int) -> ApiVersionsResponse:
+    features = offer.features
+    return ApiVersionsResponse(
+        api_keys=ranges_of(offer),
         supported_features=[
             ApiVersionsResponse.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
             for name, levels in features.supported.items()
-            if levels.lowest > 0 or request.api_version >= LEVEL_0_FROM
+            if levels.lowest > 0 or version >= LEVEL_0_FROM
         ],
         finalized_features_epoch=features.epoch,
         finalized_features=[
@@ -63,7 +88,6 @@ def handle(context: Context, request: Request) -> object:
             for name, level in features.finalized.items()
         ],
     )
-    return respond(request, answer)
 
 
 def refusal_of(context: Context, asked: ApiVersionsRequest, version: int) -> int:
@@ -78,11 +102,9 @@ def refusal_of(context: Context, asked: ApiVersionsRequest, version: int) -> int
     return NONE
 
 
-@lru_cache(maxsize=8)
-def ranges_of(apis: tuple[tuple[int, Served], ...], *, may_switch: bool) -> list[ApiVersionsResponse.ApiVersion]:
-    """The versions of all APIs. Each connection asks for them, so its response shares the list with the others."""
-    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(apis)]
-    if may_switch:
+def ranges_of(offer: Offer) -> list[ApiVersionsResponse.ApiVersion]:
+    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(offer.apis.items())]
+    if offer.may_switch:
         # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
         next(each for each in ranges if each.api_key == Api.CONSUMER_GROUP_HEARTBEAT).max_version = 0
     return ranges
