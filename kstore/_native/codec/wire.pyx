@@ -341,9 +341,11 @@ cdef class Program:
                     f"{self.message.decode()} v{self.version} has no {op.path.decode()}, "
                     f"so it cannot be {field_value(value, columns, op)!r:.200}"
                 )
-        if self.flexible:
-            self.write_tags(value, columns, w)
-        return 0
+        if not self.flexible:
+            return 0
+        if columns != NULL and not self.tag_count:
+            return write_uvarint(w, 0)  # A row has no unknown tags either.
+        return self.write_tags(value, columns, w)
 
     cdef bytes columns_of(self, object row):
         """The position in the row of each field, and then the length of the row. Raises TypeError."""

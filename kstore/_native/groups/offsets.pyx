@@ -4,10 +4,12 @@ An *entry* is (topic, partition, OffsetAndMetadata). `coordinator/group/offsets.
 """
 
 cimport cython
+from cpython.ref cimport Py_INCREF
+from cpython.tuple cimport PyTuple_SET_ITEM
 from libc.stdint cimport int32_t, int64_t
 from libc.string cimport memset
 
-from kstore._native.codec.wire cimport SharedRows, new_row
+from kstore._native.codec.wire cimport SharedRows, ks_empty_row, new_row
 
 from kstore._native.groups import rows
 from kstore.errors import NONE, OffsetMetadataTooLargeError, UnstableOffsetCommitError
@@ -227,19 +229,20 @@ def with_topic_ids(list found not None, topics):
 
 @cython.final
 cdef class GoneTopics:
-    """Asks `Topics.is_gone` once for a run of offsets with the same topic id."""
+    """Asks `Topics.is_gone` only about unknown topic ids, and once for a run of offsets with the same id."""
 
-    cdef object existing
+    cdef object existing, names
     cdef bytes last_id
     cdef bint is_gone
 
     def __cinit__(self, existing):
-        self.existing = existing
+        self.existing, self.names = existing, existing.names
 
     cdef bint has_offset(self, object each) except -1:
         cdef OffsetAndMetadata offset = <OffsetAndMetadata?>each
         if offset.topic_id != self.last_id:
-            self.last_id, self.is_gone = offset.topic_id, self.existing.is_gone(offset.topic_id)
+            self.last_id = offset.topic_id
+            self.is_gone = offset.topic_id not in self.names and self.existing.is_gone(offset.topic_id)
         return self.is_gone
 
 
@@ -273,7 +276,20 @@ cdef object fetched(object partition, OffsetAndMetadata known, GoneTopics gone):
 
 
 cdef inline object offset_row(object partition, OffsetAndMetadata known):
-    return new_row(FetchedOffset, (partition, known.offset, known.leader_epoch, known.metadata, no_error))
+    """Fills the row in place. The temporary tuple of `new_row` would cost as much again for each offset."""
+    cdef object offset = known.offset, leader_epoch = known.leader_epoch
+    row = ks_empty_row(FetchedOffset, 5)
+    set_column(row, 0, partition)
+    set_column(row, 1, offset)
+    set_column(row, 2, leader_epoch)
+    set_column(row, 3, known.metadata)
+    set_column(row, 4, no_error)
+    return row
+
+
+cdef inline void set_column(object row, Py_ssize_t index, object value) noexcept:
+    Py_INCREF(value)
+    PyTuple_SET_ITEM(row, index, value)
 
 
 cdef object unstable_row(object partition):

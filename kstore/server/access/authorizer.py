@@ -93,9 +93,9 @@ class Authorizer:
         if self._store is None:
             return {}
         distinct = dict.fromkeys(names)
-        allowed = set(self.allowed(request, action, distinct))
-        denied = () if len(allowed) == len(distinct) else (name for name in distinct if name not in allowed)
-        return {name: error for name in denied if (error := self.denial(request, action, name))}
+        if len(self.allowed(request, action, distinct)) == len(distinct):
+            return {}
+        return {name: error for name in distinct if (error := self.denial(request, action, name))}
 
     def creation_denial(self, request: Request, topic: str) -> KafkaError | None:
         """The error if the client may not create the topic, else None.

@@ -13,6 +13,7 @@ from kstore.server.groups.known_heartbeats import KnownHeartbeats
 if TYPE_CHECKING:
     from kstore.coordinator.group.results import ListedGroup
     from kstore.coordinator.group.shard import GroupShard
+    from kstore.coordinator.group.topics import Topics
     from kstore.coordinator.writes import Marker
     from kstore.server.core_context import CoreContext
     from kstore.server.groups.group_metadata import GroupMetadata
@@ -56,6 +57,11 @@ class GroupCoordinator(Coordinator["GroupRunner"]):
     def ask(self, group_id: str, call: "Callable[[GroupShard, int], Value]") -> Value:
         """Returns what `call` returns for the group's shard. Raises KafkaError."""
         return self.runner_for(group_id).ask(call)
+
+    def topics(self) -> "Topics":
+        """The topics as the groups see them. Only a broker that has loaded a shard may ask."""
+        assert self._metadata is not None
+        return self._metadata.topics()
 
     def has_share_group(self, group_id: str) -> bool:
         runner = self._runners.get(self.partition_for(group_id))

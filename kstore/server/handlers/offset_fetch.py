@@ -9,12 +9,11 @@ A partition that nothing was committed for has offset -1 and no error.
 """
 
 from collections.abc import Sequence
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 
 from kstore._native.groups.offsets import with_topic_ids
 from kstore._native.groups.rows import FetchedOffset, FetchedTopic, FetchedTopicById
 from kstore._native.network.connection import Request
-from kstore.cluster.image import ClusterImage
 from kstore.errors import KafkaError, UnknownTopicIdError
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from kstore.protocol.schema import as_structs
@@ -28,6 +27,7 @@ MANY_GROUPS_FROM = 8
 IDS_FROM = 10
 
 NO_EPOCH = -1
+NAME_OF = attrgetter("name")
 
 # Names and partitions. None asks for all offsets of the group.
 Topics = Sequence[tuple[str, Sequence[int]]] | None
@@ -55,7 +55,7 @@ def fetch(
     """The committed offsets of a group, after checking the client's rights. Raises KafkaError."""
     authorizer = context.authorizer
     authorizer.require(request, DESCRIBE_GROUP, group_id)
-    denials = authorizer.denials(request, DESCRIBE_TOPIC, (name for name, _ in topics or ()))
+    denials = authorizer.denials(request, DESCRIBE_TOPIC, map(itemgetter(0), topics)) if topics else {}
     wanted = [(name, each) for name, each in topics if name not in denials] if topics and denials else topics
     found = context.groups.ask(
         group_id,
@@ -64,11 +64,15 @@ def fetch(
         ),
     )
     if topics is None:
-        visible = set(authorizer.allowed(request, DESCRIBE_TOPIC, map(attrgetter("name"), found)))
-        return found if len(visible) == len(found) else [topic for topic in found if topic.name in visible]
+        visible = authorizer.allowed(request, DESCRIBE_TOPIC, map(NAME_OF, found))
+        return found if len(visible) == len(found) else only(found, set(visible))
     if denials:
         found += [FetchedTopic(name, refused(each, denials[name].code)) for name, each in topics if name in denials]
     return found
+
+
+def only(found: list[FetchedTopic], names: set[str]) -> list[FetchedTopic]:
+    return [topic for topic in found if topic.name in names]
 
 
 def refused(partitions: Sequence[int], error_code: int) -> list[FetchedOffset]:
@@ -114,15 +118,15 @@ def answer_group(context: Context, request: Request, group: AskedGroup, require_
     except KafkaError as error:
         return GroupResult(group_id=group.group_id, error_code=error.code)
     kind = OffsetFetchResponse.OffsetFetchResponseTopics
-    rows = as_structs(kind, found if version < IDS_FROM else with_ids(image, found, group))
+    rows = as_structs(kind, found if version < IDS_FROM else with_ids(context, found, group))
     return GroupResult(group_id=group.group_id, topics=OffsetFetchResponse.encoded(kind, rows, version))
 
 
-def with_ids(image: ClusterImage, found: list[FetchedTopic], group: AskedGroup) -> list[FetchedTopicById]:
+def with_ids(context: Context, found: list[FetchedTopic], group: AskedGroup) -> list[FetchedTopicById]:
     """A deleted topic has no id and is left out. Its offsets are deleted soon."""
-    unknown = [
-        FetchedTopicById(topic.topic_id, refused(topic.partition_indexes, UnknownTopicIdError.code))
-        for topic in group.topics or ()
-        if topic.topic_id not in image.topic_names
-    ]
-    return with_topic_ids(found, image.topics) + unknown
+    topics = context.groups.topics()
+    results = with_topic_ids(found, topics.by_name)
+    for topic in group.topics or ():
+        if topic.topic_id not in topics.names:
+            results.append(FetchedTopicById(topic.topic_id, refused(topic.partition_indexes, UnknownTopicIdError.code)))
+    return results
