@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.codec.follower_fetch import FetchedPartition
-from kstore._native.replica.fetcher import FetcherCore, FetchSession, PartitionFetchState
+from kstore._native.replica.fetcher import FetcherCore, FollowerSession, PartitionFetchState
 from kstore._native.replica.leader import NEVER_MS
 from kstore.error_names import error_codes, error_name
 from kstore.errors import (
@@ -135,7 +135,7 @@ class Fetcher(FetcherCore):
         self._on_disk: dict[TopicPartition, int] = {}
         self._partitions = partitions
         self._quotas = quotas
-        self._session = FetchSession()
+        self._session = FollowerSession()
         # Partitions added since the last request.
         self._added: set[TopicPartition] = set()
         # True from the time a partition needs the leader's log bounds until `bounds_request` finds none that does.

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kstore._native.replica.fetcher import DISK_WAIT_MS, FetchSession
+from kstore._native.replica.fetcher import DISK_WAIT_MS, FollowerSession
 from kstore.errors import CorruptRecordError, KafkaStorageError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
@@ -237,7 +237,7 @@ def test_throttled_replica_is_left_out_unless_in_sync(fetcher: Fetcher, partitio
 
 
 def test_session_epoch_wraps_to_one() -> None:
-    session = FetchSession()
+    session = FollowerSession()
     session.on_response(SESSION)
     session.epoch = 2**31 - 1
     session.on_response(SESSION)

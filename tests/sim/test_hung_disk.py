@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import pytest
 
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.znodes import STALLED, broker
 from kstore.errors import SessionLostError
 from kstore.server.backends.zookeeper.full_disk_handover import FullDiskHandover
@@ -124,16 +124,16 @@ def test_stuck_leader_stays_if_it_became_the_last_member_before_an_unclean_elect
 
 @pytest.mark.parametrize("is_applied", [False, True])
 def test_leaving_outlasts_a_lost_response(monkeypatch: pytest.MonkeyPatch, is_applied: bool) -> None:
-    multi, losses = Session.multi, [SessionLostError("injected")]
+    multi, losses = ZkSession.multi, [SessionLostError("injected")]
 
-    async def lose_once(session: Session, operations: list) -> object:
+    async def lose_once(session: ZkSession, operations: list) -> object:
         if not losses or operations[-1].path != STALLED:
             return await multi(session, operations)
         if is_applied:
             await multi(session, operations)
         raise losses.pop()
 
-    monkeypatch.setattr(Session, "multi", lose_once)
+    monkeypatch.setattr(ZkSession, "multi", lose_once)
     at = moments(hang("b1"))
     assert (losses, at[OUT_S].registered, at[-1].may_lead, at[-1].has_znode) == ([], {2, 3}, ALL, False)
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from kstore.testing.znodes.tree import Session, ZnodeTree
+from kstore.testing.znodes.tree import TreeSession, ZnodeTree
 from tests.sim.loop import NOBODY, SimLoop
 
 
@@ -42,7 +42,7 @@ class ZooKeeper(ZnodeTree):
         self._loop.call_later(max(session.timeout_s - heard_s_ago, 0.001), look, context=NOBODY)
 
 
-class SimSession(Session):
+class SimSession(TreeSession):
     def __init__(self, session_id: int, owner: str, timeout_s: float) -> None:
         super().__init__(session_id)
         self.owner = owner

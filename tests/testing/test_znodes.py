@@ -1,4 +1,4 @@
-"""The same seeded calls go to a real ZooKeeper and to the znodes in memory, through the broker's own Session."""
+"""The same seeded calls go to a real ZooKeeper and to the znodes in memory, through the broker's own ZkSession."""
 
 import asyncio
 import random
@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 from kazoo.exceptions import KazooException
 
-from kstore.cluster.zk.session import Check, Create, Delete, OperationFailed, Session, SetData
+from kstore.cluster.zk.session import Check, Create, Delete, OperationFailed, SetData, ZkSession
 from kstore.errors import SessionLostError
 from kstore.testing.znodes.memory_client import MemoryClient
 from kstore.testing.znodes.tree import ZnodeTree
@@ -29,7 +29,7 @@ class Run:
     async def open(self):
         times = {"timeout_ms": 30_000, "connection_timeout_ms": 60_000}
         loop = asyncio.get_running_loop()
-        session = Session(self.address, loop=loop, changed=lambda _: None, client=self.new_client(), **times)
+        session = ZkSession(self.address, loop=loop, changed=lambda _: None, client=self.new_client(), **times)
         await session.start()
         return session
 

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.errors import SessionLostError
 from tests.server.access.scene import until_success
 
@@ -14,7 +14,7 @@ pytestmark = pytest.mark.kafka
 @pytest.fixture
 def start(zookeeper, start_broker, tmp_path, monkeypatch):
     def start_losing(is_lost, **overrides):
-        result, numbers = Session._result, itertools.count()
+        result, numbers = ZkSession._result, itertools.count()
 
         async def lossy(*arguments):
             found = await result(*arguments)
@@ -22,7 +22,7 @@ def start(zookeeper, start_broker, tmp_path, monkeypatch):
                 raise SessionLostError("lost")
             return found
 
-        monkeypatch.setattr(Session, "_result", lossy)
+        monkeypatch.setattr(ZkSession, "_result", lossy)
         member = {"broker.id": "1", "zookeeper.connect": f"{zookeeper.connect}/{tmp_path.name}"}
         return start_broker(overrides=member | {"controlled.shutdown.enable": "false"} | overrides)
 

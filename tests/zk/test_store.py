@@ -16,7 +16,7 @@ from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore, changed_resource
 from kstore.cluster.zk.fencing import ControllerMovedError
 from kstore.cluster.zk.notifications import Notifications
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.store import ClusterStore, new_partition
 from kstore.cluster.zk.znodes import CONFIG_CHANGES, ControllerEpoch
 from kstore.errors import SessionLostError, UnknownTopicOrPartitionError
@@ -44,7 +44,7 @@ def run_with_store(zookeeper: ZooKeeper, story: Callable[[ClusterStore], Awaitab
 
 class session:
     def __init__(self, zookeeper: ZooKeeper) -> None:
-        self._session = Session(
+        self._session = ZkSession(
             zookeeper.connect,
             loop=asyncio.get_running_loop(),
             timeout_ms=4000,

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cluster.zk.session import Session
-from kstore.cluster.zk.turns import Turns
+from kstore.cluster.zk.session import ZkSession
+from kstore.cluster.zk.turns import TurnQueue
 from tests.judge.kafka import ZooKeeper
 
 pytestmark = pytest.mark.kafka
@@ -15,12 +15,12 @@ pytestmark = pytest.mark.kafka
 MAX_TURN_MS = 3000
 
 
-async def join(stack: AsyncExitStack, connect: str) -> Turns:
+async def join(stack: AsyncExitStack, connect: str) -> TurnQueue:
     loop = asyncio.get_running_loop()
-    session = Session(connect, loop=loop, timeout_ms=30_000, connection_timeout_ms=30_000, changed=lambda _: None)
+    session = ZkSession(connect, loop=loop, timeout_ms=30_000, connection_timeout_ms=30_000, changed=lambda _: None)
     stack.push_async_callback(session.close)
     await session.start(makes_chroot=True)
-    return Turns(session, "/turn_", max_turn_ms=MAX_TURN_MS)
+    return TurnQueue(session, "/turn_", max_turn_ms=MAX_TURN_MS)
 
 
 def test_only_one_broker_gets_the_turn_that_a_dead_one_had(zookeeper: ZooKeeper, tmp_path: Path) -> None:

@@ -34,7 +34,7 @@ cdef struct Round:
 cdef class PartitionFetchState
 
 
-cdef class FetchSession:
+cdef class FollowerSession:
     cdef public int32_t id
     cdef public int32_t epoch
     cdef readonly dict partitions
@@ -83,7 +83,7 @@ cdef class FetcherCore:
     cdef public int64_t short_waits_until_ms
     cdef readonly bint has_long_wait
     cdef public object _partitions
-    cdef public FetchSession _session
+    cdef public FollowerSession _session
     cdef public set _added
     cdef public dict _start_reports
     cdef public dict _unflushed

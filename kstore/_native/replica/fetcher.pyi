@@ -7,7 +7,7 @@ from kstore.replica.partition import Partition
 LOG_START_CHECK_MS: int
 DISK_WAIT_MS: int
 
-class FetchSession:
+class FollowerSession:
     def ask_again(self, key: TopicPartition) -> None: ...
     def on_error(self, error_code: int = -1) -> None: ...
 

@@ -7,7 +7,7 @@ from kstore._native.network.connection cimport Handler, Request
 from kstore._native.replica.leader cimport FollowerTraffic
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.effects cimport EffectsCore
-from kstore._native.requests.fetch_session cimport FetchPartition, FetchSessionCacheCore, Session, SessionTopic
+from kstore._native.requests.fetch_session cimport FetchPartition, FetchSessionCacheCore, FetchSession, SessionTopic
 from kstore._native.requests.grants cimport Grants
 from kstore._native.requests.quotas cimport ByteCounter, ByteQuotas
 from kstore._native.requests.watchers cimport Waiter
@@ -43,7 +43,7 @@ cdef class Fetch(Waiter):
     # These three are None between two requests.
     cdef readonly Request request
     cdef FetchPayload payload
-    cdef Session session
+    cdef FetchSession session
     # Its bound methods `end` and `stop_waiting`, from its first wait on.
     cdef object on_gone
     cdef object on_leaving
@@ -69,7 +69,7 @@ cdef class Fetch(Waiter):
     # True if it names a partition that is not here.
     cdef bint has_unknown
 
-    cdef object start(self, Request request, FetchPayload payload, Session session, int64_t monotonic_ms)
+    cdef object start(self, Request request, FetchPayload payload, FetchSession session, int64_t monotonic_ms)
     cpdef object respond_or_wait(self, int64_t max_wait_ms)
     cpdef end(self)
     cdef int drop_results(self) except -1

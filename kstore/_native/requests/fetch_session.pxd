@@ -5,7 +5,7 @@ from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.watchers cimport Waiter, Watch
 
 
-cdef class Session
+cdef class FetchSession
 cdef class FetchPartition
 
 
@@ -27,10 +27,10 @@ cdef class SessionTopic:
 
 
 cdef class FetchPartition(Watch):
-    cdef Session session
+    cdef FetchSession session
     # The next fetch reads it.
     cdef bint is_active
-    # True exactly while it is in `Session.listed`, and in `Session.changes`.
+    # True exactly while it is in `FetchSession.listed`, and in `FetchSession.changes`.
     cdef bint is_listed
     cdef bint is_changed
     # The client has removed it from the session. Clients often add it again soon, so the object stays for a while.
@@ -62,7 +62,7 @@ cdef class FetchPartition(Watch):
     cdef int unsubscribe(self) except -1
 
 
-cdef class Session:
+cdef class FetchSession:
     # NO_SESSION unless the client knows it.
     cdef readonly int32_t id
     cdef readonly int32_t epoch
@@ -114,6 +114,6 @@ cdef class FetchSessionCacheCore:
     # The sessions by id. The longest unused session comes first, to within FULL_CHECK_MS.
     cdef readonly dict sessions
 
-    cpdef Session open(self, FetchPayload payload, int64_t monotonic_ms, Session previous=*)
-    cdef Session resume(self, FetchPayload payload, int64_t monotonic_ms)
+    cpdef FetchSession open(self, FetchPayload payload, int64_t monotonic_ms, FetchSession previous=*)
+    cdef FetchSession resume(self, FetchPayload payload, int64_t monotonic_ms)
     cpdef close(self, int32_t session_id)

@@ -9,7 +9,7 @@ from typing import TypeVar
 
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cluster.zk.security import Security
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.cluster.zookeeper_security import zookeeper_security
 from kstore.server.config.server_config import ServerConfig
@@ -27,7 +27,7 @@ def security_from_environment() -> Security:
 
 
 def in_session(
-    work: Callable[[Session], Awaitable[Result]],
+    work: Callable[[ZkSession], Awaitable[Result]],
     connect: str,
     timeout: float,
     *,
@@ -43,7 +43,7 @@ def in_session(
     chosen = security_from_environment() if security is None else security
 
     async def run() -> Result:
-        session = Session(
+        session = ZkSession(
             connect,
             loop=asyncio.get_running_loop(),
             timeout_ms=int(timeout * 1000),
@@ -75,7 +75,9 @@ def read_server_config(path: str) -> ServerConfig:
         raise UsageError(str(error)) from None
 
 
-def in_session_of_broker(work: Callable[[Session], Awaitable[Result]], config: ServerConfig, timeout: float) -> Result:
+def in_session_of_broker(
+    work: Callable[[ZkSession], Awaitable[Result]], config: ServerConfig, timeout: float
+) -> Result:
     """`in_session` with the address and the login of a broker."""
     assert config.zookeeper_connect
     return in_session(

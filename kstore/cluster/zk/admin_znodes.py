@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
-from kstore.cluster.zk.session import Delete, Operation, Session, SetData
+from kstore.cluster.zk.session import Delete, Operation, SetData, ZkSession
 from kstore.cluster.zk.znodes import ControllerEpoch
 from kstore.errors import CorruptMetadataError
 from kstore.model import TopicPartition
@@ -23,7 +23,7 @@ Found = TypeVar("Found")
 
 
 class AdminZnodes:
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ZkSession) -> None:
         self._session = session
 
     # --- /admin/reassign_partitions ---

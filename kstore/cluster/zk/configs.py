@@ -13,7 +13,7 @@ from urllib.parse import quote, unquote
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.cluster.topic_names import LEGAL
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.session import Check, Create, Operation, OperationFailed, Session, SetData
+from kstore.cluster.zk.session import Check, Create, Operation, OperationFailed, SetData, ZkSession
 from kstore.errors import UnknownTopicOrPartitionError
 
 # The znode of the defaults for all brokers (ConfigEntityName.DEFAULT).
@@ -28,7 +28,7 @@ class StoredConfig(NamedTuple):
 
 
 class ConfigStore:
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ZkSession) -> None:
         self._session = session
 
     async def all(self, broker_id: int) -> dict[Resource, dict[str, str]]:

@@ -3,7 +3,7 @@ controller-epoch)."""
 
 from collections.abc import Sequence
 
-from kstore.cluster.zk.session import Check, Operation, OperationFailed, Result, Session
+from kstore.cluster.zk.session import Check, Operation, OperationFailed, Result, ZkSession
 from kstore.cluster.zk.znodes import CONTROLLER_EPOCH, ControllerEpoch
 from kstore.errors import NotControllerError
 
@@ -13,9 +13,9 @@ class ControllerMovedError(NotControllerError):
 
 
 async def fenced_multi(
-    session: Session, controller_epoch: ControllerEpoch, operations: Sequence[Operation]
+    session: ZkSession, controller_epoch: ControllerEpoch, operations: Sequence[Operation]
 ) -> list[Result] | OperationFailed:
-    """`Session.multi`, fenced by the epoch of this broker's election as the controller. Raises ControllerMovedError,
+    """`ZkSession.multi`, fenced by the epoch of this broker's election as the controller. Raises ControllerMovedError,
     SessionLostError."""
     done = await session.multi([Check(CONTROLLER_EPOCH, controller_epoch.version), *operations])
     if not isinstance(done, OperationFailed):

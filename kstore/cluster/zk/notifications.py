@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from kstore.cluster.zk.pipeline import pipelined
-from kstore.cluster.zk.session import Delete, Listing, Session
+from kstore.cluster.zk.session import Delete, Listing, ZkSession
 
 # How long a notification stays after this broker has first seen it, so that the others can read it too.
 KEPT_MS = 15 * 60 * 1000
@@ -30,14 +30,14 @@ class Unread(NamedTuple):
 class Notifications:
     """The coroutines raise SessionLostError and CorruptMetadataError, and may be called again after that."""
 
-    def __init__(self, session: Session, directory: str, on_change: Callable[[], None]) -> None:
+    def __init__(self, session: ZkSession, directory: str, on_change: Callable[[], None]) -> None:
         self._session = session
         self.directory = directory
         self._on_change = on_change
         self._last: Unread | None = None
         # The name of each notification that was read -> the monotonic time at which it was first seen.
         self._seen_ms: dict[str, int] = {}
-        # `Session.connects` when the watch was set. kazoo would keep each further watcher in memory.
+        # `ZkSession.connects` when the watch was set. kazoo would keep each further watcher in memory.
         self._watched_at: int | None = None
 
     def __len__(self) -> int:

@@ -13,7 +13,7 @@ from kazoo.security import Permissions
 
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.security import is_sensitive
-from kstore.cluster.zk.session import Session, ZnodeAcl
+from kstore.cluster.zk.session import ZkSession, ZnodeAcl
 from kstore.errors import ConfigError, CorruptMetadataError
 
 ROOT = "/"
@@ -51,7 +51,7 @@ def is_open(path: str, acl: ZnodeAcl) -> bool:
     return any(entry.id.scheme == "world" and entry.perms & ~harmless for entry in acl.entries)
 
 
-async def find_open_znode(session: Session) -> str | None:
+async def find_open_znode(session: ZkSession) -> str | None:
     """The path of one open znode, or None. Raises SessionLostError.
 
     It looks at only one partition of each topic, because a cluster may have very many.
@@ -76,7 +76,7 @@ async def find_open_znode(session: Session) -> str | None:
     return None
 
 
-async def close_znodes(session: Session) -> Closing:
+async def close_znodes(session: ZkSession) -> Closing:
     """Gives each znode the ACL of a new one. Raises ConfigError before any change, and SessionLostError.
 
     A parent is closed before its children are listed, so no other client can add a child unnoticed.
@@ -104,7 +104,7 @@ async def close_znodes(session: Session) -> Closing:
     return Closing(len(were_open), sum(were_open), refusals)
 
 
-async def _check_live_brokers(session: Session) -> None:
+async def _check_live_brokers(session: ZkSession) -> None:
     """Raises ConfigError if closed znodes would lock a running broker out. Its registration shows its identity."""
     for name in sorted(await session.children(znodes.BROKER_IDS)):
         path = f"{znodes.BROKER_IDS}/{name}"
@@ -119,7 +119,7 @@ async def _check_live_brokers(session: Session) -> None:
             raise ConfigError(f"broker {name} has another identity: {error}") from None
 
 
-async def _children(session: Session, path: str, acl: ZnodeAcl) -> list[str]:
+async def _children(session: ZkSession, path: str, acl: ZnodeAcl) -> list[str]:
     if path == ROOT or not acl.has_children:
         return []
     return [f"{path}/{name}" for name in await session.children(path)]

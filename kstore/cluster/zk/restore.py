@@ -8,7 +8,7 @@ that has fallen behind since. And the next block of producer ids was given out a
 from kstore.cluster.controller.last_replica_standing import RESTORED
 from kstore.cluster.image import PartitionImage
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import ConfigError, CorruptMetadataError
 from kstore.model import NO_LEADER
@@ -31,7 +31,7 @@ def restored_state(partition: PartitionImage, *, now_ms: int) -> PartitionImage:
     )
 
 
-async def mark_restored(session: Session, *, now_ms: int) -> int:
+async def mark_restored(session: ZkSession, *, now_ms: int) -> int:
     """Rewrites the state of every partition, and returns their number. It may be repeated. Raises KstoreError."""
     store = ClusterStore(session)
     if not await session.exists(znodes.TOPICS):

@@ -134,7 +134,7 @@ class SessionNumbers:
         self.current = self.checked = 0
 
 
-class Session:
+class ZkSession:
     """A ZooKeeper session.
 
     `changed(state)` and the watchers are called on the loop, never while a coroutine of this class runs. A call that an
@@ -221,7 +221,7 @@ class Session:
                 if self._loop.time() >= deadline:
                     raise
 
-    def for_loop(self, loop: asyncio.AbstractEventLoop) -> "Session":
+    def for_loop(self, loop: asyncio.AbstractEventLoop) -> "ZkSession":
         """The same session for calls from the event loop of another thread. Its `state` is not kept up to date."""
         if loop is self._loop:
             return self

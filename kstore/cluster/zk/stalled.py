@@ -5,7 +5,7 @@ from asyncio.tasks import sleep
 from collections.abc import Callable
 
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.session import RETRY_S, Create, Delete, OperationFailed, Session
+from kstore.cluster.zk.session import RETRY_S, Create, Delete, OperationFailed, ZkSession
 from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import SessionLostError
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -13,7 +13,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 rarely = RateLimitedLogger(logging.getLogger(__name__))
 
 
-async def leave(session: Session, broker_id: int, confirm: Callable[[], bool]) -> bool:
+async def leave(session: ZkSession, broker_id: int, confirm: Callable[[], bool]) -> bool:
     """Creates the znode, and deletes the registration and /controller of this session in the same transaction.
 
     Returns False if another broker has the znode, or if `confirm`, which is called right before the transaction, does.
@@ -38,7 +38,7 @@ async def leave(session: Session, broker_id: int, confirm: Callable[[], bool]) -
             await sleep(RETRY_S)
 
 
-async def prepare_return(session: Session, broker_id: int) -> bool:
+async def prepare_return(session: ZkSession, broker_id: int) -> bool:
     """Deletes the znode. Returns False if that has to be tried again. Raises SessionLostError.
 
     A registration that was in flight during `leave` is deleted too, because the controller confirms only a new one.

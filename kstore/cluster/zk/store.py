@@ -15,7 +15,7 @@ from kstore.cluster.producer_id_blocks import BLOCK_SIZE, next_block_start
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.fencing import fenced_multi
 from kstore.cluster.zk.pipeline import CALLS_AT_ONCE, chunks_of, pipelined
-from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, Session, SetData, Znode
+from kstore.cluster.zk.session import Check, Create, Delete, Operation, OperationFailed, SetData, ZkSession, Znode
 from kstore.cluster.zk.znodes import ControllerEpoch, TopicAssignment
 from kstore.errors import ConfigError, CorruptMetadataError, SessionLostError, UnknownTopicOrPartitionError
 from kstore.model import ZERO_UUID, TopicPartition, random_uuid, uuid_to_text
@@ -32,7 +32,7 @@ TRANSACTIONS_AT_ONCE = 20
 
 
 class ClusterStore:
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ZkSession) -> None:
         self.session = session
 
     # --- the cluster ---

@@ -5,13 +5,13 @@ broker stays until its session expires, so the others delete it after `max_turn_
 mistake, because no name is used twice.
 """
 
-from kstore.cluster.zk.session import Create, Delete, Session
+from kstore.cluster.zk.session import Create, Delete, ZkSession
 
 
-class Turns:
+class TurnQueue:
     """One broker's place in the queue. The methods raise SessionLostError, and may be called again after it."""
 
-    def __init__(self, session: Session, prefix: str, *, max_turn_ms: int) -> None:
+    def __init__(self, session: ZkSession, prefix: str, *, max_turn_ms: int) -> None:
         self._session = session
         self._prefix = prefix
         self._max_turn_ms = max_turn_ms

@@ -311,7 +311,7 @@ class GroupShard:
 
     def heartbeat(
         self, group_id: str, member_id: str, generation_id: int, group_instance_id: str | None, monotonic_ms: int
-    ) -> membership.Session | None:
+    ) -> membership.MemberSession | None:
         """Handles a heartbeat.
 
         Returns the member's session, which `renew` takes for later heartbeats. Raises KafkaError.
@@ -327,7 +327,7 @@ class GroupShard:
             return None
         return membership.heartbeat(group, member_id, generation_id, group_instance_id, context)
 
-    def renew(self, session: membership.Session, monotonic_ms: int) -> bool:
+    def renew(self, session: membership.MemberSession, monotonic_ms: int) -> bool:
         """Renews a session. False if the session may have ended, and the heartbeat has to be checked."""
         group = session.group
         if not session.is_current or self.state.groups.get(group.group_id) is not group:

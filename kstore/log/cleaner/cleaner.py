@@ -21,7 +21,7 @@ from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.cleaner.confirmations import Confirmations
 from kstore.log.cleaner.holds import Holds
 from kstore.log.cleaner.lateness import Deadlines, deadlines_of
-from kstore.log.cleaner.schedule import LogSchedule, Turns, trimming_task
+from kstore.log.cleaner.schedule import CleaningQueue, LogSchedule, trimming_task
 from kstore.log.cleaner.small_segments import warn_of_small_segments
 from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, CleaningStats, SyncFailedError
 from kstore.log.cleaner.throttle import Throttle
@@ -143,7 +143,7 @@ class LogCleaner:
         self._schedules: dict[TopicPartition, LogSchedule] = {}
         # The dirty ratios of the last search, without the zeros.
         self._dirty_ratios: dict[TopicPartition, float] = {}
-        self._turns = Turns()
+        self._queue = CleaningQueue()
         # Logs with an unfinished copy in another directory are not cleaned. The copy could miss a tombstone that is
         # already deleted in the log.
         self._moving = moving
@@ -182,11 +182,11 @@ class LogCleaner:
             return None
         answered = self.confirmations.take_answered()
         is_resting = self._is_resting(now_ms, monotonic_ms)
-        is_outdated = monotonic_ms - self.last_run_ms >= self.config.backoff_ms and not self._turns.owes_turn
+        is_outdated = monotonic_ms - self.last_run_ms >= self.config.backoff_ms and not self._queue.owes_turn
         if has_searched := not is_resting and is_outdated:
             self._search(now_ms, monotonic_ms, only_with_max_lag)
         for question in reversed(answered):
-            self._turns.add_first(question.log)
+            self._queue.add_first(question.log)
         work = self._take_turn(now_ms, monotonic_ms)
         if work is None and not is_resting and not has_searched:
             self._search(now_ms, monotonic_ms, only_with_max_lag)
@@ -237,7 +237,7 @@ class LogCleaner:
             is_left_alone = only_with_max_lag and log.config.compact and log.config.max_compaction_lag_ms == LONG_MAX
             if not is_left_alone and (part := self._due_part(log, now_ms)) is not None:
                 due[log] = part
-        self._turns.renew(due)
+        self._queue.renew(due)
 
     def _due_part(self, log: PartitionLog, now_ms: int) -> Cleanable | None:
         """The part to clean, if the log needs a cleaning. Otherwise the log is postponed until it may need one."""
@@ -258,8 +258,8 @@ class LogCleaner:
         return trimmed
 
     def _take_turn(self, now_ms: int, monotonic_ms: int) -> CleaningWork | None:
-        while self._turns:
-            if (work := self._if_free(self._turns.take(), self._start_if_due, now_ms, monotonic_ms)) is not None:
+        while self._queue:
+            if (work := self._if_free(self._queue.take(), self._start_if_due, now_ms, monotonic_ms)) is not None:
                 return work
         return None
 

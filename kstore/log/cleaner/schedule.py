@@ -19,7 +19,7 @@ from kstore.log.storage.disk_space import FileSystemSize
 from kstore.model import LONG_MAX
 
 
-class Turns:
+class CleaningQueue:
     """The logs that wait for a cleaning. `owes_turn` is true while the last log taken was one that goes first."""
 
     def __init__(self) -> None:

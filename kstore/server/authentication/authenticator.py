@@ -3,7 +3,7 @@
     phase       owner of the socket            success           failure
     handshake   a task here                    add_connection    discard
     login       Connection with a LoginGate    on_login, admit   on_refusal, on_closed
-    requests    Connection with the dispatcher, behind a Session if the login has an end
+    requests    Connection with the dispatcher, behind a SaslSession if the login has an end
 
 Always true: a connection has its principal before it gets the dispatcher. Until then it has a deadline, and takes no
 memory from the requests of other clients. A refusal is delayed, which slows down guessing (KIP-306).
@@ -28,7 +28,7 @@ from kstore.server.authentication.login_gate import TIMEOUT_MS, LoginContext, Lo
 from kstore.server.authentication.places import Place, Places
 from kstore.server.authentication.secured_listener import SecuredListener
 from kstore.server.authentication.secured_listeners import SecuredListeners
-from kstore.server.authentication.session import Session
+from kstore.server.authentication.session import SaslSession
 from kstore.server.config.server_config import ServerConfig
 
 LOGIN_MEMORY_BYTES = 16 * 1024 * 1024
@@ -97,7 +97,7 @@ class Authenticator:
         self._client_places, self._broker_places = Places(), Places()
         self._tasks: set[asyncio.Task[bool]] = set()
         self._logins: dict[Connection, _Login] = {}
-        self._sessions: dict[Connection, Session] = {}
+        self._sessions: dict[Connection, SaslSession] = {}
 
     def accept(self, client: socket.socket, peer: Peer, listener_name: str) -> None:
         listener = self.listeners.by_name[listener_name]
@@ -182,7 +182,7 @@ class Authenticator:
         connection.principal = f"User:{user_name}"
         dispatch = self._context.dispatch
         if lifetime_ms:
-            dispatch = self._sessions[connection] = Session(self._context, attempt.mechanism, lifetime_ms, self)
+            dispatch = self._sessions[connection] = SaslSession(self._context, attempt.mechanism, lifetime_ms, self)
         self._network.admit(connection, dispatch)
 
     def on_refusal(self, connection: Connection, reason: str, response: bytes | None = None) -> None:

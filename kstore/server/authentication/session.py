@@ -33,7 +33,7 @@ class SessionEvents(Protocol):
     def delay_refusal(self, respond: Callable[[], None]) -> None: ...
 
 
-class Session(SessionCore):
+class SaslSession(SessionCore):
     def __init__(self, context: LoginContext, mechanism: str, lifetime_ms: int, events: SessionEvents) -> None:
         self._clock = context.listeners.clock
         super().__init__(context.dispatch, self._clock.monotonic_ms)

@@ -11,7 +11,7 @@ from kstore.server.access.actions import READ_GROUP
 from kstore.server.access.authorizer import Authorizer
 
 if TYPE_CHECKING:
-    from kstore.coordinator.group.classic.membership import Session
+    from kstore.coordinator.group.classic.membership import MemberSession
     from kstore.coordinator.group.shard import GroupShard
 
 # These limit the memory to a few megabytes. Heartbeats that are not known only cost more time.
@@ -23,7 +23,7 @@ CLEANING_INTERVAL_MS = 60_000
 
 class KnownHeartbeat(NamedTuple):
     shard: "GroupShard"
-    session: "Session"
+    session: "MemberSession"
 
 
 class KnownHeartbeats:
@@ -44,7 +44,7 @@ class KnownHeartbeats:
             and known.shard.renew(known.session, monotonic_ms)
         )
 
-    def add(self, request: Request, shard: "GroupShard", session: "Session", monotonic_ms: int) -> None:
+    def add(self, request: Request, shard: "GroupShard", session: "MemberSession", monotonic_ms: int) -> None:
         if monotonic_ms >= self._next_cleaning_ms:
             self._known = {key: known for key, known in self._known.items() if known.session.is_current}
             self._next_cleaning_ms = monotonic_ms + CLEANING_INTERVAL_MS

@@ -30,7 +30,7 @@ from kstore.server.context import Context
 from kstore.server.responses.failure import fail_request
 from kstore.server.responses.leader_hints import NOBODY, LeaderHints, is_hinted
 from kstore.server.responses.respond import error_fields, respond
-from kstore.server.shares.sessions import CLOSING_EPOCH, Session
+from kstore.server.shares.sessions import CLOSING_EPOCH, ShareSession
 
 MAX_MEMBER_ID_LENGTH = 36
 
@@ -65,7 +65,7 @@ class ShareRequest:
     # Whether a partition without acknowledgements gets a result for them.
     ACKNOWLEDGES_ALL = True
 
-    def __init__(self, context: Context, request: Request, session: Session) -> None:
+    def __init__(self, context: Context, request: Request, session: ShareSession) -> None:
         self.context = context
         self.request = request
         self.session = session

@@ -28,7 +28,7 @@ from kstore.server.context import Context
 from kstore.server.handlers.share_acknowledge import ShareRequest, identify
 from kstore.server.requests.cold_reads import warm_all
 from kstore.server.responses.respond import error_fields, respond, run_for
-from kstore.server.shares.sessions import OPENING_EPOCH, Session
+from kstore.server.shares.sessions import OPENING_EPOCH, ShareSession
 from kstore.server.shares.share_partition import SharePartition
 
 BATCH_OPTIMIZED, RECORD_LIMIT = 0, 1
@@ -53,7 +53,7 @@ def handle(context: Context, request: Request) -> object:
     return Fetch(context, request, session, asked).start(asked)
 
 
-def session_of(context: Context, request: Request, asked: ShareFetchRequest) -> Session:
+def session_of(context: Context, request: Request, asked: ShareFetchRequest) -> ShareSession:
     """Opens or updates the session. Raises KafkaError."""
     group_id, member_id = identify(context, request, asked)
     sessions = context.shares.sessions
@@ -86,7 +86,7 @@ class Fetch(ShareRequest):
     TOPIC = Response.ShareFetchableTopicResponse
     ACKNOWLEDGES_ALL = False
 
-    def __init__(self, context: Context, request: Request, session: Session, asked: ShareFetchRequest) -> None:
+    def __init__(self, context: Context, request: Request, session: ShareSession, asked: ShareFetchRequest) -> None:
         super().__init__(context, request, session)
         self.partitions: dict[TopicPartition, SharePartition] = {}
         self.waiter: object = None  # set by the purgatory

@@ -3,7 +3,7 @@
 import os
 
 from kstore._native.codec.produce_fetch import NO_SESSION
-from kstore._native.requests.fetch_session import MAX_INT32, FetchSessionCacheCore, Session
+from kstore._native.requests.fetch_session import MAX_INT32, FetchSession, FetchSessionCacheCore
 
 # A session younger than this is not evicted for a larger one. A session unused for longer is evicted for any other
 # (FetchSession.scala).
@@ -23,7 +23,7 @@ class FetchSessionCache(FetchSessionCacheCore):
         self._full_for = 0
         self._full_until_ms = 0
 
-    def add(self, session: Session, monotonic_ms: int) -> None:
+    def add(self, session: FetchSession, monotonic_ms: int) -> None:
         """Gives the session of a full fetch an id, if there is room for it."""
         if session.is_follower:
             self._close_older_than(session, monotonic_ms)
@@ -35,7 +35,7 @@ class FetchSessionCache(FetchSessionCacheCore):
         session.begin(session_id, monotonic_ms)
         self.sessions[session_id] = session
 
-    def _close_older_than(self, new: Session, monotonic_ms: int) -> None:
+    def _close_older_than(self, new: FetchSession, monotonic_ms: int) -> None:
         """Closes a follower's unused sessions and its sessions of earlier registrations, because only a session of a
         follower would evict them.
         """
@@ -64,7 +64,7 @@ class FetchSessionCache(FetchSessionCacheCore):
         self.close(victim.id)
         return True
 
-    def _find_victim(self, size: int, is_follower: bool, monotonic_ms: int) -> Session | None:
+    def _find_victim(self, size: int, is_follower: bool, monotonic_ms: int) -> FetchSession | None:
         consumers = [session for session in self.sessions.values() if not session.is_follower]
         if is_follower and consumers:
             return min(consumers, key=lambda session: session.size)

@@ -39,7 +39,7 @@ class WaitingFetch(Protocol):
     def give_up(self) -> None: ...
 
 
-class Session:
+class ShareSession:
     def __init__(self, group: "LocalGroup", member_id: str, owner: int, connection: Connection) -> None:
         self.group = group
         self.member_id = member_id
@@ -79,9 +79,9 @@ class LocalGroup:
     def __init__(self, owner: "Sessions", group_id: str) -> None:
         self.group_id = group_id
         self.client, self.configs, self.counters = owner.client, owner.configs, owner.counters
-        self.sessions: dict[str, Session] = {}
+        self.sessions: dict[str, ShareSession] = {}
         self.partitions: dict[PartitionId, SharePartition] = {}
-        self.waiting: dict[Session, WaitingFetch] = {}  # the longest waiting first
+        self.waiting: dict[ShareSession, WaitingFetch] = {}  # the longest waiting first
         self._owner = owner
         self.settings = self._read_settings()
 
@@ -143,10 +143,10 @@ class Sessions:
         self.groups: dict[str, LocalGroup] = {}
         self.count = 0
         self._context = context
-        self._by_connection: dict[Connection, dict[Session, None]] = {}
+        self._by_connection: dict[Connection, dict[ShareSession, None]] = {}
         self._owners = count(1)
 
-    def open(self, group_id: str, member_id: str, connection: Connection) -> Session:
+    def open(self, group_id: str, member_id: str, connection: Connection) -> ShareSession:
         """Raises ShareSessionLimitReachedError."""
         group = self.groups.get(group_id) or LocalGroup(self, group_id)
         old, limit = group.sessions.get(member_id), self._context.config.group_share_max_share_sessions
@@ -154,13 +154,13 @@ class Sessions:
             self._remove(old)
         elif self.count >= limit:
             raise ShareSessionLimitReachedError(f"the broker has {limit} sessions (group.share.max.share.sessions)")
-        session = Session(group, member_id, next(self._owners) if old is None else old.owner, connection)
+        session = ShareSession(group, member_id, next(self._owners) if old is None else old.owner, connection)
         self.groups[group_id], group.sessions[member_id] = group, session
         self._by_connection.setdefault(connection, {})[session] = None
         self.count += 1
         return session
 
-    def resume(self, group_id: str, member_id: str, epoch: int) -> Session:
+    def resume(self, group_id: str, member_id: str, epoch: int) -> ShareSession:
         """The session of a request that does not open one. Raises KafkaError."""
         if epoch == OPENING_EPOCH:
             raise InvalidShareSessionEpochError("only ShareFetch opens a session")
@@ -173,7 +173,7 @@ class Sessions:
         session.next_epoch = session.next_epoch % LAST_EPOCH + 1
         return session
 
-    def close(self, session: Session) -> None:
+    def close(self, session: ShareSession) -> None:
         if session.is_closed:
             return
         self._remove(session)
@@ -183,7 +183,7 @@ class Sessions:
             group.on_change(share)
         group.forget_if_unused()
 
-    def _remove(self, session: Session) -> None:
+    def _remove(self, session: ShareSession) -> None:
         session.is_closed = True
         self.count -= 1
         of_connection = self._by_connection[session.connection]

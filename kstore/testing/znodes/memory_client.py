@@ -7,7 +7,7 @@ from kazoo import exceptions
 from kazoo.protocol.states import KazooState, KeeperState, WatchedEvent
 
 from kstore.testing.znodes.kazoo_calls import KazooCalls, Result, Watcher
-from kstore.testing.znodes.tree import CHILDREN, DATA, Operation, Session, ZnodeTree
+from kstore.testing.znodes.tree import CHILDREN, DATA, Operation, TreeSession, ZnodeTree
 
 # Each broker has a thread. Operations take microseconds, so one lock is enough for all trees.
 _lock = threading.Lock()
@@ -19,7 +19,7 @@ class MemoryClient(KazooCalls):
         self._listeners: list[Callable[[str], None]] = []
         self._watchers: dict[tuple[str, str], list[Watcher]] = {}
         with _lock:
-            self._session = Session(tree.new_session_id())
+            self._session = TreeSession(tree.new_session_id())
             self._session.notify = self._on_watch
             tree.sessions[self._session.id] = self._session
         self.client_id = (self._session.id, b"")

@@ -58,7 +58,7 @@ class Change(NamedTuple):
     event: str
 
 
-class Session:
+class TreeSession:
     def __init__(self, session_id: int) -> None:
         self.id = session_id
         self.is_over = False
@@ -70,9 +70,9 @@ class ZnodeTree:
     def __init__(self) -> None:
         self.nodes = {"/": Node(b"", 0, 0)}
         self.zxid = 0
-        self.sessions: dict[int, Session] = {}
+        self.sessions: dict[int, TreeSession] = {}
         # Called with the path, the data and the writer of every change.
-        self.on_write: Callable[[str, bytes | None, Session], None] = lambda path, data, session: None
+        self.on_write: Callable[[str, bytes | None, TreeSession], None] = lambda path, data, session: None
         # (kind, path) -> session ids.
         self._watches: dict[tuple[str, str], dict[int, None]] = {}
 
@@ -94,7 +94,7 @@ class ZnodeTree:
         self.zxid += 1
         return FIRST_SESSION_ID + self.zxid
 
-    def expire(self, session: Session) -> None:
+    def expire(self, session: TreeSession) -> None:
         """Ends a session, and deletes its ephemeral znodes."""
         if session.is_over:
             return
@@ -105,7 +105,7 @@ class ZnodeTree:
 
     # --- operations ---
 
-    def do(self, session: Session, operation: Operation) -> object:
+    def do(self, session: TreeSession, operation: Operation) -> object:
         """Returns the result of the operation. Raises kazoo's exceptions."""
         if session.is_over:
             raise exceptions.SessionExpiredError
@@ -130,7 +130,7 @@ class ZnodeTree:
         self._publish(session, changes)
         return result
 
-    def _multi(self, session: Session, operations: tuple[Operation, ...]) -> list[object]:
+    def _multi(self, session: TreeSession, operations: tuple[Operation, ...]) -> list[object]:
         """Applies the operations one by one, because each sees the earlier ones, and undoes them if one fails."""
         self.zxid += 1
         touched = {path for each in operations for path in (each.path, parent_of(each.path))}
@@ -163,7 +163,7 @@ class ZnodeTree:
         if operation.kind == "delete" and node.children:
             raise exceptions.NotEmptyError
 
-    def _apply(self, session: Session, operation: Operation, changes: list[Change]) -> object:
+    def _apply(self, session: TreeSession, operation: Operation, changes: list[Change]) -> object:
         path = operation.path
         parent = self.nodes[parent_of(path)]
         match operation.kind:
@@ -195,15 +195,15 @@ class ZnodeTree:
 
     # --- watches ---
 
-    def _watch(self, session: Session, operation: Operation, kind: str) -> None:
+    def _watch(self, session: TreeSession, operation: Operation, kind: str) -> None:
         if operation.watched:
             self._watches.setdefault((kind, operation.path), {})[session.id] = None
 
-    def _unwatch(self, session: Session) -> None:
+    def _unwatch(self, session: TreeSession) -> None:
         for session_ids in self._watches.values():
             session_ids.pop(session.id, None)
 
-    def _publish(self, writer: Session, changes: list[Change]) -> None:
+    def _publish(self, writer: TreeSession, changes: list[Change]) -> None:
         for path, data, event in changes:
             self.on_write(path, data, writer)
             self._fire(DATA, path, event)

@@ -6,20 +6,20 @@ import pytest
 
 from kstore.cluster.zk import client_calls
 from kstore.cluster.zk.client_calls import MAX_RUNNING_CALLS, TIMEOUT_S, is_for_client, zookeeper_call
-from kstore.cluster.zk.session import CONNECTED, SUSPENDED, Session
+from kstore.cluster.zk.session import CONNECTED, SUSPENDED, ZkSession
 from kstore.errors import RequestTimedOutError
 from kstore.testing.znodes.kazoo_calls import Result
 from tests.cluster.zk.memory_session import memory_session
 
 
-def silence(session: Session) -> list[str]:
+def silence(session: ZkSession) -> list[str]:
     """Returns the paths of the calls that reach kazoo from now on. None of them gets a response."""
     paths: list[str] = []
     session._client._call = lambda operation, _watcher: paths.append(operation.path) or Result()
     return paths
 
 
-async def ask(session: Session) -> bool:
+async def ask(session: ZkSession) -> bool:
     async with zookeeper_call():
         return await session.exists("/")
 

@@ -8,7 +8,7 @@ from kazoo.exceptions import AuthFailedError, NoNodeError
 from kazoo.protocol.states import KazooState, KeeperState
 
 from kstore.cluster.zk import session
-from kstore.cluster.zk.session import CONNECTED, LOST, Session
+from kstore.cluster.zk.session import CONNECTED, LOST, ZkSession
 
 OWN, OTHER = (b'{"version":"1","id":"%s"}' % name for name in (b"own", b"other"))
 
@@ -45,7 +45,9 @@ def test_session_with_a_wrong_zookeeper_is_replaced_unused(monkeypatch, wrong):
 
     async def reconnect():
         states, loop = asyncio.Queue(), asyncio.get_running_loop()
-        own = Session("zk", loop=loop, timeout_ms=1, connection_timeout_ms=1, changed=states.put_nowait, client=client)
+        own = ZkSession(
+            "zk", loop=loop, timeout_ms=1, connection_timeout_ms=1, changed=states.put_nowait, client=client
+        )
         own.belongs_to("own")
         own.state = CONNECTED
         own._state_changed(KazooState.LOST)

@@ -9,7 +9,7 @@ from kstore.cli.clients.zookeeper import in_session
 from kstore.cli.terminal.errors import CommandError
 from kstore.cluster.access.records import credential_records
 from kstore.cluster.access.users import CredentialChanges
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.stores.user_znodes import UserZnodes
 from kstore.errors import DirectoryInUseError, KstoreError
 from kstore.server.app import open_logs
@@ -20,7 +20,7 @@ from kstore.server.config.server_config import ServerConfig
 def store_user(options: argparse.Namespace, changes: CredentialChanges) -> None:
     """Writes a user's credentials to ZooKeeper or to the metadata log. Raises CommandError."""
 
-    async def write_znode(session: Session) -> None:
+    async def write_znode(session: ZkSession) -> None:
         # Create /config first, because as an implicit parent it would get the stricter ACL of the users.
         await session.create("/config")
         await UserZnodes(session).change(options.name, changes)

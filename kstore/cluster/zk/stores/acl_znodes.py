@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable
 
 from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
-from kstore.cluster.zk.session import Create, Session
+from kstore.cluster.zk.session import Create, ZkSession
 from kstore.cluster.zk.stores.notified_update import update_and_notify
 from kstore.cluster.zk.znodes import checked_text
 from kstore.errors import CorruptMetadataError, InvalidRequestError
@@ -30,7 +30,7 @@ MALFORMED = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 class AclZnodes:
     """Reads and writes the ACLs in ZooKeeper. All methods raise SessionLostError."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ZkSession) -> None:
         self._session = session
 
     async def prepare(self) -> None:

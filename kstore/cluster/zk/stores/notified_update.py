@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from kstore.cluster.zk.session import Create, Delete, Operation, OperationFailed, Session, SetData
+from kstore.cluster.zk.session import Create, Delete, Operation, OperationFailed, SetData, ZkSession
 from kstore.errors import InvalidRequestError, RequestTimedOutError
 
 MAX_TRIES = 20
@@ -11,7 +11,7 @@ MAX_REQUEST_BYTES = 1_000_000
 
 
 async def update_and_notify(
-    session: Session, path: str, change: Callable[[bytes], bytes | None], notification: Create
+    session: ZkSession, path: str, change: Callable[[bytes], bytes | None], notification: Create
 ) -> None:
     """Updates a znode and creates its notification in one transaction.
 

@@ -15,7 +15,7 @@ from kstore.cluster.quotas.entity import ABSENT, DEFAULT, Entity
 from kstore.cluster.quotas.keys import LARGEST, QuotaChanges, keys_of, with_changes
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.pipeline import pipelined
-from kstore.cluster.zk.session import Create, Delete, OperationFailed, Session
+from kstore.cluster.zk.session import Create, Delete, OperationFailed, ZkSession
 from kstore.cluster.zk.stores.notified_update import update_and_notify
 from kstore.cluster.zk.stores.user_znodes import INVALID_NAMES, encode_name, parse_secret_config
 from kstore.errors import CorruptMetadataError, InvalidRequestError
@@ -26,7 +26,7 @@ DEFAULT_NAME = "<default>"
 class QuotaZnodes:
     """Reads and writes the quotas in ZooKeeper. All methods raise SessionLostError, CorruptMetadataError."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ZkSession) -> None:
         self._session = session
 
     async def entities(self) -> list[Entity]:

@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote
 
 from kstore.cluster.access.users import MECHANISM_IDS, CredentialChanges, Credentials, check_changes
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.session import Create, Session
+from kstore.cluster.zk.session import Create, ZkSession
 from kstore.cluster.zk.stores.notified_update import update_and_notify
 from kstore.errors import CorruptMetadataError, UnacceptableCredentialError
 from kstore.security.scram_credential import ScramCredential
@@ -23,7 +23,7 @@ INVALID_NAMES = ("", ".", "..")
 class UserZnodes:
     """Reads and writes the SCRAM credentials in ZooKeeper. All methods raise SessionLostError."""
 
-    def __init__(self, session: Session) -> None:
+    def __init__(self, session: ZkSession) -> None:
         self._session = session
 
     async def names(self) -> list[str]:

@@ -76,7 +76,7 @@ def sync(group: ClassicGroup, request: SyncRequest, context: DecisionContext, ti
         context.write(group.assignment_write)
 
 
-class Session(NamedTuple):
+class MemberSession(NamedTuple):
     """The session of a member in a stable group."""
 
     group: ClassicGroup
@@ -97,7 +97,7 @@ class Session(NamedTuple):
 
 def heartbeat(
     group: ClassicGroup, member_id: str, generation_id: int, group_instance_id: str | None, context: DecisionContext
-) -> Session:
+) -> MemberSession:
     """Renews the session, even if a rebalance is in progress. Raises KafkaError."""
     group.check_not_dead()
     member = group.validate_member(member_id, group_instance_id)
@@ -107,7 +107,7 @@ def heartbeat(
     renew_session(group, member, context)
     if group.state is PREPARING_REBALANCE:
         raise RebalanceInProgressError(f"{group.group_id!r} waits for its members to join")
-    return Session(group, member, member_id, generation_id)
+    return MemberSession(group, member, member_id, generation_id)
 
 
 def leave(group: ClassicGroup, leaving: Sequence[LeavingMember], context: DecisionContext, ticket: Ticket) -> None:

@@ -11,7 +11,7 @@ from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.zk import stalled
 from kstore.cluster.zk.open_znodes import find_open_znode
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import SessionLostError
 from kstore.log.dirs.manager import LogManager
@@ -205,7 +205,7 @@ def member_of(context: Context) -> ClusterMember:
     return context.backend.member
 
 
-async def _warn_of_open_znodes(session: Session) -> None:
+async def _warn_of_open_znodes(session: ZkSession) -> None:
     """Runs beside the start, because it reads some znodes for each topic, user and ACL."""
     try:
         path = await find_open_znode(session)

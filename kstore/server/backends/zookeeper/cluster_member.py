@@ -15,7 +15,7 @@ from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, C
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.configs import ConfigStore
-from kstore.cluster.zk.session import CONNECTED, LOST, NO_CLUSTER, SUSPENDED, Session
+from kstore.cluster.zk.session import CONNECTED, LOST, NO_CLUSTER, SUSPENDED, ZkSession
 from kstore.cluster.zk.store import ClusterStore
 from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, log_dir_event_json
 from kstore.errors import (
@@ -94,7 +94,7 @@ class ClusterMember:
         self.on_connected: list[Callable[[], None]] = []
         # Connections to controllers.
         self._clients: dict[ControllerAddress, BrokerClient] = {}
-        self.session = Session(
+        self.session = ZkSession(
             config.zookeeper_connect,
             loop=context.loop,
             timeout_ms=config.zookeeper_session_timeout_ms,

@@ -15,8 +15,8 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import PartitionImage
-from kstore.cluster.zk.session import Session
-from kstore.cluster.zk.turns import Turns
+from kstore.cluster.zk.session import ZkSession
+from kstore.cluster.zk.turns import TurnQueue
 from kstore.cluster.zk.znodes import HANDOVER, LOG_DIR_EVENT_PREFIX, log_dir_event_json
 from kstore.errors import NONE, CorruptMetadataError, KafkaStorageError, SessionLostError, StaleControllerEpochError
 from kstore.model import TopicPartition
@@ -39,13 +39,13 @@ MAX_TURN_MS = 3000
 
 class FullDiskHandover:
     def __init__(
-        self, context: "CoreContext", broker: ClusterBroker, session: Session, fetchers: Iterable[Fetcher]
+        self, context: "CoreContext", broker: ClusterBroker, session: ZkSession, fetchers: Iterable[Fetcher]
     ) -> None:
         self._context = context
         self._broker = broker
         self._session = session
         self._full_disks = FullDisks(context, broker, fetchers)
-        self._turns = Turns(session, HANDOVER, max_turn_ms=MAX_TURN_MS)
+        self._turns = TurnQueue(session, HANDOVER, max_turn_ms=MAX_TURN_MS)
         self._is_running = False
         self._is_stopped = False
         self._has_turn = False

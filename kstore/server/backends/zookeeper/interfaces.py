@@ -6,7 +6,7 @@ from typing import Protocol
 from kstore.cluster.image import BrokerImage, ClusterImage
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.configs import ConfigStore
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.store import ClusterStore
 from kstore.server.metadata.catalog import Decision
 from kstore.server.metadata.member import Member
@@ -14,7 +14,7 @@ from kstore.server.metadata.member import Member
 
 class ClusterBroker(Member, Protocol):
     image: ClusterImage
-    session: Session
+    session: ZkSession
     store: ClusterStore
     configs: ConfigStore
     admin_znodes: AdminZnodes

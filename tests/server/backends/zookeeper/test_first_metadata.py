@@ -13,7 +13,7 @@ from kstore.server.app import App
 from kstore.server.backends.zookeeper import first_metadata
 from kstore.server.config.server_config import ServerConfig
 from kstore.testing.znodes.memory_client import MemoryClient
-from kstore.testing.znodes.tree import Operation, Session, ZnodeTree
+from kstore.testing.znodes.tree import Operation, TreeSession, ZnodeTree
 from tests import fix_broker
 from tests.fix_broker import Broker, batch, fetch_request, produce_request
 
@@ -38,7 +38,7 @@ def restarted(tree: ZnodeTree, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
     try:
         broker.connect().create_topic("orders")
         broker.stop()
-        silent = Session(tree.new_session_id())
+        silent = TreeSession(tree.new_session_id())
         tree.do(silent, Operation("create", znodes.CONTROLLER, znodes.controller_json(2, 0), ephemeral=True))
         broker.start()
         yield broker, lambda: broker.call(lambda _app: tree.expire(silent))
@@ -96,7 +96,7 @@ def test_requests_do_not_wait_for_topics_that_are_being_deleted(
     broker, end_controller = restarted
     monkeypatch.setattr(first_metadata, "TOPICS_FOLLOW_S", 600)
     broker.stop()
-    tree.do(Session(tree.new_session_id()), Operation("create", znodes.deletion("orders"), b""))
+    tree.do(TreeSession(tree.new_session_id()), Operation("create", znodes.deletion("orders"), b""))
     broker.start()
     end_controller()
     assert not broker.connect().ask(MetadataRequest(topics=None), 12).topics

@@ -10,7 +10,7 @@ from kstore.cluster.access.users import CredentialChanges, Credentials
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.pipeline import chunks_of, pipelined
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.stores import acl_znodes, user_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
 from kstore.security.scram_credential import ScramCredential
@@ -27,7 +27,7 @@ Combine = Callable[[frozenset[Acl], set[Acl]], frozenset[Acl]]
 
 
 class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
-    def __init__(self, session: Session, rules: AccessRules, clock: Clock, start_task: StartTask) -> None:
+    def __init__(self, session: ZkSession, rules: AccessRules, clock: Clock, start_task: StartTask) -> None:
         super().__init__(session, acl_znodes.CHANGES.values(), clock, start_task)
         self.rules = rules
         self._znodes = acl_znodes.AclZnodes(session)
@@ -85,7 +85,7 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
 
 
 class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
-    def __init__(self, session: Session, clock: Clock, start_task: StartTask) -> None:
+    def __init__(self, session: ZkSession, clock: Clock, start_task: StartTask) -> None:
         super().__init__(session, [znodes.CONFIG_CHANGES], clock, start_task)
         self._znodes = user_znodes.UserZnodes(session)
         self._users: dict[str, Credentials] = {}

@@ -16,7 +16,7 @@ from typing import Generic, TypeVar
 
 from kstore.clock import Clock
 from kstore.cluster.zk.notifications import Notifications, Unread
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.errors import CorruptMetadataError, SessionLostError
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -41,7 +41,7 @@ class ChangeListener(ABC, Generic[Key]):
     # How often it looks for notifications without a reason.
     _interval_s: float = REREAD_INTERVAL_S
 
-    def __init__(self, session: Session, directories: Iterable[str], clock: Clock, start_task: StartTask) -> None:
+    def __init__(self, session: ZkSession, directories: Iterable[str], clock: Clock, start_task: StartTask) -> None:
         """Creates the listener without reading anything. `directories` contain the notifications."""
         self._session = session
         self._directories = [Notifications(session, directory, self.update_soon) for directory in directories]

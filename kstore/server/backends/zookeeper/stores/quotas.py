@@ -10,7 +10,7 @@ from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import QuotaChanges, QuotaValues
 from kstore.cluster.zk import znodes
 from kstore.cluster.zk.client_calls import zookeeper_call
-from kstore.cluster.zk.session import Session
+from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.stores import quota_znodes
 from kstore.errors import CorruptMetadataError, KafkaError, RequestTimedOutError
 from kstore.server.backends.zookeeper.stores.change_listener import StartTask
@@ -19,7 +19,7 @@ from kstore.server.quotas.client_quotas import ClientQuotas
 
 
 class ZooKeeperQuotas(ZnodeMirror[Entity, QuotaValues]):
-    def __init__(self, session: Session, quotas: ClientQuotas, clock: Clock, start_task: StartTask) -> None:
+    def __init__(self, session: ZkSession, quotas: ClientQuotas, clock: Clock, start_task: StartTask) -> None:
         super().__init__(session, [znodes.CONFIG_CHANGES], clock, start_task)
         self._quotas = quotas
         self._znodes = quota_znodes.QuotaZnodes(session)
