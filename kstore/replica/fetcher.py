@@ -86,7 +86,7 @@ class LogBounds(NamedTuple):
     end: int
 
 
-class Debtor(NamedTuple):
+class WaitingWriter(NamedTuple):
     """A writer that has to wait for a disk, and the partitions that are not fetched meanwhile."""
 
     log_dir: LogDir
@@ -127,7 +127,7 @@ class Fetcher(FetcherCore):
         self._unflushed: dict[TopicPartition, Partition] = {}
         self._blocked: dict[TopicPartition, Partition] = {}
         # Writers that have to wait for a disk: a partition, or this fetcher for all partitions that catch up.
-        self._indebted: dict[tuple[LogDir, Partition | Fetcher], None] = {}
+        self._congested_writers: dict[tuple[LogDir, Partition | Fetcher], None] = {}
         # Partitions whose log start is to be stored. They are fetched meanwhile, and report the previous one.
         self._unstored: dict[TopicPartition, Partition] = {}
         self._is_storing = False
@@ -379,12 +379,12 @@ class Fetcher(FetcherCore):
         log_dir = partition.log.log_dir
         writer: Partition | Fetcher = self if state.lag > 0 else partition
         if log_dir.charge(writer, size):
-            self._indebted[log_dir, writer] = None
+            self._congested_writers[log_dir, writer] = None
 
-    def take_debtors(self) -> list[Debtor]:
-        """Their partitions are not fetched until `on_debt_paid`."""
-        indebted, self._indebted = self._indebted, {}
-        return [Debtor(log_dir, writer, self._take_for(log_dir, writer)) for log_dir, writer in indebted]
+    def take_waiting_writers(self) -> list[WaitingWriter]:
+        """Their partitions are not fetched until `on_writer_released`."""
+        writers, self._congested_writers = self._congested_writers, {}
+        return [WaitingWriter(log_dir, writer, self._take_for(log_dir, writer)) for log_dir, writer in writers]
 
     def _take_for(self, log_dir: LogDir, writer: "Partition | Fetcher") -> list[Partition]:
         states, found = self.fetch_states, {}
@@ -441,8 +441,8 @@ class Fetcher(FetcherCore):
             return NO_EFFECTS
         return (HighWatermarkAdvanced(partition.topic_partition, partition.log.high_watermark),)
 
-    def on_debt_paid(self, debtor: Debtor, *, monotonic_ms: int) -> None:
-        for partition in debtor.partitions:
+    def on_writer_released(self, waiting: WaitingWriter, *, monotonic_ms: int) -> None:
+        for partition in waiting.partitions:
             self._end_disk_wait(partition, None, monotonic_ms)
 
     def _end_disk_wait(

@@ -299,10 +299,10 @@ def test_partitions_that_catch_up_wait_together_for_a_congested_disk(fetcher: Fe
     for key, lag in zip(KEYS, (5, 5, -1), strict=True):
         partitions[key].log.log_dir, fetcher.fetch_states[key].lag = log_dir, lag
         fetcher.on_congestion(partitions[key], fetcher.fetch_states[key], FREE_DEBT_BYTES)
-    (debtor,) = fetcher.take_debtors()
+    (waiting,) = fetcher.take_waiting_writers()
     assert forgotten(ask(fetcher)) == [0, 1]
     answer(fetcher)
-    fetcher.on_debt_paid(debtor, monotonic_ms=START)
+    fetcher.on_writer_released(waiting, monotonic_ms=START)
     assert named(ask(fetcher)) == [0, 1]
 
 

@@ -88,7 +88,7 @@ cdef class FetcherCore:
     cdef public dict _start_reports
     cdef public dict _unflushed
     cdef public dict _blocked
-    cdef public dict _indebted
+    cdef public dict _congested_writers
     cdef public dict _unstored
     cdef public bint _is_storing
     cdef public dict _on_disk
