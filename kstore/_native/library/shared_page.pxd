@@ -32,10 +32,10 @@ cpdef enum:
     # 1 after a failure of the disk.
     HAS_FAILED
     # The marks of the last maintainer, which sets them freely: its time, and the end and the start that it has seen.
-    KEPT_MS
-    KEPT_BASE_OFFSET
-    KEPT_SIZE
-    KEPT_START_OFFSET
+    MAINTAINED_MS
+    MAINTAINED_BASE_OFFSET
+    MAINTAINED_SIZE
+    MAINTAINED_START_OFFSET
     # 1 while the stored options keep out release 0.3.0, because members have had different ones.
     HAS_SEVERAL_OPTIONS
     # These two only rise. The end of the log when a process last opened a segment to append to it, and the end of the

@@ -7,8 +7,8 @@
                      2**62 - 1, shared           also those of release 0.4.0
                      2**62 + 1, shared           the same, once they have joined
                      all                         Kafka; shared: members of release 0.3.0
-    .kstore_shared   0 to 2                      the turn, the keeper and the members
-                     1 to 2 times 2**56          the process with the turn, and the keeper
+    .kstore_shared   0 to 2                      the turn, the maintainer and the members
+                     1 to 2 times 2**56          the process with the turn, and the maintainer
                      from 8 * 2**56 on           the members, by their options
     meta.properties  0                           a broker that answers backups             snapshot_offsets.py
                      others                      a backup's request

@@ -15,11 +15,11 @@ from kstore._native.library.shared_page import (
     FLUSHED_OFFSET,
     HAS_FAILED,
     HAS_SEVERAL_OPTIONS,
-    KEPT_BASE_OFFSET,
-    KEPT_MS,
-    KEPT_SIZE,
-    KEPT_START_OFFSET,
     LEADER_EPOCH,
+    MAINTAINED_BASE_OFFSET,
+    MAINTAINED_MS,
+    MAINTAINED_SIZE,
+    MAINTAINED_START_OFFSET,
     START_OFFSET,
     LogEnd,
     SharedPage,
@@ -34,8 +34,8 @@ from kstore.embedded.process.long_wait import LongWait
 from kstore.embedded.process.waiting_line import RETRY_S
 from kstore.embedded.shared.appender import Appender
 from kstore.embedded.shared.maintainer import KeptLogs, Maintainer
-from kstore.embedded.shared.membership import KEEPER, MEMBER, TURN, Membership
-from kstore.embedded.shared.terms import Subject, Terms
+from kstore.embedded.shared.member_options import MemberOptions, Subject
+from kstore.embedded.shared.membership import MAINTAINER, MEMBER, TURN, Membership
 from kstore.embedded.single import check_is_single, lead_single
 from kstore.embedded.tending import MaintenanceThread
 from kstore.errors import (
@@ -67,22 +67,22 @@ class SharedHost(Appender):
         root: str,
         topic_partition: TopicPartition,
         config: LogConfig,
-        terms: Terms,
+        own_options: MemberOptions,
         clock: Clock,
         *,
         background: bool,
     ) -> None:
-        self._membership = Membership(root, terms)
+        self._membership = Membership(root, own_options)
         self._background = background
         self.before_background_work: Callable[[], object] = lambda: None
         super().__init__(root, topic_partition, config, clock)
 
     def _reset(self) -> None:
-        # Its steps use the bytes TURN and KEEPER, which do not exclude the threads of one process.
+        # Its steps use the bytes TURN and MAINTAINER, which do not exclude the threads of one process.
         self._duty = Guard(self.name)
         self._kept_logs: KeptLogs | None = None
         self._maintenance: MaintenanceThread | None = None
-        self._waits = {byte: LongWait(self.name) for byte in (TURN, KEEPER)}
+        self._waits = {byte: LongWait(self.name) for byte in (TURN, MAINTAINER)}
         self._takes = dict.fromkeys(self._waits, 0)
         super()._reset()
 
@@ -128,12 +128,12 @@ class SharedHost(Appender):
                 return False
             # A maintainer that is at work has not seen the options of this process.
             may_lose = not all(map(membership.all_agree_on, (Subject.RETENTION, Subject.COMPACTION)))
-            if may_lose and not self._take(KEEPER):
+            if may_lose and not self._take(MAINTAINER):
                 return False
             page = self._recover() if membership.is_alone else membership.open_page()
             self.check_online(page)
             membership.become_member()
-            membership.release(KEEPER)
+            membership.release(MAINTAINER)
             membership.release(TURN)
             if self._background and self._maintenance is None:
                 with suppress(RuntimeError):  # Without a thread `close` does overdue work.
@@ -272,24 +272,26 @@ class SharedHost(Appender):
 
     def _is_overdue(self) -> bool:
         page, end = self.page, self.page.end
-        is_idle = (end.base_offset, end.size) == (page[KEPT_BASE_OFFSET], page[KEPT_SIZE])
+        is_idle = (end.base_offset, end.size) == (page[MAINTAINED_BASE_OFFSET], page[MAINTAINED_SIZE])
         interval_ms = COMPACTED_KEEPING_MS if self.config.compact else IDLE_KEEPING_MS if is_idle else KEEPING_MS
-        return abs(self.clock.now_ms() - page[KEPT_MS]) >= interval_ms
+        return abs(self.clock.now_ms() - page[MAINTAINED_MS]) >= interval_ms
 
     def _keep_if_due(self) -> None:
         page, end = self.page, self.page.end
-        has_grown = end.base_offset != page[KEPT_BASE_OFFSET] or end.size - page[KEPT_SIZE] >= UNINDEXED_BYTES
-        if has_grown or page[START_OFFSET] > page[KEPT_START_OFFSET] or self._is_overdue():
+        has_grown = (
+            end.base_offset != page[MAINTAINED_BASE_OFFSET] or end.size - page[MAINTAINED_SIZE] >= UNINDEXED_BYTES
+        )
+        if has_grown or page[START_OFFSET] > page[MAINTAINED_START_OFFSET] or self._is_overdue():
             self._try_to_keep(Maintainer.tend)
 
     def _try_to_keep(self, work: Work, *, rolls: bool = False, is_awaited: bool = False) -> bool:
         try:
-            if not self._take(KEEPER, is_awaited=is_awaited):
+            if not self._take(MAINTAINER, is_awaited=is_awaited):
                 return False
             if self._keep_once(work, rolls=rolls):
                 self._keep_once(work, rolls=True)
         finally:
-            self._membership.release(KEEPER)
+            self._membership.release(MAINTAINER)
         return True
 
     def _keep_once(self, work: Work, *, rolls: bool, is_last: bool = False) -> bool:
@@ -298,7 +300,7 @@ class SharedHost(Appender):
         start_offset = page[START_OFFSET]  # It is read first, so that it is not above the end.
         end = self.run_exclusive(self._roll if rolls else self._remove_zeros if is_last else self._settle)
         _note_keeping(page, end, now_ms)
-        page[KEPT_START_OFFSET] = start_offset
+        page[MAINTAINED_START_OFFSET] = start_offset
         self._release_sealed()
         self.sync(end.offset)
         config = (
@@ -369,4 +371,4 @@ class SharedHost(Appender):
 
 
 def _note_keeping(page: SharedPage, end: LogEnd, now_ms: int) -> None:
-    page[KEPT_MS], page[KEPT_BASE_OFFSET], page[KEPT_SIZE] = now_ms, end.base_offset, end.size
+    page[MAINTAINED_MS], page[MAINTAINED_BASE_OFFSET], page[MAINTAINED_SIZE] = now_ms, end.base_offset, end.size

@@ -24,7 +24,7 @@ from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationW
 from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in
 from kstore.embedded.shared.appender import Precondition
 from kstore.embedded.shared.host import SharedHost
-from kstore.embedded.shared.terms import terms_of
+from kstore.embedded.shared.member_options import options_of_member
 from kstore.embedded.single import ONLY, check_is_single
 from kstore.embedded.writable import WritableLog
 from kstore.errors import ConfigError, InvalidConfigError
@@ -215,8 +215,8 @@ def open_shared(
     check_is_single(root)
     limit_read_files()
     topic_partition = min(partitions_in(root) if os.path.isdir(root) else (), default=ONLY)
-    terms = terms_of(config, readers)
-    host = SharedHost(root, topic_partition, config, terms, clock or SystemClock(), background=background)
+    own_options = options_of_member(config, readers)
+    host = SharedHost(root, topic_partition, config, own_options, clock or SystemClock(), background=background)
     undo.callback(host.close)
     host.join()
     warn_of_large_segments(root, config)

@@ -8,9 +8,9 @@
 
     flock                     the appender that changes the end of the log
     byte TURN                 the process that opens or closes the log
-    byte KEEPER               the process that does the background work
+    byte MAINTAINER           the process that does the background work
     byte MEMBER               shared by the processes that use the page. Without one the content of the file is void
-    region 1 + TURN, KEEPER   the byte with the number of the process that has that byte
+    region 1 + TURN, MAINTAINER   the byte with the number of the process that has that byte
     region 8 + Subject        shared by the members: the byte with the CRC-32 of their options for the subject
 
 Release 0.3.0 knows no regions, and joins only if it has the stored options. So a member with other ones is refused
@@ -41,7 +41,7 @@ from kstore._native.system.byte_locks import (
     try_lock,
 )
 from kstore.embedded.process.locks import becomes_true, try_flock
-from kstore.embedded.shared.terms import Subject, Terms
+from kstore.embedded.shared.member_options import MemberOptions, Subject
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.late_imports import hold_across_forks
 from kstore.log.dirs.dir_lock import holder_of, in_use, pid_in, process_number
@@ -50,7 +50,7 @@ from kstore.log.storage.checkpoint_file import fsync_directory
 
 logger = logging.getLogger(__name__)
 
-TURN, KEEPER, MEMBER = range(3)
+TURN, MAINTAINER, MEMBER = range(3)
 REGION = 2**56
 OLD_RELEASE = 2**62
 NO_ZEROS = OLD_RELEASE - 1
@@ -66,10 +66,10 @@ _forks = Monitor()
 class Membership:
     """Its methods raise OSError."""
 
-    def __init__(self, root: str, terms: Terms) -> None:
+    def __init__(self, root: str, own_options: MemberOptions) -> None:
         self._root = root
         self._path = os.path.join(root, SHARED_FILE)
-        self._terms = terms
+        self._own_options = own_options
         self._files: list[FileIO] = []
         self._opened: dict[str, os.stat_result] = {}
         self.descriptor = self.appends_descriptor = -1
@@ -145,7 +145,7 @@ class Membership:
         return locked_range(self._files[0].fileno(), NO_ZEROS, 1) is not None
 
     def _byte_for(self, subject: Subject) -> int:
-        return (8 + subject) * REGION + 1 + crc32(self._terms.subjects[subject].encode(errors="replace"))
+        return (8 + subject) * REGION + 1 + crc32(self._own_options.subjects[subject].encode(errors="replace"))
 
     def all_agree_on(self, subject: Subject) -> bool:
         start, own = (8 + subject) * REGION, self._byte_for(subject)
@@ -160,12 +160,12 @@ class Membership:
         if not becomes_true(self._is_no_member_present):
             raise ConfigError(f"{self._path} was deleted or replaced: close the log in all processes")
         self._write(0, bytes(PAGE_BYTES))
-        self._store(self._terms.options)
+        self._store(self._own_options.values)
         return self._map()
 
     def open_page(self) -> SharedPage:
         """Raises ConfigError, and InvalidConfigError if a member of release 0.3.0 has other options."""
-        stored, own = self._stored_options(), self._terms.options
+        stored, own = self._stored_options(), self._own_options.values
         differing = [name for name, theirs in stored.items() if own.get(name, theirs) != theirs]
         if differing and not becomes_true(lambda: locked_range(self._files[0].fileno(), OLD_RELEASE, 1) is None):
             name = differing[0]
@@ -188,7 +188,7 @@ class Membership:
 
     def store_own_options(self, page: SharedPage) -> None:
         """Lets release 0.3.0 join again, when all members agree."""
-        self._store(self._terms.options)
+        self._store(self._own_options.values)
         page[HAS_SEVERAL_OPTIONS] = False
 
     def _stored_options(self) -> dict[str, str]:

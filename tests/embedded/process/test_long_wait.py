@@ -12,7 +12,7 @@ from tests.embedded.logs import open_log, wait_for
 
 HOLDER = """
 import os, signal, sys, kstore
-from kstore.embedded.shared.membership import KEEPER, TURN
+from kstore.embedded.shared.membership import MAINTAINER, TURN
 log = kstore.Log.open(sys.argv[1], shared=True, background=False)
 def stop():
     print(flush=True)
@@ -21,7 +21,7 @@ def stop():
 HOLDS = {
     "end": "log._host.run_exclusive(stop)",
     "turn": "log._host._membership.take(TURN); stop()",
-    "work": "log._host._membership.take(KEEPER); stop()",
+    "work": "log._host._membership.take(MAINTAINER); stop()",
     "queue": "log.queue('jobs')._file.run(stop)",
 }
 CALLS = {

@@ -19,14 +19,14 @@ class Subject(IntEnum):
     DELETE_FINISHED = 3
 
 
-class Terms(NamedTuple):
+class MemberOptions(NamedTuple):
     # The text of each value by the name of its option.
-    options: dict[str, str]
+    values: dict[str, str]
     # Members agree on a subject if they have the same text for it.
     subjects: dict[Subject, str]
 
 
-def terms_of(config: LogConfig, readers: Iterable[str] | None) -> Terms:
+def options_of_member(config: LogConfig, readers: Iterable[str] | None) -> MemberOptions:
     options = {name: str(each) for name, each in config._asdict().items()}
     options = {"delete_finished": str(None if readers is None else list(readers)), **options}
     subjects = {
@@ -35,4 +35,4 @@ def terms_of(config: LogConfig, readers: Iterable[str] | None) -> Terms:
         Subject.COMPACTION: (config.min_compaction_lag_ms, config.delete_retention_ms) if config.compact else None,
         Subject.DELETE_FINISHED: (options["delete_finished"], config.compact and not config.delete),
     }
-    return Terms(options, {subject: str(each) for subject, each in subjects.items()})
+    return MemberOptions(options, {subject: str(each) for subject, each in subjects.items()})
