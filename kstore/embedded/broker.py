@@ -93,7 +93,7 @@ class Broker(Closable):
     @property
     def topics(self) -> dict[str, int]:
         """The number of partitions of each topic."""
-        image = self._host.do(lambda: self._host.app.context.topics.image)
+        image = self._host.call_locked(lambda: self._host.app.context.topics.image)
         return {name: len(topic.partitions) for name, topic in sorted(image.topics.items())}
 
     def create(
@@ -134,10 +134,10 @@ class Broker(Closable):
         """
         own_codec = codec(compression)
         context = self._host.app.context
-        known = self._host.do(lambda: topic in context.topics.image.topics)
+        known = self._host.call_locked(lambda: topic in context.topics.image.topics)
         if not known and context.config.auto_create_topics_enable:
             self._host.run(context.topics.auto_create([topic]))
-        found = self._host.do(lambda: context.replicas.get(topic, partition))
+        found = self._host.call_locked(lambda: context.replicas.get(topic, partition))
         return Log(self._host, found, compression=own_codec, level=compression_level, siblings=self._logs)
 
     def scan(
@@ -153,16 +153,16 @@ class Broker(Closable):
     ) -> Scan:
         """Returns the records of a topic for a data frame, like `LogStore.scan`."""
         context = self._host.app.context
-        known = range(len(self._host.do(lambda: find_topic(context.topics.image, topic)).partitions))
+        known = range(len(self._host.call_locked(lambda: find_topic(context.topics.image, topic)).partitions))
 
         def log_of(number: int) -> Log:
-            return Log(self._host, self._host.do(lambda: context.replicas.get(topic, number)), compression=0)
+            return Log(self._host, self._host.call_locked(lambda: context.replicas.get(topic, number)), compression=0)
 
         return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
         """Returns the partition to which Kafka's producers send a record with this key."""
-        image = self._host.do(lambda: self._host.app.context.topics.image)
+        image = self._host.call_locked(lambda: self._host.app.context.topics.image)
         return partition_of(key, len(find_topic(image, topic).partitions))
 
     def tend(self) -> None:

@@ -166,14 +166,14 @@ class BrokerHost(Guard):
 
         return self.run_locked(call_soon)
 
-    def search(self, function: Callable[[], Result]) -> Result:
-        return self.do(function)
+    def call_step(self, function: Callable[[], Result]) -> Result:
+        return self.call_locked(function)
 
-    def modify(self, function: Callable[[], Result]) -> Result:
+    def call_change(self, function: Callable[[], Result]) -> Result:
         """No signal handler runs in the broker's thread."""
-        return self.do(function)
+        return self.call_locked(function)
 
-    def do(self, function: Callable[[], Result]) -> Result:
+    def call_locked(self, function: Callable[[], Result]) -> Result:
         if threading.current_thread() is self._thread:
             return function()
         call = _Call(function)
@@ -236,7 +236,7 @@ class BrokerHost(Guard):
             self.app.context.effects.end_turn()
             return info, partition.log.must_flush or len(partition.log.durability.sealed) >= MAX_UNFLUSHED_SEGMENTS
 
-        info, must_flush = self.do(do)
+        info, must_flush = self.call_locked(do)
         if must_flush:
             self.flush(partition)
         return info
@@ -247,7 +247,7 @@ class BrokerHost(Guard):
                 raise _gone(partition)
             return partition.log.read(offset, max_bytes=max_bytes, upper_bound=HIGH_WATERMARK, wait=wait)
 
-        return self.do(do)
+        return self.call_locked(do)
 
     def find_record(self, partition: Partition, offset: int, place: Place | None = None) -> Record | None:
         """Finds nothing, because the way to the broker's thread takes longer than an ordinary read."""
@@ -309,7 +309,7 @@ class BrokerHost(Guard):
         def forget() -> None:
             self._call_soon(end)
 
-        self.do(begin)
+        self.call_locked(begin)
         return forget
 
     def wake_waiters(self, partition: Partition) -> None:
@@ -334,7 +334,7 @@ class BrokerHost(Guard):
                 raise error
             await tasks.run_work(compacting.finish())
 
-        self.do(compacting.seal)
+        self.call_locked(compacting.seal)
         self.flush(partition)
         self.run(compact())
 

@@ -77,14 +77,18 @@ class Host(Protocol):
     def find_record(self, partition: Partition, offset: int, place: Place | None = None) -> Record | None:
         """The record with `offset`, if it can be found quickly. None says nothing about the reason."""
 
-    def do(self, function: Callable[[], Result]) -> Result:
-        """Calls `function` while no other thread uses the partitions, and returns its result. It only reads fields."""
+    def call_locked(self, function: Callable[[], Result]) -> Result:
+        """Calls `function` while no other thread uses the partitions, and returns its result. It only reads fields.
 
-    def search(self, function: Callable[[], Result]) -> Result:
-        """As `do`, for a function that reads files."""
+        Each `call_` method is the monitor's `run_` method of the same name, except that a closed host refuses it, and
+        that a broker runs the function in its own thread.
+        """
 
-    def modify(self, function: Callable[[], Result]) -> Result:
-        """As `do`, for a function that changes a log."""
+    def call_step(self, function: Callable[[], Result]) -> Result:
+        """As `call_locked`, for a function that reads files."""
+
+    def call_change(self, function: Callable[[], Result]) -> Result:
+        """As `call_locked`, for a function that changes a log."""
 
     def run_to_end(self, function: Callable[[], object]) -> None:
         """Calls a function that closes something (`Monitor.run_to_end`). Also if the host is closed."""
@@ -233,12 +237,12 @@ class LocalHost(HostCore, Tending):
             logs = self.logs.logs
             rolled[:] = [key for key in dict.fromkeys(rolled) if key in logs and _has_unflushed_segment(logs[key])]
 
-        self.modify(keep_unflushed)
+        self.call_change(keep_unflushed)
 
-    def do(self, function: Callable[[], Result]) -> Result:
+    def call_locked(self, function: Callable[[], Result]) -> Result:
         return self.run_locked(self._call_if_open, function)
 
-    def search(self, function: Callable[[], Result]) -> Result:
+    def call_step(self, function: Callable[[], Result]) -> Result:
         return self.run_step(self._call_if_open, function)
 
     def flush(self, partition: Partition, end_offset: int | None = None) -> None:
@@ -335,7 +339,7 @@ class LocalHost(HostCore, Tending):
             self._watchers.setdefault(key, []).append(entry)
             self._call_watchers(partition)
 
-        self.do(watch)
+        self.call_locked(watch)
         return lambda: self.run_locked(self._unwatch, key, entry)
 
     def _unwatch(self, key: TopicPartition, entry: tuple[Callable[[], bool], Callable[[], object]]) -> None:
@@ -372,11 +376,11 @@ class LocalHost(HostCore, Tending):
         if not self.logs.has_cleaner:
             import_cleaner()
             log_after_steps(self)
-            self.modify(self.logs.add_cleaner)
+            self.call_change(self.logs.add_cleaner)
 
     def compact(self, partition: Partition) -> None:
         compacting = Compacting(self.logs, partition, self.clock)
-        self.modify(compacting.seal)
+        self.call_change(compacting.seal)
         self.flush(partition)
         self._as_tender(lambda: self._compact(compacting))
 

@@ -218,7 +218,7 @@ class Log(WritableLog):
     @property
     def size_in_bytes(self) -> int:
         """The total size of the log's segments, without their indexes."""
-        return self._host.do(lambda: self._partition.log.size_in_bytes)
+        return self._host.call_locked(lambda: self._partition.log.size_in_bytes)
 
     @property
     def _config(self) -> LogConfig:
@@ -301,7 +301,7 @@ class Log(WritableLog):
         return self._partition.leader_epoch
 
     def _stable_end(self) -> int:
-        return self._host.do(lambda: self._partition.log.last_stable_offset)
+        return self._host.call_locked(lambda: self._partition.log.last_stable_offset)
 
     def _clean_offset(self) -> int:
         return self._partition.log.first_dirty_offset
@@ -314,7 +314,7 @@ class Log(WritableLog):
 
     def _bounds(self) -> tuple[int, int]:
         log = self._partition.log
-        return self._host.do(lambda: (log.log_start_offset, log.high_watermark))
+        return self._host.call_locked(lambda: (log.log_start_offset, log.high_watermark))
 
     def _version(self) -> object:
         log = self._partition.log
@@ -338,14 +338,14 @@ class Log(WritableLog):
             until = min(until, end_offset, log.last_stable_offset)
             return VisibleRange(until, log.collect_aborted_transactions(offset, until))
 
-        return lambda offset, until: self._host.search(lambda: find_committed(offset, until))
+        return lambda offset, until: self._host.call_step(lambda: find_committed(offset, until))
 
     def _truncation_count(self) -> int:
         return len(self._host.truncations.get(self._topic_partition, ()))
 
     def _truncation_watch(self, offset: int) -> TruncationWatch:
         ends = self._host.truncations[self._topic_partition]
-        return OwnTruncations(self._topic_partition, ends, lambda function: self._host.do(function))
+        return OwnTruncations(self._topic_partition, ends, lambda function: self._host.call_locked(function))
 
     def _is_visible(
         self, offset: int, find_committed: FindCommitted | None, watch: TruncationWatch | None
@@ -373,7 +373,7 @@ class Log(WritableLog):
 
     def _find(self, timestamp_ms: int) -> int | None:
         log = self._partition.log
-        search = self._host.search
+        search = self._host.call_step
         found = read_with_warmup(lambda wait: search(lambda: log.offset_for_timestamp(timestamp_ms, wait=wait)))
         return None if found is None else found.offset
 
@@ -390,7 +390,7 @@ class Log(WritableLog):
             is_stored = log.stored_start_offset >= log.log_start_offset
             return log.log_start_offset, None if is_stored else host.logs.begin_log_starts(log.log_dir, [log])
 
-        start_offset, work = host.modify(delete)
+        start_offset, work = host.call_change(delete)
         if work is not None:
             uninterrupted(lambda: self._store_start(host, work))
         return start_offset
@@ -400,7 +400,7 @@ class Log(WritableLog):
         work.run()
         errors = [piece.error for piece in work.pieces if piece.error is not None]
         if errors:
-            host.modify(lambda: work.complete(host.clock.now_ms()))
+            host.call_change(lambda: work.complete(host.clock.now_ms()))
         for error in errors:
             if error.errno not in NO_SPACE:
                 raise KafkaStorageError(f"storing the start of {self._topic_partition}: {error}") from error
@@ -432,7 +432,7 @@ class Log(WritableLog):
             return log.log_end_offset
 
         try:
-            return host.modify(truncate)
+            return host.call_change(truncate)
         finally:
             host.wake_waiters(self._partition)
 
@@ -450,7 +450,7 @@ class Log(WritableLog):
 
     def _first_segment_end(self) -> int:
         segments = self._partition.log.segments
-        second = self._host.do(lambda: segments.higher(segments.first.base_offset))
+        second = self._host.call_locked(lambda: segments.higher(segments.first.base_offset))
         return LONG_MAX if second is None else second.base_offset
 
     def _delete_in_background(self, offset: int) -> None:

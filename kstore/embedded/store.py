@@ -114,13 +114,13 @@ class StoreHost(LocalHost):
                     self.wake(partition)
             return None
 
-        if (refusal := self.modify(change)) is not None:
+        if (refusal := self.call_change(change)) is not None:
             raise refusal
         self.watch_time_limits(changed)
         self.check_space()
         if any(log_dir.space.is_full for log_dir in self.logs.dirs):
             # Free the space now, because the background thread may not run.
-            self.modify(self.logs.free_space_soon)
+            self.call_change(self.logs.free_space_soon)
             self.run_due_work()
 
     def _check_space(self) -> None:
@@ -234,11 +234,11 @@ class LogStore(Closable):
     @property
     def topics(self) -> dict[str, int]:
         """The number of partitions of each topic."""
-        image = self._host.do(lambda: self._host.metadata.image)
+        image = self._host.call_locked(lambda: self._host.metadata.image)
         return {name: len(topic.partitions) for name, topic in sorted(image.topics.items())}
 
     def __contains__(self, topic: object) -> bool:
-        return self._host.do(lambda: topic in self._host.metadata.image.topics)
+        return self._host.call_locked(lambda: topic in self._host.metadata.image.topics)
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.topics)
@@ -316,7 +316,7 @@ class LogStore(Closable):
         failed.
         """
         own_codec = codec(compression)
-        found = self._host.do(lambda: self._host.replicas.get(topic, partition))
+        found = self._host.call_locked(lambda: self._host.replicas.get(topic, partition))
         return Log(self._host, found, compression=own_codec, level=compression_level, siblings=self._logs)
 
     def scan(
@@ -335,21 +335,23 @@ class LogStore(Closable):
         `offset` and `until` each take one offset for all partitions, or a mapping from some partitions to their
         offsets.
         """
-        known = range(len(find_topic(self._host.do(lambda: self._host.metadata.image), topic).partitions))
+        known = range(len(find_topic(self._host.call_locked(lambda: self._host.metadata.image), topic).partitions))
 
         def log_of(number: int) -> Log:
-            return Log(self._host, self._host.do(lambda: self._host.replicas.get(topic, number)), compression=0)
+            return Log(
+                self._host, self._host.call_locked(lambda: self._host.replicas.get(topic, number)), compression=0
+            )
 
         return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
 
     def partition_for(self, topic: str, key: bytes | str) -> int:
         """Returns the partition to which Kafka's producers send a record with this key."""
-        image = self._host.do(lambda: self._host.metadata.image)
+        image = self._host.call_locked(lambda: self._host.metadata.image)
         return partition_of(key, len(find_topic(image, topic).partitions))
 
     def flush(self) -> None:
         """Makes all earlier appends to all logs durable. Raises KafkaStorageError if an fsync fails."""
-        partitions: list[Partition] = self._host.do(lambda: list(self._host.partitions.values()))
+        partitions: list[Partition] = self._host.call_locked(lambda: list(self._host.partitions.values()))
         for partition in partitions:
             self._host.flush(partition)
 

@@ -70,7 +70,7 @@ class Tending(Guard):
         def tend() -> None:
             self.check_space()
             if not is_background:
-                self.modify(self._begin_retention)
+                self.call_change(self._begin_retention)
             self._do_due_work()
             self._clean_all(take, is_exiting if is_background else _never)
 
@@ -80,7 +80,7 @@ class Tending(Guard):
             return self.logs.cleaner.take(self.clock.now_ms(), self.clock.monotonic_ms(), only_with_max_lag=is_limited)
 
         self.check()
-        if not self.logs.has_cleaner and self.modify(self._awaits_trim):
+        if not self.logs.has_cleaner and self.call_change(self._awaits_trim):
             self._try_to_add_cleaner()
         if is_background:
             self.before_background_work()
@@ -113,7 +113,7 @@ class Tending(Guard):
         self.check_not_in_step()
         return self.run_unlocked(self._tender.run_locked, function)
 
-    def modify(self, function: Callable[[], Result]) -> Result:
+    def call_change(self, function: Callable[[], Result]) -> Result:
         return self.run_change(self._call_if_open, function)
 
     def _call_if_open(self, function: Callable[[], Result]) -> Result:
@@ -121,7 +121,7 @@ class Tending(Guard):
         return function()
 
     def check_space(self) -> None:
-        self.modify(self._check_space)
+        self.call_change(self._check_space)
 
     def _check_space(self) -> None:
         """Finds out whether the disk is full. A single log has no reserve, because it has no metadata to write."""
@@ -137,7 +137,7 @@ class Tending(Guard):
         """Called after a flush. The lock is held."""
 
     def _do_due_work(self) -> None:
-        while self.modify(lambda: self._do(self.due())):
+        while self.call_change(lambda: self._do(self.due())):
             pass
 
     def _do(self, work: Sequence[Work]) -> bool:
@@ -162,7 +162,7 @@ class Tending(Guard):
 
     def retain_soon(self) -> None:
         """Lets the next background work do retention, without its interval."""
-        self.modify(self._begin_retention)
+        self.call_change(self._begin_retention)
 
     def _retain_all(self) -> None:
         """Does retention for `close`. The lock is held."""
@@ -176,11 +176,11 @@ class Tending(Guard):
         self._clean_all(compacting.take)
         if (error := compacting.error) is not None:
             raise error
-        self.modify(lambda: self._do(compacting.finish()))
+        self.call_change(lambda: self._do(compacting.finish()))
 
     def _clean_all(self, take: "Callable[[], CleaningWork | None]", should_leave: Callable[[], bool] = _never) -> None:
-        while not should_leave() and (work := self.modify(lambda: self._take_cleaning(take))) is not None:
-            interrupt = self.modify(self._clean_slice)
+        while not should_leave() and (work := self.call_change(lambda: self._take_cleaning(take))) is not None:
+            interrupt = self.call_change(self._clean_slice)
             if interrupt is not None:
                 raise interrupt
             if work.pause_ms and not work.done:

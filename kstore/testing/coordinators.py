@@ -65,7 +65,7 @@ class ShardAccess(Generic[ShardType]):
 
     def _run(self, call: "Callable[[ShardRunner[Any]], Value]") -> Value:
         node, _ = self._nodes.leader(self.partition)
-        runner = node.host.do(lambda: self._coordinator(node.context).runner_for(self._key))
+        runner = node.host.call_locked(lambda: self._coordinator(node.context).runner_for(self._key))
         wait_for(f"the coordinator of {self._name} to load", lambda: runner.shard.is_loaded)
 
         def run() -> Value:
@@ -73,7 +73,7 @@ class ShardAccess(Generic[ShardType]):
             node.context.effects.end_turn()
             return result
 
-        return node.host.do(run)
+        return node.host.call_locked(run)
 
 
 def group_shard(nodes: Nodes, group: str) -> "ShardAccess[GroupShard]":
@@ -149,7 +149,7 @@ def group_ids(nodes: Nodes) -> list[str]:
     listed: list[list[ListedGroup] | KafkaError] = []
 
     def list_on(node: Node) -> None:
-        node.host.do(lambda: listed.extend(node.context.groups.listed((), ())))
+        node.host.call_locked(lambda: listed.extend(node.context.groups.listed((), ())))
 
     def is_loaded() -> bool:
         listed.clear()

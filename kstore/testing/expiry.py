@@ -59,7 +59,7 @@ class Expiry:
             node.context.effects.fetches.activate(key)  # tells the followers of the new log start
             return True
 
-        wait_for(f"the cleaning of {key} to end", lambda: node.host.do(delete))
+        wait_for(f"the cleaning of {key} to end", lambda: node.host.call_locked(delete))
         replicas = [each.context.replicas.partitions.get(key) for each in self._nodes.running]
         wait_for(
             f"the followers of {key} to delete the records",
@@ -109,7 +109,8 @@ class Expiry:
             return sum(share.expire(LONG_MAX) for share in list(local.partitions.values())) if local else 0
 
         count = poll(
-            lambda: sum(node.host.do(partial(expire_on, node)) for node in self._nodes.running) or None, timeout_s
+            lambda: sum(node.host.call_locked(partial(expire_on, node)) for node in self._nodes.running) or None,
+            timeout_s,
         )
         if count is None:
             raise AssertionError(f"no member of share group {group!r} holds a record after {timeout_s:g} s")

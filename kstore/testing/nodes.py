@@ -110,7 +110,7 @@ class Nodes:
             if state.leader == NO_LEADER:
                 raise LeaderNotAvailableError(f"{key} has no leader, because the brokers {list(state.isr)} are stopped")
             node = self.get(state.leader)
-            replica = node.host.do(lambda: node.context.replicas.partitions.get(key))
+            replica = node.host.call_locked(lambda: node.context.replicas.partitions.get(key))
             return None if replica is None or replica.leader is None else (node, replica)
 
         return wait_for(f"the leader of {key}", find)
@@ -166,7 +166,7 @@ class Nodes:
             listed = (each for runner in node.context.transactions.loaded_runners() for each in runner.shard.listed())
             return {(name, metadata.start_ms) for name, metadata in listed if metadata.state in PREPARED}
 
-        return {each for node in self.running for each in node.host.do(partial(of, node))}
+        return {each for node in self.running for each in node.host.call_locked(partial(of, node))}
 
     def _is_settled(self) -> bool:
         controller = self.controller

@@ -197,7 +197,7 @@ class TopicHelpers:
                 continue
             node, replica = self._nodes.leader(TopicPartition(topic, index))
             log = _log_of(node, replica)
-            offset = node.host.do(partial(getattr, replica.log, "last_stable_offset"))
+            offset = node.host.call_locked(partial(getattr, replica.log, "last_stable_offset"))
             if count := sum(1 for _ in log.read(offset)):
                 records = f"{count} record{'' if count == 1 else 's'} of partition {index} from offset {offset} on"
                 yield f'An open transaction hides {records}. Commit it, or pass isolation="read_uncommitted".'

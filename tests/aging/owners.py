@@ -39,7 +39,7 @@ class Owner:
         self.logs = {name: self.opened.log(name) for name in self.topics}
 
     def do(self, function: Callable[[], Result]) -> Result:
-        result: Result = self.opened._host.do(function)
+        result: Result = self.opened._host.call_locked(function)
         return result
 
     def configure_cleaner(self, **values: Any) -> None:

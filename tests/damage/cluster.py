@@ -88,7 +88,7 @@ class Cluster(ExitStack):
                 _, effects = partition.append_as_leader(each, 0, len(each), 1, now_ms, origin="coordinator")
                 node.context.effects.deliver(effects)
 
-        node.host.do(append)
+        node.host.call_locked(append)
         self.wait(lambda: partition.log.high_watermark == partition.log.log_end_offset, "the records are committed")
 
     @cached_property
@@ -115,7 +115,7 @@ class Cluster(ExitStack):
                 work.run()
                 work.complete(now_ms)
 
-        node.host.do(compact)
+        node.host.call_locked(compact)
 
     @property
     def leader(self) -> Node:
@@ -140,7 +140,7 @@ class Cluster(ExitStack):
             return {record.key: record.value for each in shown for record in each.records()}
 
         try:
-            return node.host.do(read)
+            return node.host.call_locked(read)
         except (KafkaError, KeyError, IndexError) as error:
             return error
 
@@ -179,7 +179,7 @@ class Cluster(ExitStack):
         return path
 
     def move(self, node: Node, path: str) -> None:
-        assert node.host.do(lambda: node.context.log_dir_moves.ask({KEY: path})) == {KEY: None}
+        assert node.host.call_locked(lambda: node.context.log_dir_moves.ask({KEY: path})) == {KEY: None}
         self.wait(lambda: self.log(node).log_dir.path == path, "the end of the move")
 
     # --- kills ---

@@ -67,11 +67,11 @@ def test_change_during_a_check(tmp_path, monkeypatch, change):
         node, log = cluster.leader, cluster.log(cluster.leader)
         now_ms = node.context.clock.now_ms()
         changes = {
-            "retention": lambda: node.host.do(
+            "retention": lambda: node.host.call_locked(
                 lambda: (log.maybe_increment_log_start_offset(100), log.delete_old_segments(now_ms))
             ),
             "compaction": lambda: cluster.compact(node),
-            "truncation": lambda: node.host.do(lambda: log.truncate_to(10, now_ms=now_ms)),
+            "truncation": lambda: node.host.call_locked(lambda: log.truncate_to(10, now_ms=now_ms)),
             "move": lambda: cluster.move(node, other),
             "append": lambda: cluster.append([batch() for _ in range(100)]),
             "deletion": lambda: cluster.admin.delete_topics([KEY.topic])[KEY.topic].result(30),

@@ -20,7 +20,7 @@ def remove(cluster, node, segment, pattern="*"):
         for each in list(log.segments)[:-1]:
             each.close_handles()
 
-    node.host.do(close_files)
+    node.host.call_locked(close_files)
     for path in segment.parent.glob(f"{segment.stem}.{pattern}"):
         path.unlink(missing_ok=True)
 
@@ -64,10 +64,10 @@ def test_removed_segment_without_a_copy_stops_neither_other_reads_nor_retention(
         log, end_offset = cluster.log(node), int(second.stem)
         remove(cluster, node, first)
         cluster.wait(lambda: isinstance(cluster.content(node), LostRecordsError), "the verdict")
-        assert node.host.do(lambda: log.read(end_offset, 1).size) > 0
-        assert node.host.do(lambda: log.delete_old_segments(node.context.clock.now_ms())) == 0
-        node.host.do(lambda: log.maybe_increment_log_start_offset(end_offset))
-        assert node.host.do(lambda: log.delete_old_segments(node.context.clock.now_ms())) == 1
+        assert node.host.call_locked(lambda: log.read(end_offset, 1).size) > 0
+        assert node.host.call_locked(lambda: log.delete_old_segments(node.context.clock.now_ms())) == 0
+        node.host.call_locked(lambda: log.maybe_increment_log_start_offset(end_offset))
+        assert node.host.call_locked(lambda: log.delete_old_segments(node.context.clock.now_ms())) == 1
         cluster.wait(lambda: not node.host.app.tasks.healer.repairs, "the end of the repair")
         assert cluster.brokers.read(TOPIC)
 
@@ -89,10 +89,10 @@ def test_truncation_into_a_removed_segment_ends_the_log_before_it(tmp_path):
         node, log = cluster.leader, cluster.log(cluster.leader)
         remove(cluster, node, segment := cluster.segments(node)[1])
         cluster.wait(lambda: isinstance(cluster.content(node), LostRecordsError), "the verdict")
-        node.host.do(lambda: log.truncate_to(int(segment.stem) + 1, now_ms=node.context.clock.now_ms()))
+        node.host.call_locked(lambda: log.truncate_to(int(segment.stem) + 1, now_ms=node.context.clock.now_ms()))
         assert (log.log_end_offset, log.log_dir.failure) == (int(segment.stem), None)
         cluster.append([batch(1)])
-        assert node.host.do(lambda: log.read(int(segment.stem), 1).size) > 0
+        assert node.host.call_locked(lambda: log.read(int(segment.stem), 1).size) > 0
 
 
 @pytest.mark.parametrize("what", ["active segment", "partition"])
@@ -114,6 +114,6 @@ def test_removed_active_segment_fails_the_flush_and_counts_as_lost_data(tmp_path
 
         assert Path(node.path, ".kstore_incarnation").exists()
         with pytest.raises(KafkaStorageError):
-            node.host.do(append_and_flush)
+            node.host.call_locked(append_and_flush)
         assert log.log_dir.failure is not None
         cluster.wait(lambda: not Path(node.path, ".kstore_incarnation").exists(), "the end of the incarnation")

@@ -37,7 +37,7 @@ def metrics(node):
 
 
 def read(cluster, node, offset):
-    return node.host.do(lambda: content(cluster.log(node).read(offset, 1 << 20)))
+    return node.host.call_locked(lambda: content(cluster.log(node).read(offset, 1 << 20)))
 
 
 def test_consumer_waits_at_known_damage_while_producers_go_on(cluster):
@@ -158,7 +158,7 @@ def test_hole_across_the_log_start_needs_only_its_retained_part(cluster):
     leader = cluster.leader
     _, kept = (flip_batch(cluster.segments(leader)[0], number) for number in (3, 4))
     for node in cluster.all:
-        node.host.do(lambda node=node: cluster.log(node).maybe_increment_log_start_offset(kept.base_offset))
+        node.host.call_locked(lambda node=node: cluster.log(node).maybe_increment_log_start_offset(kept.base_offset))
     cluster.scrub(leader)
     cluster.wait_until_whole(cluster.content(next(node for node in cluster.all if node is not leader)))
 

@@ -44,7 +44,7 @@ def test_each_replica_becomes_whole(tmp_path, seed, caplog):
             cluster.scrub(struck[0])
             cluster.wait_until_whole(expected)
         for node in cluster.all:  # Zeros in an active segment's index look like unused space until it is sealed.
-            node.host.do(lambda node=node: cluster.log(node).roll(now_ms=node.context.clock.now_ms()))
+            node.host.call_locked(lambda node=node: cluster.log(node).roll(now_ms=node.context.clock.now_ms()))
         cluster.scrub()
         cluster.wait_until_whole(expected)
         for node in cluster.all:

@@ -60,7 +60,7 @@ def test_a_fetch_that_waits_hears_of_an_append_here(broker: kstore.Broker, clien
     )
     waiting.start()
     deadline = time.monotonic() + 30
-    while not broker._host.do(lambda: len(broker._host.app.context.effects.fetches)):
+    while not broker._host.call_locked(lambda: len(broker._host.app.context.effects.fetches)):
         assert time.monotonic() < deadline
     log.append(b"value")
     waiting.join()

@@ -226,7 +226,7 @@ def test_close_in_a_change_takes_effect_although_a_logging_handler_fails(tmp_pat
 
     log = open_log(tmp_path)
     with logging_to(fail), pytest.raises(ZeroDivisionError):
-        log._host.modify(change)
+        log._host.call_change(change)
     assert log.is_closed
 
 
@@ -238,7 +238,7 @@ def interrupt_a_change(log: kstore.Log) -> None:
         raise MemoryError
 
     with pytest.raises(MemoryError):
-        log._host.modify(fail)
+        log._host.call_change(fail)
 
 
 async def waiting_follower(log: kstore.Log) -> "asyncio.Future[None]":

@@ -141,7 +141,7 @@ def test_failed_directory_ends_the_incarnation_and_is_reported(kstore_cluster):
     backend.member.on_log_dir_failure = lambda: told.append(True)
     incarnation = Path(log_dir.path) / INCARNATION_FILE
     assert incarnation.exists()
-    node.host.do(backend.on_log_dir_failure)
+    node.host.call_locked(backend.on_log_dir_failure)
     wait_until(lambda: not incarnation.exists(), timeout=30, what="the incarnation ends")
     assert told == [True]
 

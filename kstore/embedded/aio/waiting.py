@@ -38,7 +38,7 @@ def deadline_after(timeout_s: float | None) -> float:
 async def wait_in_log(log: Log, is_visible: Callable[[], bool], timeout_s: float | None) -> bool:
     """False after `timeout_s`. Raises ClosedError, UnknownTopicOrPartitionError."""
     deadline = deadline_after(timeout_s)
-    while not log._host.do(is_visible):
+    while not log._host.call_locked(is_visible):
         if (left_s := deadline - monotonic()) <= 0:
             return False
         signal = Signal()

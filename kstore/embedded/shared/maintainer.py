@@ -136,14 +136,14 @@ class Maintainer(LocalHost):
     def index(self) -> None:
         log = self.partition.log
         if log.stored_start_offset < log.log_start_offset:  # first, because a flush stores the epochs from the start on
-            self.modify(lambda: self._do([self.logs.begin_log_starts(log.log_dir, [log])]))
+            self.call_change(lambda: self._do([self.logs.begin_log_starts(log.log_dir, [log])]))
         with suppress(KafkaStorageError):
             self.flush(self.partition)
         log.log_dir.check()
 
     def retain(self) -> None:
         self.check_space()
-        self.modify(self._retain_all)
+        self.call_change(self._retain_all)
 
     def compact_now(self) -> None:
         self.compact(self.partition)

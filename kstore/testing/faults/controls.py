@@ -166,7 +166,7 @@ def end_waiting_fetches(node: Node) -> None:
         for key in list(node.context.replicas.partitions):
             node.context.effects.fetches.on_leader_change(TopicPartition(*key))
 
-    node.host.do(end)
+    node.host.call_locked(end)
 
 
 def close_connections(node: Node, is_selected: Callable[[Connection], bool]) -> int:
@@ -177,4 +177,4 @@ def close_connections(node: Node, is_selected: Callable[[Connection], bool]) -> 
             connection.close()
         return len(selected)
 
-    return node.host.do(close)
+    return node.host.call_locked(close)

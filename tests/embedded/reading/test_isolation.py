@@ -41,7 +41,7 @@ class Transactions:
                 0
             ].first_offset
 
-        return log._host.do(append)
+        return log._host.call_locked(append)
 
     def write(self, producer_id: int, count: int = 1) -> None:
         sequence = self.sequences.get(producer_id, 0)

@@ -109,7 +109,7 @@ class Operator:
             with patch.dict(node.context.replicas.offline, {(topic, 0): "a test"}):
                 compare(node.context)
 
-        node.host.do(compare_while_offline)
+        node.host.call_locked(compare_while_offline)
 
     def move_leader(self, topic):
         with suppress(KstoreError, ValueError):  # The topic may have no other replica in sync.
@@ -140,7 +140,7 @@ def test_kept_response_equals_a_fresh_one(size, seed, monkeypatch):
             operator.take_step()
             for node in operator.nodes.running:
                 node.host.run(node.context.authorizer.acl_store().refresh())
-                node.host.do(lambda node=node: operator.check(node))
+                node.host.call_locked(lambda node=node: operator.check(node))
 
 
 def test_large_response_shows_the_topics_of_its_last_slice(start_broker, monkeypatch):

@@ -273,7 +273,7 @@ def test_metrics_of_a_broker_without_transactions_import_no_module_of_them():
         "from kstore.server.metrics.broker_metrics import collect\n"
         "with kstore.Broker() as broker:\n"
         "    app = broker._host.app\n"
-        "    assert broker._host.do(lambda: list(collect(app.context, app.listeners)))\n"
+        "    assert broker._host.call_locked(lambda: list(collect(app.context, app.listeners)))\n"
         "print([name for name in sys.modules if name.startswith('kstore.coordinator.transaction')])"
     )
     assert done.stdout == "[]\n"
