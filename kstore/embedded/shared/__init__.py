@@ -5,6 +5,7 @@ checkpoint. So the directory always looks as after a kill, which recovery and re
 time one process is the *maintainer*: it loads the log with the usual engine, does the background work, and drops it
 again.
 
-Locks are taken in the order turn, maintainer, appender. In dependency order: member_options, membership, maintainer, appender,
-host, log.
+Locks are taken in the order turn, maintainer, appender.
+
+In dependency order: member_options, membership, maintainer, appender, host, log.
 """

@@ -6,12 +6,12 @@
                       was deleted
     .kstore_shared    [ SharedPage | the options of the members, as JSON ], and these locks:
 
-    flock                     the appender that changes the end of the log
-    byte TURN                 the process that opens or closes the log
-    byte MAINTAINER           the process that does the background work
-    byte MEMBER               shared by the processes that use the page. Without one the content of the file is void
-    region 1 + TURN, MAINTAINER   the byte with the number of the process that has that byte
-    region 8 + Subject        shared by the members: the byte with the CRC-32 of their options for the subject
+    flock                        the appender that changes the end of the log
+    byte TURN                    the process that opens or closes the log
+    byte MAINTAINER              the process that does the background work
+    byte MEMBER                  shared by the users of the page. Without one the content of the file is void
+    region 1 + TURN, MAINTAINER  the byte with the number of the process that has that byte
+    region 8 + Subject           shared by the members: the byte with the CRC-32 of their options for the subject
 
 Release 0.3.0 knows no regions, and joins only if it has the stored options. So a member with other ones is refused
 beside it, and otherwise stores SEVERAL in their place.

@@ -1,6 +1,6 @@
 """kazoo's client, with all of kstore's workarounds for it. They were written against kazoo 2.11.
 
-`Session` relies on the following, and kazoo alone does not provide it:
+`ZkSession` relies on the following, and kazoo alone does not provide it:
 
 - A call never blocks its thread (`Wakeups`).
 - Every call gets a result, at the latest when its connection or its session is lost (`Client`).
