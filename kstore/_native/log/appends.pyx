@@ -20,6 +20,27 @@ cdef struct Write:
     int64_t position
 
 
+cdef int write_and_finish(Append *appends, int count, Finish finish, object owner, void *round) except -1:
+    """Writes the planned appends, and then calls `finish` for each of them.
+
+    No error leaves an append out, because its batches may be in the file. The last error is raised at the end.
+    """
+    cdef int number
+    failure = None
+    try:
+        write_together(appends, count)
+    except BaseException as error:
+        failure = error
+    for number in range(count):
+        try:
+            finish(owner, round, number)
+        except BaseException as error:
+            failure = error
+    if failure is not None:
+        raise failure
+    return 0
+
+
 cdef int write_together(Append *appends, int count) except -1:
     """Sets the status of the appends that it has tried to write. It stops at the first write that fails.
 

@@ -25,6 +25,8 @@ cdef struct Fetched:
 cdef struct Round:
     int64_t now_ms
     int64_t monotonic_ms
+    # The FollowerFetchResponse, borrowed while `finish_all` runs.
+    void *response
     # The appends that are planned and not finished.
     int count
     Append appends[MAX_APPENDS]

@@ -16,6 +16,7 @@ from kstore._native.requests.watchers cimport Waiter
 # The appends that are planned and not finished, and the slots of their batches.
 cdef struct Planned:
     int count
+    int64_t now_ms
     Append appends[MAX_APPENDS]
     Py_ssize_t slots[MAX_APPENDS]
 
