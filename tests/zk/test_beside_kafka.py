@@ -82,7 +82,7 @@ def test_kafka_controller_elects_a_leader_after_a_kstore_directory_fails(
         start_in_order(kafka, kstore)
         create_topic([kstore, kafka], "orders", [[KSTORE, KAFKA]])
         wait_for_isr([kafka], "orders", {KSTORE, KAFKA})
-        ledger = Ledger([kstore, kafka], "orders", **{"batch.num.messages": 5})
+        ledger = Ledger([kstore, kafka], "orders", **{"batch.num.messages": 5, "enable.idempotence": True})
         ledger.produce(10)
         ledger.flush()
         broken = next(path for path in directories if (path / "orders-0").exists())

@@ -47,7 +47,7 @@ def test_records_acknowledged_by_all_are_on_both_brokers(pair: Pair) -> None:
 def test_failover_keeps_acknowledged_records(pair: Pair) -> None:
     one, two = pair
     create_topic(pair, "orders", [[1, 2]])
-    ledger = Ledger(pair, "orders")
+    ledger = Ledger(pair, "orders", **{"enable.idempotence": True})
     ledger.produce(500)
     ledger.flush()
     ledger.produce(200)
