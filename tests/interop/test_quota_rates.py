@@ -110,6 +110,7 @@ def measure(
     return Result(produced.result(), consumed.result(), median(alone), median(beside))
 
 
+@pytest.mark.slow
 def test_clients_get_about_their_quota_within_seconds(tmp_path: Path) -> None:
     # With one window there are no bursts, so a short time is enough. The bounds allow for a busy machine.
     result = measure(tmp_path / "data", {"quota.window.num": "1"}, 50_000, skipped_s=1, measured_s=2)
