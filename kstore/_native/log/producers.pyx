@@ -5,8 +5,12 @@ and last-stable-offset).
 """
 
 cimport cython
-from libc.stdint cimport INT32_MAX, int64_t
+from libc.stdint cimport INT32_MAX, int32_t, int64_t
 from libc.string cimport memmove
+
+from kstore._native.buffer cimport (
+    Writer, write_int16, write_int32, write_int64, writer_finish, writer_free, writer_init,
+)
 
 from types import MappingProxyType
 
@@ -337,3 +341,26 @@ cdef class ProducerStateCore:
             if txn.last_offset < high_watermark:
                 del self.unreplicated[txn.first_offset]
         return 0
+
+
+def encode_entries(list entries not None):
+    """The part of a snapshot that its CRC covers. `log/producers/producer_snapshots.py` draws the format."""
+    cdef ProducerEntry entry
+    cdef Writer w
+    cdef unsigned char scratch[1024]
+    writer_init(&w, scratch, sizeof(scratch))
+    try:
+        write_int32(&w, <int32_t>len(entries))
+        for each in entries:
+            entry = <ProducerEntry?>each
+            write_int64(&w, entry.producer_id)
+            write_int16(&w, entry.epoch)
+            write_int32(&w, <int32_t>entry.sequence_of_last())
+            write_int64(&w, entry.last_offset)
+            write_int32(&w, entry.last_offset_delta)
+            write_int64(&w, entry.last_timestamp)
+            write_int32(&w, entry.coordinator_epoch)
+            write_int64(&w, entry.current_txn_first_offset)
+        return writer_finish(&w)
+    finally:
+        writer_free(&w)

@@ -19,7 +19,7 @@ from struct import error as struct_error
 from typing import Protocol
 
 from kstore._native.checksum import crc32c
-from kstore._native.log.producers import BatchMetadata
+from kstore._native.log.producers import BatchMetadata, encode_entries
 from kstore.errors import CorruptRecordError
 from kstore.log.producers.producer_entry import ProducerEntry
 
@@ -142,18 +142,7 @@ def _snapshot_name(offset: int) -> str:
 
 
 def encode_snapshot(entries: list[ProducerEntry]) -> bytes:
-    body = bytearray(SNAPSHOT_COUNT.pack(len(entries)))
-    for entry in entries:
-        body += SNAPSHOT_ENTRY.pack(
-            entry.producer_id,
-            entry.epoch,
-            entry.last_sequence,
-            entry.last_offset,
-            entry.last_offset_delta,
-            entry.last_timestamp,
-            entry.coordinator_epoch,
-            entry.current_txn_first_offset,
-        )
+    body = encode_entries(entries)
     return SNAPSHOT_HEAD.pack(SNAPSHOT_VERSION, crc32c(body)) + body
 
 
