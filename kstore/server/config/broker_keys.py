@@ -25,7 +25,7 @@ REASONS = {
     "purgatory": "kstore removes a waiting request as soon as it is answered, so there is nothing to purge",
     "quorum": "it is a setting of Kafka's controllers, or of a Kafka broker's copy of their log",
     "quotas": "kstore supports only quotas on byte rates",
-    "replication": "kstore does not do this between brokers yet",
+    "replication": "kstore uses its own timeouts for connections to other brokers",
     "shares": (
         "share groups are turned on by the feature share.version, or with ZooKeeper by"
         " group.coordinator.rebalance.protocols"
