@@ -54,7 +54,7 @@ def transaction_metrics(context: Context) -> Metrics:
             yield None
     yield GaugeMetricFamily(
         "kafka_coordinator_transaction_transactionmarkerchannelmanager_logappendretryqueuesize",
-        "Ended transactions whose last record could not be written and is tried again",
+        "Ended transactions whose final state the coordinator could not write yet",
         value=completion_retries,
     )
     ids = GaugeMetricFamily("kstore_transactional_ids", "Transactional ids by state", labels=["state"])
