@@ -4,8 +4,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from benchmarks.growth.clients import GROUP, LEAVE_EPOCH, SESSION_MS, TOPIC, loaded_coordinator, restart_coordinator
-from benchmarks.growth.requests import ask_all, check, create_log, create_topics, partitions_of, wait_in_sync
+from benchmarks.growth.requests import ask_all, check, create_topics, partitions_of, wait_in_sync
 from benchmarks.growth.site import Scenario, Site, wait_for
+from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from tests.fix_broker import Client, batch
 from tests.server.access.requests import ask, build
 from tests.server.shares.share_clients import ACCEPT
@@ -78,8 +79,27 @@ def acceptance(part: Any) -> dict[str, Any]:
     return {"partition_index": part.partition_index, "acknowledgement_batches": [accepted]}
 
 
+def place_coordinators(site: Site) -> None:
+    """Puts the two coordinators of a cluster on brokers 3 and 2, so that neither runs on broker 1.
+
+    A request to a coordinator on another broker costs twice as much, so both sizes need the same placement. After a
+    restart of broker 3, the group coordinator runs on broker 1, which is still not the broker of the share coordinator.
+    """
+    brokers = sorted(site.brokers)
+    for name, shift, policy in ((GROUPS_TOPIC, 2, "compact"), (SHARE_GROUPS_TOPIC, 1, "delete")):
+        create_topics(site, [name], 1, {"cleanup.policy": policy}, replicas=brokers[shift:] + brokers[:shift])
+    wait_in_sync(site, 2)
+
+
+def create_log_on_broker_1(site: Site) -> int:
+    place_coordinators(site)
+    create_topics(site, [TOPIC], 1, replicas=sorted(site.brokers))
+    wait_in_sync(site, 3)
+    return 1
+
+
 def groups(site: Site, size: int) -> None:
-    leader = site.client(create_log(site, TOPIC))
+    leader = site.client(create_log_on_broker_1(site))
     client = site.client(loaded_coordinator(site))
     topic_id, names = subscribe(client, GROUP), [f"group-{number}" for number in range(size)]
     with site.measure("subscribe"):
@@ -94,7 +114,7 @@ def groups(site: Site, size: int) -> None:
 
 
 def members(site: Site, size: int) -> None:
-    leader = create_log(site, TOPIC)
+    leader = create_log_on_broker_1(site)
     client = site.client(loaded_coordinator(site))
     topic_id, names = subscribe(client, GROUP), [f"member-{number}" for number in range(size)]
     check(ask_all(client, (heartbeat(GROUP, name) for name in names), 1))
@@ -112,8 +132,9 @@ def members(site: Site, size: int) -> None:
 
 
 def partitions(site: Site, size: int) -> None:
+    place_coordinators(site)
     create_topics(site, [TOPIC], size)
-    wait_in_sync(site, size)
+    wait_in_sync(site, size + 2)
     client = site.client(loaded_coordinator(site))
     with site.measure("subscribe"):
         topic_id = subscribe(client, GROUP)
