@@ -8,6 +8,7 @@ Kafka: KafkaApis.handleApiVersionsRequest, ApiVersionsRequest.json
 """
 
 import re
+from functools import lru_cache
 from typing import NamedTuple
 
 from kstore._native.network.connection import Request
@@ -23,7 +24,7 @@ from kstore.protocol.framing import LENGTH_SIZE
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from kstore.replica.peer_questions import WATCHDOG_CLIENT
-from kstore.server.apis import APIS, Apis
+from kstore.server.apis import APIS, Apis, Served
 from kstore.server.context import Context
 from kstore.server.metadata.backend import Features
 from kstore.server.responses.respond import respond
@@ -46,7 +47,7 @@ class Offer(NamedTuple):
     may_switch: bool
 
 
-# Version -> the latest offer and its encoded response. Every new connection asks, and the offer seldom changes.
+# Version -> the latest offer and its encoded response. Every new connection asks for it, often many at once.
 _encoded: dict[int, tuple[Offer, bytes]] = {}
 
 
@@ -76,7 +77,7 @@ def handle(context: Context, request: Request) -> object:
 def response_for(offer: Offer, version: int) -> ApiVersionsResponse:
     features = offer.features
     return ApiVersionsResponse(
-        api_keys=ranges_of(offer),
+        api_keys=ranges_of(tuple(offer.apis.items()), may_switch=offer.may_switch),
         supported_features=[
             ApiVersionsResponse.SupportedFeatureKey(name=name, min_version=levels.lowest, max_version=levels.highest)
             for name, levels in features.supported.items()
@@ -102,9 +103,11 @@ def refusal_of(context: Context, asked: ApiVersionsRequest, version: int) -> int
     return NONE
 
 
-def ranges_of(offer: Offer) -> list[ApiVersionsResponse.ApiVersion]:
-    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(offer.apis.items())]
-    if offer.may_switch:
+@lru_cache(maxsize=8)
+def ranges_of(apis: tuple[tuple[int, Served], ...], *, may_switch: bool) -> list[ApiVersionsResponse.ApiVersion]:
+    """The versions of all APIs. They change far less often than the features, whose epoch is the metadata offset."""
+    ranges = [range_of(key, lowest, highest) for key, (_, lowest, highest) in sorted(apis)]
+    if may_switch:
         # As Kafka 3.9 does. With version 1 listed, franz-go does not fall back to the classic protocol.
         next(each for each in ranges if each.api_key == Api.CONSUMER_GROUP_HEARTBEAT).max_version = 0
     return ranges

@@ -123,7 +123,7 @@ def answer_group(context: Context, request: Request, group: AskedGroup, require_
 
 
 def with_ids(context: Context, found: list[FetchedTopic], group: AskedGroup) -> list[FetchedTopicById]:
-    """A deleted topic has no id and is left out. Its offsets are deleted soon."""
+    """As in Kafka, a topic without an id is left out. It is deleted, or was created before topics had ids."""
     topics = context.groups.topics()
     results = with_topic_ids(found, topics.by_name)
     for topic in group.topics or ():
