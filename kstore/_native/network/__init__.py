@@ -1,4 +1,4 @@
 """The broker's sockets. This package belongs to the layer of `kstore.server`.
 
-In dependency order: memory_budget, connection, sasl_session, tls_stream, peer_socket, loop_timer, poller.
+In dependency order: memory_budget, frame_buffer, connection, sasl_session, tls_stream, peer_socket, loop_timer, poller.
 """

@@ -5,7 +5,8 @@ from concurrent.futures import Executor
 from typing import Any
 
 from kstore._native.durations import Durations
-from kstore._native.network.memory_budget import BufferOwner, MemoryBudget
+from kstore._native.network.frame_buffer import FrameBuffer
+from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
 from kstore._native.network.tls_stream import TlsStream
 from kstore.errors import InvalidRequestError
@@ -50,7 +51,7 @@ class Turns:
     def place_in_queue(self) -> int: ...
     def has_reached(self, place: int) -> bool: ...
 
-class Connection(BufferOwner):
+class Connection:
     def __init__(
         self,
         *,
@@ -88,6 +89,8 @@ class Connection(BufferOwner):
     def requests(self) -> int: ...
     @property
     def waits_for_turn(self) -> bool: ...
+    @property
+    def buffer(self) -> FrameBuffer: ...
     @property
     def holds_part(self) -> bool: ...
     @property

@@ -2,25 +2,22 @@ cdef enum:
     FIRST_CAPACITY = 8 * 1024
 
 
-cdef class BufferOwner:
-    cdef readonly bint closed
-    # Size of the receive buffer.
+cdef class BudgetedBuffer:
     cdef Py_ssize_t capacity
-    cdef bint waits_for_memory
-
-    cdef void on_memory(self)
+    # The callback of `MemoryBudget.wait`, or None if the buffer does not wait.
+    cdef object on_memory
 
 
 cdef class Pool:
     cdef readonly Py_ssize_t limit
     cdef readonly Py_ssize_t used
-    # The connection that may take more although the limit is reached.
-    cdef readonly BufferOwner privileged
+    # The buffer that may take more although the limit is reached.
+    cdef readonly BudgetedBuffer privileged
     cdef object waiting
 
-    cdef bint take(self, BufferOwner connection, Py_ssize_t size)
+    cdef bint take(self, BudgetedBuffer buffer, Py_ssize_t size)
     cdef void give(self, Py_ssize_t size)
-    cdef void leave(self, BufferOwner connection)
+    cdef void leave(self, BudgetedBuffer buffer)
     cdef void admit(self)
 
 
@@ -30,9 +27,11 @@ cdef class MemoryBudget:
     cdef readonly Pool large
 
     cdef Pool pool_of(self, Py_ssize_t capacity)
-    cdef bint change(self, BufferOwner connection, Py_ssize_t before, Py_ssize_t after)
-    cdef bint is_strained_by(self, BufferOwner connection)
-    cdef void leave(self, BufferOwner connection)
+    cdef bint change(self, BudgetedBuffer buffer, Py_ssize_t before, Py_ssize_t after)
+    cdef bint is_strained_by(self, BudgetedBuffer buffer)
+    cdef int wait(self, BudgetedBuffer buffer, Py_ssize_t capacity, object on_memory) except -1
+    cdef int cancel_wait(self, BudgetedBuffer buffer) except -1
+    cdef void leave(self, BudgetedBuffer buffer)
 
 
 cdef inline Py_ssize_t counted(Py_ssize_t capacity) noexcept:

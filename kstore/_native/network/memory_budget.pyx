@@ -10,16 +10,13 @@ cdef enum:
     LARGE = 1024 * 1024
 
 
-cdef class BufferOwner:
-    """The part of a connection that the budget knows."""
-
-    cdef void on_memory(self):
-        """Called after a refusal, when memory may be free."""
+cdef class BudgetedBuffer:
+    """The part of a connection's receive buffer that the budget knows."""
 
 
 @cython.final
 cdef class Pool:
-    """Memory for incomplete requests. Above `limit` only one connection, the privileged one, may take more, so that at
+    """Memory for incomplete requests. Above `limit` only one buffer, the privileged one, may take more, so that at
     least one frame can always be completed."""
 
     def __cinit__(self, Py_ssize_t limit):
@@ -28,11 +25,11 @@ cdef class Pool:
         self.privileged = None
         self.waiting = deque()
 
-    cdef bint take(self, BufferOwner connection, Py_ssize_t size):
-        if size > self.limit - self.used and connection is not self.privileged:
+    cdef bint take(self, BudgetedBuffer buffer, Py_ssize_t size):
+        if size > self.limit - self.used and buffer is not self.privileged:
             if self.privileged is not None:
                 return False
-            self.privileged = connection
+            self.privileged = buffer
         self.used += size
         return True
 
@@ -41,18 +38,20 @@ cdef class Pool:
         if self.waiting:
             self.admit()
 
-    cdef void leave(self, BufferOwner connection):
-        if self.privileged is connection:
+    cdef void leave(self, BudgetedBuffer buffer):
+        if self.privileged is buffer:
             self.privileged = None
             if self.waiting:
                 self.admit()
 
     cdef void admit(self):
-        cdef BufferOwner connection
+        cdef BudgetedBuffer buffer
         admitted = self.waiting
         self.waiting = deque()
-        for connection in admitted:
-            connection.on_memory()
+        for buffer in admitted:
+            on_memory, buffer.on_memory = buffer.on_memory, None
+            if on_memory is not None:
+                on_memory()
 
 
 @cython.final
@@ -77,34 +76,47 @@ cdef class MemoryBudget:
         """True while a connection waits for memory."""
         return bool(self.small.waiting or self.large.waiting)
 
-    def is_privileged(self, BufferOwner connection):
-        """True if the connection may take more although a limit is reached."""
-        return connection is self.small.privileged or connection is self.large.privileged
+    def is_privileged(self, BudgetedBuffer buffer):
+        """True if the buffer may take more although a limit is reached."""
+        return buffer is self.small.privileged or buffer is self.large.privileged
 
     cdef Pool pool_of(self, Py_ssize_t capacity):
         return self.large if capacity > LARGE else self.small
 
-    cdef bint change(self, BufferOwner connection, Py_ssize_t before, Py_ssize_t after):
-        """Exchanges a buffer of `before` bytes for one of `after` bytes. Returns False if there is no memory."""
+    cdef bint change(self, BudgetedBuffer buffer, Py_ssize_t before, Py_ssize_t after):
+        """Changes the size of a buffer from `before` to `after` bytes. Returns False if there is no memory."""
         cdef Pool old = self.pool_of(before), new = self.pool_of(after)
         cdef Py_ssize_t growth = counted(after) - (counted(before) if old is new else 0)
-        if growth > 0 and not new.take(connection, growth):
+        if growth > 0 and not new.take(buffer, growth):
             return False
         if growth < 0:
             new.give(-growth)
         if old is not new:
-            old.leave(connection)
+            old.leave(buffer)
             old.give(counted(before))
         return True
 
-    cdef bint is_strained_by(self, BufferOwner connection):
+    cdef bint is_strained_by(self, BudgetedBuffer buffer):
         """True if an unused buffer must be freed at once."""
-        cdef Pool pool = self.pool_of(connection.capacity)
-        return pool.privileged is connection or pool.used > pool.limit // 2
+        cdef Pool pool = self.pool_of(buffer.capacity)
+        return pool.privileged is buffer or pool.used > pool.limit // 2
 
-    cdef void leave(self, BufferOwner connection):
+    cdef int wait(self, BudgetedBuffer buffer, Py_ssize_t capacity, object on_memory) except -1:
+        """After `change` has refused `capacity`, calls `on_memory` once, when memory may be free."""
+        buffer.on_memory = on_memory
+        self.pool_of(capacity).waiting.append(buffer)
+        return 0
+
+    cdef int cancel_wait(self, BudgetedBuffer buffer) except -1:
         cdef Pool pool
-        for pool in (self.small, self.large):
-            if connection.closed and connection.waits_for_memory and connection in pool.waiting:
-                pool.waiting.remove(connection)
-            pool.leave(connection)
+        if buffer.on_memory is not None:
+            buffer.on_memory = None
+            for pool in (self.small, self.large):
+                if buffer in pool.waiting:
+                    pool.waiting.remove(buffer)
+        return 0
+
+    cdef void leave(self, BudgetedBuffer buffer):
+        """Ends the privilege of the buffer, if it has one."""
+        self.small.leave(buffer)
+        self.large.leave(buffer)

@@ -605,7 +605,7 @@ def test_a_budget_of_nothing_is_no_limit():
         client.send(frame(1, bytes(100_000))[:-1])
         client.turn(10)
     assert budget.used > 0
-    assert not any(budget.is_privileged(client.connection) for client in clients)
+    assert not any(budget.is_privileged(client.connection.buffer) for client in clients)
     assert not budget.is_contended
     for client in clients:
         client.close()
@@ -615,7 +615,7 @@ def test_a_budget_of_nothing_is_no_limit():
 def test_a_closed_connection_stops_waiting_for_memory():
     budget = MemoryBudget(2)
     first, second = (hold_half_a_frame(budget, 60_000) for _ in range(2))
-    assert budget.is_privileged(first.connection)
+    assert budget.is_privileged(first.connection.buffer)
     assert budget.is_contended
     second.close()
     assert not budget.is_contended
