@@ -1,5 +1,10 @@
 """Calls on sockets that never block. They keep the GIL unless they may copy much, because releasing it costs more."""
 
+from libc.errno cimport (
+    ECONNABORTED, ECONNREFUSED, ECONNRESET, EHOSTDOWN, EHOSTUNREACH, ENETDOWN, ENETRESET, ENETUNREACH, ENOTCONN, EPIPE,
+    ETIMEDOUT,
+)
+
 cdef extern from "ks_system.h" nogil:
     enum:
         MSG_DONTWAIT
@@ -26,3 +31,11 @@ cdef inline Py_ssize_t send_to(int fd, const void *data, Py_ssize_t size, int fl
         return send(fd, data, size, flags)
     with nogil:
         return send(fd, data, size, flags)
+
+
+cdef inline bint is_socket_error(object code) except -1:
+    """True for the `errno` of a socket whose peer has gone. A file on a network file system may give some of these."""
+    return code in (
+        EPIPE, ECONNRESET, ECONNABORTED, ECONNREFUSED, ENOTCONN, ETIMEDOUT, EHOSTUNREACH, EHOSTDOWN, ENETUNREACH,
+        ENETDOWN, ENETRESET,
+    )
