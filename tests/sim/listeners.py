@@ -12,7 +12,8 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from kstore._native.network.connection import Connection, Turns
+from kstore._native.network.connection import Connection
+from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.errors import InvalidRequestError
 from kstore.server.config.endpoints import Endpoint
 from kstore.server.network.listener import Listeners
@@ -105,7 +106,7 @@ class ServerEnd:
         self._is_asked = False
         self._is_open = True
         link.ends[1] = self
-        turns = Turns(loop=self, end_turn=listeners._end_turn)
+        turns = TurnScheduler(loop=self, end_turn=listeners._end_turn)
         turns.budget_ns = 10**15
         connection = Connection(
             sock=self._theirs,

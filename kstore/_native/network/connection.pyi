@@ -9,6 +9,7 @@ from kstore._native.network.frame_buffer import FrameBuffer
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
 from kstore._native.network.tls_stream import TlsStream
+from kstore._native.network.turn_scheduler import TurnScheduler, TurnTaker
 from kstore.errors import InvalidRequestError
 
 PENDING: object
@@ -40,18 +41,7 @@ class Request:
 
 class Handler: ...
 
-class TurnEnd:
-    def end_turn(self) -> None: ...
-
-class Turns:
-    budget_ns: int
-    @property
-    def has_work(self) -> bool: ...
-    def __init__(self, *, loop: asyncio.AbstractEventLoop, end_turn: Callable[[], None]) -> None: ...
-    def place_in_queue(self) -> int: ...
-    def has_reached(self, place: int) -> bool: ...
-
-class Connection:
+class Connection(TurnTaker):
     def __init__(
         self,
         *,
@@ -60,7 +50,7 @@ class Connection:
         listener_name: str,
         loop: asyncio.AbstractEventLoop | Poller,
         dispatch: Callable[[Request], object],
-        turns: Turns,
+        turns: TurnScheduler,
         on_close: Callable[[Connection, str | InvalidRequestError | None], None],
         budget: MemoryBudget,
         max_frame: int,
@@ -87,8 +77,6 @@ class Connection:
     def progressed(self) -> bool: ...
     @property
     def requests(self) -> int: ...
-    @property
-    def waits_for_turn(self) -> bool: ...
     @property
     def buffer(self) -> FrameBuffer: ...
     @property

@@ -1,7 +1,7 @@
 from libc.stdint cimport uint32_t
 
-from kstore._native.network.connection cimport Turns
 from kstore._native.network.loop_timer cimport LoopTimer
+from kstore._native.network.turn_scheduler cimport TurnScheduler
 
 cdef extern from "ks_system.h" nogil:
     ctypedef union EventData:
@@ -16,7 +16,7 @@ cdef enum:
 
 cdef class Poller:
     cdef object loop
-    cdef Turns turns
+    cdef TurnScheduler turns
     cdef readonly object call_soon
     cdef readonly object call_later
     cdef readonly object run_in_executor

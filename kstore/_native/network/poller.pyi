@@ -3,11 +3,11 @@ from collections.abc import Callable
 from concurrent.futures import Executor
 from typing import Any
 
-from kstore._native.network.connection import Turns
 from kstore._native.network.loop_timer import LoopTimer
+from kstore._native.network.turn_scheduler import TurnScheduler
 
 class Poller:
-    def __init__(self, loop: asyncio.AbstractEventLoop, turns: Turns) -> None: ...
+    def __init__(self, loop: asyncio.AbstractEventLoop, turns: TurnScheduler) -> None: ...
     has_woken_loop: bool
     timer: LoopTimer | None
     def close(self) -> None: ...

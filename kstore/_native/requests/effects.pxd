@@ -1,6 +1,6 @@
 from libc.stdint cimport int64_t
 
-from kstore._native.network.connection cimport TurnEnd
+from kstore._native.network.turn_scheduler cimport TurnEnd
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory
 from kstore._native.requests.watchers cimport Watchers

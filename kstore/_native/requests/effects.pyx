@@ -9,7 +9,7 @@ return effects, which name the partition by its key.
 
 from libc.stdint cimport int64_t
 
-from kstore._native.network.connection cimport TurnEnd
+from kstore._native.network.turn_scheduler cimport TurnEnd
 from kstore._native.replica.leader cimport HighWatermarkAdvanced
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.purgatory cimport FetchPurgatory, Purgatory

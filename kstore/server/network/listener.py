@@ -20,9 +20,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from kstore._native.durations import Durations
-from kstore._native.network.connection import Connection, Request, Turns
+from kstore._native.network.connection import Connection, Request
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
+from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.system import calls
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import HIGHEST_API_KEY
@@ -94,7 +95,7 @@ class Listeners:
         self._loop = loop
         self._dispatch = dispatch
         self._end_turn = end_turn
-        self._turns = Turns(loop=loop, end_turn=end_turn)
+        self._turns = TurnScheduler(loop=loop, end_turn=end_turn)
         self._poller: Poller | None = None
         self._is_closed = False
         self._readers = readers

@@ -13,9 +13,10 @@ from enum import IntEnum
 from functools import partial
 from typing import Any, cast
 
-from kstore._native.network.connection import PENDING, Connection, Request, Turns
+from kstore._native.network.connection import PENDING, Connection, Request
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.tls_stream import SCRATCH_BYTES, TlsStream
+from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.storage.file_records import FileRecords, FileSlice
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 from kstore.security.libssl import addresses_of
@@ -196,7 +197,7 @@ class Conversation:
             listener_name="TEST",
             loop=cast("Any", self.loop),
             dispatch=self._dispatch,
-            turns=Turns(loop=cast("Any", self.loop), end_turn=lambda: None),
+            turns=TurnScheduler(loop=cast("Any", self.loop), end_turn=lambda: None),
             on_close=lambda _, reason: self.reasons.append(reason),
             budget=self.budget,
             max_frame=2 << 20,

@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection, Turns
+from kstore._native.network.connection import PENDING, Connection
 from kstore._native.network.memory_budget import MemoryBudget
+from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 
 
@@ -32,7 +33,7 @@ class Client:
             listener_name="PLAINTEXT",
             loop=self.loop,
             dispatch=dispatch or self.echo,
-            turns=Turns(loop=self.loop, end_turn=self.end_turn),
+            turns=TurnScheduler(loop=self.loop, end_turn=self.end_turn),
             on_close=lambda connection, reason: self.closed.append(reason and str(reason)),
             budget=budget or MemoryBudget(limit),
             max_frame=max_frame,

@@ -1,12 +1,13 @@
-"""Connections that share Turns: a turn of one connection sends the responses that it completed for the others."""
+"""Connections that share a scheduler: a turn of one connection sends the responses that it completed for the others."""
 
 import asyncio
 import socket
 
 import pytest
 
-from kstore._native.network.connection import PENDING, Connection, Turns
+from kstore._native.network.connection import PENDING, Connection
 from kstore._native.network.memory_budget import MemoryBudget
+from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 from tests._native.network.test_connection import answer, frame
 
@@ -21,7 +22,7 @@ class Broker:
         self.loop = asyncio.new_event_loop()
         self.loop.set_exception_handler(lambda loop, context: self.errors.append(str(context["exception"])))
         self.errors = []
-        self.turns = Turns(loop=self.loop, end_turn=self.end_turn)
+        self.turns = TurnScheduler(loop=self.loop, end_turn=self.end_turn)
         self.clients = []
         self.connections = []
         self.waiting = []

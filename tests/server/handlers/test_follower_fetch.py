@@ -12,8 +12,9 @@ from unittest.mock import Mock
 import pytest
 
 from kstore._native.codec.produce_fetch import FINAL_EPOCH, NO_SESSION
-from kstore._native.network.connection import PENDING, Connection, Request, Turns
+from kstore._native.network.connection import PENDING, Connection, Request
 from kstore._native.network.memory_budget import MemoryBudget
+from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.requests.fetch_session import FULL_CHECK_MS, NOT_COMPARED
 from kstore.clock import ManualClock
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
@@ -170,7 +171,7 @@ def received_request() -> Request:
             listener_name="BROKERS",
             loop=Mock(),
             dispatch=requests.append,
-            turns=Turns(loop=Mock(), end_turn=lambda: None),
+            turns=TurnScheduler(loop=Mock(), end_turn=lambda: None),
             on_close=None,
             budget=MemoryBudget(0),
             max_frame=100,
