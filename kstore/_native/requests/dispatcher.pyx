@@ -47,7 +47,7 @@ cdef class DispatcherCore(Handler):
             if not lowest <= request.api_version <= highest:
                 raise self.unsupported_version(request, lowest, highest)
         # The response would be dropped. Clients that send many questions and leave would keep the broker busy.
-        if route.is_question and request.connection is not None and request.connection.is_unreachable:
+        if route.is_question and request.connection is not None and request.connection.is_unreachable():
             return None
         effects.is_in_request = True
         try:

@@ -672,3 +672,31 @@ def test_paused_connection_is_not_stalled_by_the_requests_in_its_buffer(connect)
     assert client.connection.is_waited_for
     client.connection.end_pause()
     assert client.connection.release_idle() is False
+
+
+def test_connection_lingers_after_its_last_response(connect):
+    parked = Parked()
+    client = connect(dispatch=parked)
+    client.send(frame(1))
+    client.turn(2)
+    client.connection.close_after_responses("expired")
+    client.send(frame(2))
+    assert (client.receive(), client.connection.state_names()) == (b"", ["CLOSING", "READY"])
+    parked.waiting[0].complete(answer(1))
+    assert (client.receive(), client.connection.state_names()) == (answer(1), ["LINGERING", "READY"])
+    client.sock.close()
+    client.turn(3)
+    assert (client.closed, client.connection.requests) == (["expired"], 1)
+
+
+def test_each_reason_to_stop_ends_by_itself(connect):
+    client = connect()
+    connection = client.connection
+    connection.mute()
+    connection.hold()
+    connection.pause(3_600_000)
+    client.send(frame(1))
+    for reason, end in (("MUTED", connection.unmute), ("HELD", connection.end_hold), ("PAUSED", connection.end_pause)):
+        assert (client.receive(), connection.state_names()[2]) == (b"", reason)
+        end()
+    assert client.receive() == answer(1)
