@@ -69,3 +69,4 @@ cdef class FrameBuffer(BudgetedBuffer):
     cdef int release(self) except -1
     cdef int close(self) except -1
     cdef int change_limits(self, MemoryBudget budget, Py_ssize_t max_frame) except -1
+    cdef int check_invariants(self) except -1

@@ -158,3 +158,13 @@ cdef class FrameBuffer(BudgetedBuffer):
         pool.used += counted(self.capacity)
         self.budget, self.max_frame = budget, max_frame
         return 0
+
+    cdef int check_invariants(self) except -1:
+        """See `Connection.check_invariants`."""
+        cdef Py_ssize_t waits = self.budget.small.waiting.count(self) + self.budget.large.waiting.count(self)
+        assert 0 <= self.start <= self.end <= self.capacity, "the received bytes are not inside the buffer"
+        assert self.capacity == (0 if self.data is None else len(self.data)), "the buffer does not have its capacity"
+        assert self.budget.pool_of(self.capacity).used >= counted(self.capacity), "the budget lacks the buffer"
+        assert waits == (self.on_memory is not None), "the budget and the buffer disagree about a wait"
+        assert not (waits and self.has_frame()), "a buffer with a complete frame waits for memory"
+        return 0

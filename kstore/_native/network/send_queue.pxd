@@ -42,5 +42,7 @@ cdef class SendQueue:
     cdef Py_ssize_t gather(self, bytearray scratch) except -1
     cdef bint read_slice(self, object part, char *to, Py_ssize_t size) except -1
 
+    cdef int check_invariants(self, bint is_encrypted) except -1
+
 
 cdef Py_ssize_t memory_of(object response) except -1

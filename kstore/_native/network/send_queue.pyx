@@ -208,6 +208,18 @@ cdef class SendQueue:
             raise CorruptRecordError(f"{part.path} ends before position {position + size}")
         return True
 
+    cdef int check_invariants(self, bint is_encrypted) except -1:
+        """See `Connection.check_invariants`."""
+        assert 0 <= self.index <= len(self.parts), "`index` is not inside the queue"
+        cdef list unsent = self.parts[self.index:]
+        cdef Py_ssize_t size = memory_of(unsent)
+        if self.position:
+            assert unsent and 0 < self.position < len(unsent[0]), "`position` is not inside the next part"
+            if is_encrypted and type(unsent[0]) is bytes:
+                size -= self.position
+        assert self.size == size, f"the queue counts {self.size} bytes, but holds {size}"
+        return 0
+
 
 cdef Py_ssize_t memory_of(object response) except -1:
     """The memory that a response takes. Slices of files take none."""

@@ -64,3 +64,5 @@ cdef class TurnScheduler:
     cdef long long cost_ns(self, Py_ssize_t index) noexcept
     cdef long long cautious_cost_ns(self, Py_ssize_t index) noexcept
     cdef int give_turn(self, Py_ssize_t index) except -1
+
+    cdef int check_invariants(self, TurnTaker connection) except -1

@@ -292,3 +292,12 @@ cdef class TurnScheduler:
         cdef TurnTaker connection = <TurnTaker>take(self.waiting, index)
         connection.waits_for_turn = False
         return connection.take_queued_turn()
+
+    cdef int check_invariants(self, TurnTaker connection) except -1:
+        """See `Connection.check_invariants`."""
+        assert self.running == 0 and not self.is_in_common_turn, "a turn has not ended"
+        assert self.waiting.count(connection) == connection.waits_for_turn, "`waits_for_turn` is wrong"
+        assert self.senders.count(connection) == connection.has_deferred_responses, "`has_deferred_responses` is wrong"
+        assert self.is_serving_scheduled or not self.waiting, "no callback serves the queue"
+        assert self.is_sending_scheduled or not self.senders, "no callback sends the deferred responses"
+        return 0

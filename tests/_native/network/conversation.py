@@ -7,7 +7,6 @@ import ssl
 import struct
 import zlib
 from collections.abc import Callable
-from concurrent.futures import Future
 from contextlib import suppress
 from enum import IntEnum
 from functools import partial
@@ -26,6 +25,11 @@ NOISE = random.Random(0).randbytes(1_300_000)
 SIZES = (0, 1, 100, 8 * 1024, 16 * 1024, 64 * 1024, 256 * 1024, 300_000, 1_100_000)
 # More steps than any conversation needs. A connection that needs more spins.
 MAX_STEPS = 200_000
+
+
+def random_size(choices: random.Random) -> int:
+    limit = choices.choice(SIZES[: choices.choice((3, 6, len(SIZES)))])
+    return max(0, limit + choices.randint(-20, 20))
 
 
 class Kind(IntEnum):
@@ -50,13 +54,30 @@ class Timer:
             self._timers.remove(self)
 
 
+class Job:
+    """The future of a thread's work. Unlike a real one, it does not hide the exceptions of its callback."""
+
+    def __init__(self, work: Callable[[], object]) -> None:
+        self._work = work
+
+    def add_done_callback(self, callback: Callable[["Job"], object]) -> None:
+        self._on_done = callback
+
+    def exception(self) -> None:
+        return None
+
+    def run(self) -> None:
+        self._work()
+        self._on_done(self)
+
+
 class Loop:
     """An event loop that only remembers what is to be called."""
 
     def __init__(self) -> None:
         self.soon: list[Callable[[], object]] = []
         self.timers: list[Timer] = []
-        self.jobs: list[Callable[[], object]] = []
+        self.jobs: list[Job] = []
         self.watched: dict[int, Callable[[], object]] = {}
         self._fd = -1
 
@@ -66,10 +87,12 @@ class Loop:
     def call_later(self, _delay_s: float, callback: Callable[[], object]) -> Timer:
         return Timer(self.timers, callback)
 
-    def run_in_executor(self, _threads: None, function: Callable[..., object], *arguments: object) -> Future[object]:
-        done: Future[object] = Future()
-        self.jobs.append(lambda: done.set_result(function(*arguments)))
-        return done
+    def run_in_executor(self, _threads: None, function: Callable[..., object], *arguments: object) -> Job:
+        self.jobs.append(Job(partial(function, *arguments)))
+        return self.jobs[-1]
+
+    def call_exception_handler(self, context: dict[str, Any]) -> None:
+        raise context["exception"]
 
     def add_reader(self, fd: int, callback: Callable[[], object]) -> None:
         self._fd, self.watched[select.POLLIN] = fd, callback
@@ -92,6 +115,15 @@ class Loop:
             if poll.poll(0):
                 calls.append(callback)
         return calls
+
+    def late_events(self) -> list[Callable[[], object]]:
+        """The end of a timer, and of a read from the disk."""
+        events: list[Callable[[], object]] = []
+        if self.timers:
+            events.append(lambda: self.timers.pop(0).callback())
+        if self.jobs:
+            events.append(lambda: self.jobs.pop(0).run())
+        return events
 
 
 class ColdSlice:
@@ -235,8 +267,7 @@ class Conversation:
     # --- the client ---
 
     def _size(self) -> int:
-        limit = self.random.choice(SIZES[: self.random.choice((3, 6, len(SIZES)))])
-        return max(0, limit + self.random.randint(-20, 20))
+        return random_size(self.random)
 
     def _frame(self, kind: Kind, size: int, response_size: int) -> bytes:
         body = struct.pack(">bi", kind, response_size) + NOISE[len(self.requests) : len(self.requests) + size]
@@ -266,20 +297,20 @@ class Conversation:
         self.client.write(b"".join(self._request(Kind.RESPOND, 3000, 0) for _ in range(130)))
         self.client.send(1 << 20)
         for call in self.loop.ready() + self._late_events():
-            call()
+            self._take(call)
 
     # --- steps ---
+
+    def _take(self, step: Callable[[], object]) -> None:
+        step()
+        self.connection.check_invariants()
 
     def _late_events(self) -> list[Callable[[], object]]:
         """The ends of waits: a response, a timer, a read from the disk."""
         events: list[Callable[[], object]] = []
         if self.waiting:
             events.append(lambda: self.waiting.pop(self.random.randrange(len(self.waiting)))())
-        if self.loop.timers:
-            events.append(lambda: self.loop.timers.pop(0).callback())
-        if self.loop.jobs:
-            events.append(lambda: self.loop.jobs.pop(0)())
-        return events
+        return events + self.loop.late_events()
 
     def _run_until_quiet(self, *, is_reading: bool, with_late_events: bool) -> None:
         for _ in range(MAX_STEPS):
@@ -287,7 +318,7 @@ class Conversation:
             has_moved |= is_reading and self.client.read(1 << 20)
             calls = self.loop.ready() + (self._late_events() if with_late_events else [])
             if calls:
-                self.random.choice(calls)()
+                self._take(self.random.choice(calls))
             elif not has_moved:
                 return
         raise AssertionError("the connection keeps the loop busy without work")
@@ -306,7 +337,7 @@ class Conversation:
             quiet,
             partial(self._run_until_quiet, is_reading=True, with_late_events=True),
         ]
-        self.random.choice(steps + 3 * (self.loop.ready() + self._late_events()))()
+        self._take(self.random.choice(steps + 3 * (self.loop.ready() + self._late_events())))
 
     def run(self, steps: int) -> None:
         """Talks, leaves in one of four ways, and compares with the model."""
@@ -339,7 +370,7 @@ class Conversation:
                 calls = self.loop.ready() or self._late_events()
                 assert calls or self.client.read(1 << 20), "the connection neither reads nor writes"
                 if calls:
-                    self.random.choice(calls)()
+                    self._take(self.random.choice(calls))
 
     def close(self) -> None:
         self.connection.close()

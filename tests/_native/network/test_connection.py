@@ -53,6 +53,7 @@ class Client:
         for _ in range(times):
             self.loop.call_soon(self.loop.stop)
             self.loop.run_forever()
+            self.connection.check_invariants()
 
     def send(self, data):
         """Sends all of `data`, turning the loop while the socket is full. Returns what was received meanwhile."""
@@ -408,6 +409,9 @@ class Slice:
         self.cold_from = 0 if cold else self.size
         self.warmed = []
 
+    def __len__(self):
+        return self.size
+
     def is_warm(self, sent, most):
         return sent + most <= self.cold_from
 
@@ -700,3 +704,21 @@ def test_each_reason_to_stop_ends_by_itself(connect):
         assert (client.receive(), connection.state_names()[2]) == (b"", reason)
         end()
     assert client.receive() == answer(1)
+
+
+def test_invariants_notice_a_response_that_would_never_be_sent(connect):
+    def complete_too_early(request):
+        request.complete(answer(1))
+        return PENDING
+
+    client = connect(dispatch=complete_too_early)
+    client.send(frame(1))
+    with pytest.raises(AssertionError, match="the next response is not in the send queue"):
+        client.turn()
+
+
+def test_invariants_notice_a_handler_that_resizes_the_buffer(connect):
+    client = connect(dispatch=lambda request: request.buffer.extend(b"x"))
+    client.send(frame(1))
+    with pytest.raises(AssertionError, match="the buffer does not have its capacity"):
+        client.turn()
