@@ -1,17 +1,34 @@
 """Random conversations with a connection: frames of all sizes, pauses, waiting responses, full buffers, close and
-half-close. Each complete request is handled once, in order, and a client that still reads gets all responses."""
+half-close. Each complete request is handled once, in order, and a client that still reads gets all responses.
+The invariants of the connection are checked after each step.
 
+KSTORE_FUZZ_MINUTES=n runs the conversations on a shared loop for that time, from KSTORE_FUZZ_SEED or a random seed on.
+"""
+
+import itertools
+import os
+import random
 import socket
 import ssl
+import time
 from collections.abc import Iterator
 from contextlib import closing
 
 import pytest
 
 from kstore._native.storage.file_records import FileRecords
+from kstore._native.system import calls
 from tests._native.network.conversation import NOISE, Client, Conversation, shake_hands
+from tests._native.network.shared_loop import SharedLoop
 from tests.judge.secured_listeners import Pki
 from tests.marks import amount
+
+FUZZ_S = 60 * float(os.environ.get("KSTORE_FUZZ_MINUTES", "0"))
+ALL_STATES = {
+    *("OPEN", "INPUT_ENDED", "CLOSING", "LINGERING", "CLOSED"),
+    *("READY", "WAITS_FOR_SOCKET", "WAITS_FOR_DISK", "UNREACHABLE"),
+    *("MUTED", "HELD", "PAUSED", "NO_MEMORY"),
+}
 
 
 @pytest.fixture(scope="module")
@@ -42,6 +59,32 @@ def test_each_complete_request_is_handled_once_and_in_order(
             except Exception as error:
                 error.add_note(f"seed {seed}")
                 raise
+
+
+def seeds_of_shared_loops() -> Iterator[int]:
+    if not FUZZ_S:
+        return iter(range(amount(60, long=2000)))
+    first, end = int(os.environ.get("KSTORE_FUZZ_SEED", random.getrandbits(32))), time.monotonic() + FUZZ_S
+    return itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(first))
+
+
+@pytest.mark.skipif(not calls.HAS_POLLER, reason="the portable build has no poller")
+@pytest.mark.timeout(FUZZ_S + 300)
+def test_connections_on_a_shared_loop_keep_their_invariants(file: FileRecords, pki: Pki) -> None:
+    tls = [contexts(pki, version) for version in (ssl.TLSVersion.TLSv1_3, ssl.TLSVersion.TLSv1_2)]
+    seen_states: set[str] = set()
+    seeds = []
+    for seed in seeds_of_shared_loops():
+        with closing(SharedLoop(seed, file, tls[seed % 2])) as loop:
+            try:
+                loop.run(steps=20 + seed % 300)
+            except Exception as error:
+                error.add_note(f"seed {seed}")
+                raise
+        seen_states |= loop.seen_states
+        seeds.append(seed)
+    print(f"{len(seeds)} seeds from {seeds[0]} on")
+    assert seen_states == ALL_STATES
 
 
 @pytest.mark.parametrize("is_direct", [False, True])
