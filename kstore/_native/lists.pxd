@@ -34,3 +34,14 @@ cdef inline int shorten(list items, Py_ssize_t size) except -1:
     while len(items) > size:
         take(items, len(items) - 1)
     return 0
+
+
+cdef inline list take_spare(list spares):
+    """An empty list, to replace one that the caller is about to loop over while callbacks may add new items."""
+    return <list>take(spares, len(spares) - 1) if spares else []
+
+
+cdef inline int keep_spare(list spares, list items) except -1:
+    """Empties the list after that loop, and keeps its memory for the next `take_spare`."""
+    shorten(items, 0)
+    return push(spares, items)

@@ -34,8 +34,8 @@ cdef class TurnScheduler:
 
     # Connections with deferred responses.
     cdef list senders
-    # An empty list for the next ones, or None.
-    cdef list spare
+    # Empty lists for the next ones (`take_spare`).
+    cdef list spares
     cdef bint is_sending_scheduled
 
     # Connections that wait for their turn, the oldest first.

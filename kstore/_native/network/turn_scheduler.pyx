@@ -21,7 +21,7 @@ cimport cython
 from cpython.list cimport PyList_GET_ITEM
 
 from kstore._native.codec.produce_fetch cimport FETCH_KEY, PRODUCE_KEY
-from kstore._native.lists cimport push, shorten, take
+from kstore._native.lists cimport keep_spare, push, take, take_spare
 from kstore._native.network.turn_cost cimport estimate_ns, unknown_cost
 from kstore._native.system_clock cimport now_ns
 
@@ -80,7 +80,7 @@ cdef class TurnScheduler:
         owner = getattr(end_turn, "__self__", None)
         self.native_end = owner if isinstance(owner, TurnEnd) else None
         self.budget_ns = TURN_BUDGET_NS
-        self.senders = []
+        self.senders, self.spares = [], []
         self.waiting = []
 
     @property
@@ -165,7 +165,7 @@ cdef class TurnScheduler:
         cdef Py_ssize_t done = 0
         cdef long long began, now = now_ns(), deadline = now + self.budget_ns
         self.is_sending_scheduled = False
-        self.senders, self.spare = [] if self.spare is None else self.spare, None
+        self.senders = take_spare(self.spares)
         self.running += 1
         try:
             while done < len(connections):
@@ -181,8 +181,7 @@ cdef class TurnScheduler:
             self.running -= 1
             if done < len(connections):
                 self.senders = connections[done:] + self.senders
-            shorten(connections, 0)
-            self.spare = connections
+            keep_spare(self.spares, connections)
             if self.senders:
                 self.schedule_sending()
 

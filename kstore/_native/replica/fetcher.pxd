@@ -99,8 +99,8 @@ cdef class FetcherCore:
     cdef public int _session_errors
     # The states that may have changed since the last request.
     cdef list changed
-    # An empty list for the next ones, or None.
-    cdef list spare
+    # Empty lists for the next ones (`take_spare`).
+    cdef list spares
     # The partitions whose high watermark the last response has moved.
     cdef list committed
     cdef int64_t log_starts_checked_ms

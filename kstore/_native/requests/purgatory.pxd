@@ -40,8 +40,8 @@ cdef class Purgatory:
     cdef Py_ssize_t size
     # The requests that have to look at changes at the end of the turn.
     cdef list due
-    # An empty list for the next ones, or None.
-    cdef list spare
+    # Empty lists for the next ones (`take_spare`).
+    cdef list spares
     cdef object on_timeout
 
     cdef Watchers watchers_of(self, object topic_partition)

@@ -3,7 +3,7 @@
 cimport cython
 from libc.stdint cimport int64_t
 
-from kstore._native.lists cimport push, shorten
+from kstore._native.lists cimport keep_spare, push, take_spare
 from kstore._native.requests.watchers cimport (
     ALTERED, APPENDED, COMMITTED, LEADER_CHANGED, Change, Waiter, Watch, Watchers,
 )
@@ -181,7 +181,7 @@ cdef class Purgatory:
     def __init__(self, timers):
         self.timers = timers
         self.watchers = {}
-        self.due = []
+        self.due, self.spares = [], []
         self.on_timeout = lambda waiter: self.finish(waiter, True)
 
     def __len__(self):
@@ -250,15 +250,14 @@ cdef class Purgatory:
         cdef list due = self.due
         if not due:
             return 0
-        self.due, self.spare = [] if self.spare is None else self.spare, None
+        self.due = take_spare(self.spares)
         # All are reset first, because one that stays due after an error is never listed again.
         for waiter in due:
             waiter.is_due = False
         for waiter in due:
             if waiter.timer is not None and waiter.is_satisfied():
                 self.finish(waiter, False)
-        self.spare = due
-        return shorten(due, 0)
+        return keep_spare(self.spares, due)
 
     def on_leader_change(self, topic_partition):
         """Completes the requests that wait for the partition. Their responses report the new state."""
