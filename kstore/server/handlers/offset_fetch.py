@@ -123,7 +123,7 @@ def answer_group(context: Context, request: Request, group: AskedGroup, require_
 
 
 def with_ids(context: Context, found: list[FetchedTopic], group: AskedGroup) -> list[FetchedTopicById]:
-    """As in Kafka, a topic without an id is left out. It is deleted, or was created before topics had ids."""
+    """A topic without an id, such as a deleted one, is left out, because the response cannot name it."""
     topics = context.groups.topics()
     results = with_topic_ids(found, topics.by_name)
     for topic in group.topics or ():
