@@ -20,9 +20,9 @@ from typing import NamedTuple
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
+from benchmarks.report import ratio_of_pairs
 from benchmarks.side_by_side.brokers import Broker, running
 from benchmarks.side_by_side.machine import process_times
-from benchmarks.side_by_side.statistics import ratio_of_pairs
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 

@@ -16,13 +16,13 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
-from benchmarks.apis.contest import MEMORY, say
-from benchmarks.apis.report import markdown
+from benchmarks.apis.contest import MEMORY
 from benchmarks.apis.scene import Scene
 from benchmarks.apis.stage import KAFKA, Stage, staged
 from benchmarks.apis.timing import usage_of
 from benchmarks.growth.site import allow_all_open_files
-from benchmarks.side_by_side.statistics import ratio_of_pairs
+from benchmarks.report import markdown, ratio_of_pairs
+from benchmarks.runner import say
 
 # The new records are flushed after a minute, and the files of that flush are closed after another one.
 SETTLING_S = 135

@@ -9,6 +9,7 @@ from statistics import median
 
 from confluent_kafka.admin import AdminClient, NewPartitions
 
+from benchmarks.report import ratio_of_pairs
 from benchmarks.side_by_side.cluster import IDS, KRAFT, PATIENCE_S, Cluster, rotated
 from benchmarks.side_by_side.load import build_programs
 from benchmarks.side_by_side.machine import memory_mb, process_times
@@ -16,7 +17,6 @@ from benchmarks.side_by_side.partitions.clients import build_jar
 from benchmarks.side_by_side.partitions.contest import FULL, LoadContest
 from benchmarks.side_by_side.partitions.loads import LOADS
 from benchmarks.side_by_side.prober import Prober
-from benchmarks.side_by_side.statistics import ratio_of_pairs
 from tests.judge.java import wait_until
 
 KSTORE, KAFKA = f"kstore{KRAFT}", f"kafka-4.3.0{KRAFT}"

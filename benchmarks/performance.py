@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from benchmarks.cloud_volume import compaction
 from benchmarks.ratio_chart import Bar, draw
+from benchmarks.report import ratio_of_pairs
 from benchmarks.side_by_side import cells, cluster_cells, contests, workloads
 from benchmarks.side_by_side.brokers import CHECKOUT
 from benchmarks.side_by_side.cells import Figure
@@ -21,7 +22,6 @@ from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import describe
 from benchmarks.side_by_side.partitions import contest as partitions
 from benchmarks.side_by_side.report import number, ratio_text
-from benchmarks.side_by_side.statistics import ratio_of_pairs
 from benchmarks.side_by_side.workloads import SIDES
 from kstore import __version__
 from tests.judge.home import REPOSITORY

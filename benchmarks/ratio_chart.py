@@ -8,8 +8,8 @@ import matplotlib as mpl
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure as Canvas
 
+from benchmarks.report import Ratio, ratio_of_pairs
 from benchmarks.side_by_side.cells import Figure
-from benchmarks.side_by_side.statistics import Ratio, ratio_of_pairs
 
 BAR_COLOR, LINE_COLOR = "#93c5fd", "#475569"
 # Text stays text, and equal figures give an equal file.

@@ -14,9 +14,9 @@ from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
+from benchmarks.report import ratio_of_pairs
 from benchmarks.side_by_side.brokers import Broker, running
 from benchmarks.side_by_side.machine import process_times
-from benchmarks.side_by_side.statistics import ratio_of_pairs
 from tests.fix_broker import Client
 from tests.judge.tools import KafkaTools
 from tests.server.shares.share_clients import Queue, configure

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.apis.contest import KAFKA, KSTORE, TINY, Result
+from benchmarks.apis.contest import KAFKA, TINY, Result
 from benchmarks.apis.loads import kafka_exporter, new_partitions
 from benchmarks.apis.page import PAGE, with_worst_row
 from benchmarks.apis.report import has_passed, report
@@ -16,6 +16,7 @@ from benchmarks.apis.scene import Scene
 from benchmarks.apis.stage import Stage, staged
 from benchmarks.apis.timing import Sample
 from benchmarks.apis.wire import RefusedError
+from benchmarks.runner import KSTORE
 from kstore.protocol.api_keys import Api
 from kstore.server.apis import APIS
 

@@ -11,7 +11,7 @@ producer   the small producer that runs beside each measurement
 timing     the CPU time and the longest wait of one run
 rows       a row for each API and form
 loads      named loads, such as a scrape or a start after a crash
-contest    warms Kafka up, and lets the sides take turns
+contest    the brokers, the warm-up and the pairs of each row or load
 report     the tables and the verdict
 page       the worst regular row in docs/performance.md
 """

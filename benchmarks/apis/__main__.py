@@ -5,7 +5,7 @@ import signal
 import sys
 from collections.abc import Collection
 
-from benchmarks.apis.contest import FULL, SHORT, TINY, Contest, Plan, Result, say
+from benchmarks.apis.contest import FULL, SHORT, TINY, Contest, Plan, Result
 from benchmarks.apis.loads import new_partitions, repeated, restarts
 from benchmarks.apis.loads.load import Load
 from benchmarks.apis.page import PAGE, renew_page
@@ -14,6 +14,7 @@ from benchmarks.apis.report import has_passed, progress_line, report
 from benchmarks.apis.rows.catalog import ROWS
 from benchmarks.apis.rows.row import Row
 from benchmarks.growth.site import allow_all_open_files, kstore_version
+from benchmarks.runner import say
 from tests.judge import home
 
 WITH_OWN_BROKERS = [*new_partitions.LOADS, *restarts.LOADS]

@@ -1,7 +1,5 @@
-"""Warms Kafka up for each row or load, and lets the sides take turns (A B B A)."""
+"""Starts the brokers for the rows and the loads, and gives each of them to the runner."""
 
-import sys
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
@@ -19,11 +17,11 @@ from benchmarks.apis.scene import Scene, Step, agree_on_versions
 from benchmarks.apis.stage import Stage, staged
 from benchmarks.apis.timing import Runner, Sample, wait_until_quiet
 from benchmarks.apis.wire import RefusedError
-from benchmarks.side_by_side.partitions.contest import COLD_COMPILER_PART, WARM_COMPILER_PART, WARM_RUNS
-from benchmarks.side_by_side.statistics import ratio_of_pairs
+from benchmarks.report import ratio_of_pairs
+from benchmarks.runner import COLD_COMPILER_PART, KSTORE, WarmUp, run_pairs, say
 from tests.judge.java import JudgeError
 
-KAFKA, KSTORE = "kafka", "kstore"
+KAFKA = "kafka"
 # The files of the rows are in memory, because the wait for an fsync would leave a short run few requests.
 MEMORY = "/dev/shm"
 # This part of a row's warm-up lies in a first pass over all rows.
@@ -80,10 +78,6 @@ def compiler_part(sample: Sample) -> float:
     return sample.compiler_s / (sample.compiler_s + sample.cpu_s)
 
 
-def say(text: str) -> None:
-    print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
-
-
 class Contest(NamedTuple):
     """`kstore` is a name for `make_broker`. `on_result` gets each result at once."""
 
@@ -116,9 +110,9 @@ class Contest(NamedTuple):
         for row, runner in product(rows, runners.values()):
             with suppress(*FAILURES), runner.scene.turn():
                 step = row.prepare(runner.scene)
-                end = time.monotonic() + (FIRST_PASS_PART * self.plan.warm_up_s(row) if runner.scene.is_kafka else 0)
+                warm_up = WarmUp(FIRST_PASS_PART * self.plan.warm_up_s(row) if runner.scene.is_kafka else 0)
                 step()
-                while time.monotonic() < end:
+                while not warm_up.is_over:
                     runner.scene.journal.take()
                     step()
 
@@ -154,16 +148,20 @@ class Contest(NamedTuple):
 
     def _compare(self, case: Row | Load, runners: Mapping[str, Runner], prepare: Callable[[Runner], Round]) -> None:
         """A failure ends only this case."""
-        samples: dict[str, list[Sample]] = {side: [] for side in runners}
         rounds: dict[str, Round] = {}
+        side = ""  # the one that runs, for the message of a failure
+
+        def run(name: str) -> Sample:
+            nonlocal side
+            side = name
+            return rounds[side]()
+
         try:
             with ExitStack() as stack:
                 for side, runner in runners.items():
                     stack.enter_context(runner.scene.turn())
                     rounds[side] = prepare(runner)
-                for number in range(self.plan.rounds):
-                    for side in runners if number % 2 == 0 else reversed(list(runners)):
-                        samples[side].append(rounds[side]())
+                samples = run_pairs(runners, run, self.plan.rounds)
         except FAILURES as error:
             self.on_result(Result(case, {}, f"{side}: {type(error).__name__}: {error}"))
         else:
@@ -184,8 +182,7 @@ def warmed(
     if len(runner.scene.topic_ids) > topics:
         # The first syncs of new partitions would count in some of the runs. `loads/new_partitions.py` has them.
         wait_until_quiet([runner.scene.broker.pid])
-    deadline, warm_runs = time.monotonic() + (warm_up_s if runner.scene.is_kafka else 0), 0
-    while warm_runs < WARM_RUNS and time.monotonic() < deadline:
-        is_warm = compiler_part(runner.run(step, seconds, traffic)) < WARM_COMPILER_PART
-        warm_runs = warm_runs + 1 if is_warm else 0
+    warm_up = WarmUp(warm_up_s if runner.scene.is_kafka else 0)
+    while not warm_up.is_over:
+        warm_up.record(compiler_part(runner.run(step, seconds, traffic)))
     return partial(runner.run, step, seconds, traffic)

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterable, Sequence
 
-from benchmarks.apis.contest import KAFKA, KSTORE, Result
+from benchmarks.apis.contest import KAFKA, Result
 from benchmarks.apis.rows.row import Row
-from benchmarks.side_by_side.report import number
+from benchmarks.report import markdown, number
+from benchmarks.runner import KSTORE
 
 MAX_RATIO = 1
 # The report names a row if the responses of one side are so many times larger, because the work may then differ too.
@@ -36,10 +37,6 @@ def progress_line(result: Result) -> str:
     *times, ratio = cpu_cells(result)
     cpu, waits = (" / ".join(filter(None, cells)) for cells in (times, wait_cells(result)))
     return f"{result.case.name}: CPU {cpu}{f', ratio {ratio}' if ratio else ''}, longest wait {waits} ms"
-
-
-def markdown(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
-    return "".join(f"| {' | '.join(line)} |\n" for line in (header, ["---"] * len(header), *lines))
 
 
 def measured_rows(results: Iterable[Result]) -> list[Result]:

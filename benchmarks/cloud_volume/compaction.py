@@ -20,9 +20,9 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from benchmarks.cloud_volume.volume import Volume, cloud_volume
+from benchmarks.report import ratio_of_pairs
 from benchmarks.side_by_side.brokers import Broker, make_broker, remove
 from benchmarks.side_by_side.machine import memory_mb, process_times
-from benchmarks.side_by_side.statistics import ratio_of_pairs
 from kstore import __version__
 from kstore._native.batches.batch import iter_batches
 from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT

@@ -7,11 +7,11 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
+from benchmarks.report import ratio_of_pairs
 from benchmarks.side_by_side.cells import Figure
 from benchmarks.side_by_side.load import Run
 from benchmarks.side_by_side.machine import describe
 from benchmarks.side_by_side.slow_disk import Disk
-from benchmarks.side_by_side.statistics import ratio_of_pairs
 from kstore import __version__
 
 

@@ -1,0 +1,55 @@
+"""The runner and the report that all benchmarks share."""
+
+from itertools import count
+
+from benchmarks.report import Figure, figure_of, ratio_of_pairs, report
+from benchmarks.runner import KSTORE, MAX_STEADY_RUNS, PEER, SIDES, WarmUp, run_pairs, warm_up_until_steady
+
+
+def test_sides_swap_places_in_every_other_pair() -> None:
+    turns = count()
+    assert run_pairs(SIDES, lambda _: next(turns), 3) == {PEER: [0, 3, 4], KSTORE: [1, 2, 5]}
+
+
+def test_sides_can_keep_their_order() -> None:
+    turns = count()
+    assert run_pairs(SIDES, lambda _: next(turns), 3, swaps=False) == {PEER: [0, 2, 4], KSTORE: [1, 3, 5]}
+
+
+def test_warm_up_ends_after_two_quiet_runs_in_a_row() -> None:
+    warm_up = WarmUp(3600)
+    for compiler_part in (0.5, 0.01, 0.2, 0.01, 0.01):
+        assert not warm_up.is_over
+        warm_up.record(compiler_part)
+    assert warm_up.is_over
+
+
+def test_warm_up_ends_when_its_time_is_over() -> None:
+    assert WarmUp(0).is_over
+
+
+def test_warm_up_continues_until_the_figure_is_steady() -> None:
+    values = iter([9, 7, 5, 3, 3, 3, 3, 3, 100])
+    assert warm_up_until_steady(lambda: next(values))
+    assert list(values) == [100]
+
+
+def test_warm_up_gives_up_on_a_figure_that_keeps_changing() -> None:
+    runs = count()
+    assert not warm_up_until_steady(lambda: 2.0 ** next(runs))
+    assert next(runs) == MAX_STEADY_RUNS
+
+
+def test_ratio_is_the_median_of_the_pairs_and_not_the_ratio_of_the_medians() -> None:
+    assert ratio_of_pairs([1, 10, 100], [2, 1, 50]) == (0.5, 0.1, 2)
+
+
+def test_report_shows_medians_ratio_and_goal() -> None:
+    cost = figure_of("cpu", "s", {PEER: [4, 8], KSTORE: [1, 2]}, float, goal=0.5)
+    text = report([cost, cost._replace(name="rate", is_more_better=True)])
+    assert "| cpu | s | 6 (4 - 8) | 1.5 (1 - 2) | 0.25 [0.25, 0.25] | 0.5, met |" in text
+    assert "| 0.5, not met |" in text
+
+
+def test_report_of_kstore_alone_has_no_columns_for_a_peer() -> None:
+    assert report([Figure("cpu", "s", [], [1], goal=0.5)]).startswith("| figure | unit | kstore |\n")
