@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-console bench-fixtures bench-growth bench-churn bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-fixtures bench-growth bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 DAILY := build run test-fast lint test
 
@@ -140,11 +140,9 @@ roll-test: peers ## a cluster under load from an earlier release to this code an
 # DISK=/some/dir runs kill-test, fail-calls and interrupts on the file system of that directory.
 ON_DISK = $(if $(DISK),KSTORE_DISK=$(DISK) PYTEST_DEBUG_TEMPROOT=$(DISK))
 
-# A process that appends is killed with -9 so many times (20 in `make test`).
-ROUNDS ?= 1000
-
+# A process that appends is killed with -9 ROUNDS times (20 in `make test`).
 kill-test: $(VENV)/.test ## kills a writing process again and again
-	$(ON_DISK) KSTORE_KILL_ROUNDS=$(ROUNDS) $(BIN)/pytest -q -o timeout=7200 tests/log/test_kill.py
+	$(ON_DISK) KSTORE_KILL_ROUNDS=$(or $(ROUNDS),1000) $(BIN)/pytest -q -o timeout=7200 tests/log/test_kill.py
 
 # Every byte of 256 KiB of log directories flipped, and every file cut at every length (some hundreds in `make test`).
 damage: $(VENV)/.test ## flips every byte and cuts every file
@@ -272,15 +270,32 @@ crowd: $(VENV)/.test ## thousands of idle and slow clients
 
 ### Benchmarks
 
+# benchmarks/README.md describes the benchmarks and their variables. Only the command line may set NAME, because some
+# systems have the name of the host in that environment variable.
+NAME =
+WITHOUT_JAVA := help release fixtures idle-workers churn
+
+define run_benchmark
+@$(PYTHON) tests/setup/prepare.py fuse $(if $(filter $(1),$(WITHOUT_JAVA)),,packages jars jmx-exporter)
+$(BIN)/python -m benchmarks $(1) $(strip $(if $(SHORT),--short) $(if $(ALONE),--alone) \
+    $(if $(ONLY),--only "$(ONLY)") $(if $(ON),--on $(ON)) $(if $(ROUNDS),--rounds $(ROUNDS)) \
+    $(if $(FROM),--against $(FROM)) $(if $(KSTORE),--checkout $(KSTORE)) \
+    $(if $(DIR),--directory $(DIR)) $(if $(FS),--file-system $(FS)) $(OPTIONS))
+endef
+
 # Results are kept in .benchmarks, so that `make bench COMPARE=0001` compares with an earlier run; TABLE=file keeps the
 # closing table. ONLY="peers shared" selects files, and ROWS="durable and not cloud" their tests, as pytest's -k does.
 # The rows on the model of a cloud volume need root, here and in bench-release.
-bench: $(VENV)/.bench ## measures the parts of kstore: ONLY=peers
-	@$(PYTHON) tests/setup/prepare.py fuse
-	$(BIN)/pytest benchmarks -o python_files='$(patsubst %,bench_%.py,$(or $(ONLY),*))' -k '$(ROWS)' \
-	    -p no:cacheprovider --benchmark-only --benchmark-autosave \
-	    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
-	    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
+define run_pytest_benchmarks
+@$(PYTHON) tests/setup/prepare.py fuse
+$(BIN)/pytest benchmarks -o python_files='$(patsubst %,bench_%.py,$(or $(ONLY),*))' -k '$(ROWS)' \
+    -p no:cacheprovider --benchmark-only --benchmark-autosave \
+    --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
+    $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))
+endef
+
+bench: build $(VENV)/.bench ## measures the parts of kstore (ONLY=peers), or runs a benchmark (NAME=help)
+	$(if $(NAME),$(call run_benchmark,$(NAME)),$(run_pytest_benchmarks))
 
 .PHONY: bench-release
 bench-release: $(VENV)/.bench ## the library beside an earlier release: FROM=its built checkout
@@ -340,25 +355,16 @@ bench-hung-disk: $(VENV)/.test ## the pause of clients when the disk of one brok
 bench-kraft: peers ## brokers under a KRaft controller
 	$(BIN)/python -m benchmarks.kraft $(if $(ONLY),--only $(ONLY))
 
-bench-console: peers ## the console with 10,000 partitions and a million Avro records: ONLY=avro
-	$(BIN)/python -m benchmarks.console $(if $(ONLY),--only $(ONLY))
-
 # ONLY="partitions acls" and ON="zookeeper library" select scenarios and back ends. DIR=/some/dir puts the files on a
 # disk. KSTORE=../other runs the brokers of another clone.
-bench-growth: peers ## fails if a cost grows faster than the work
-	$(BIN)/python -m benchmarks.growth $(if $(ONLY),--only $(ONLY)) $(if $(ON),--on $(ON)) $(if $(DIR),--directory $(DIR)) $(if $(KSTORE),--checkout $(KSTORE))
+bench-growth: build $(VENV)/.bench ## fails if a cost grows faster than the work
+	$(call run_benchmark,growth)
 
 # About ten minutes. ONLY="metadata offset-fetch-wide" selects rows, and ONLY=loads runs the named loads instead.
 # SHORT=1 is a quick look with a cold Kafka, ALONE=1 leaves Kafka out, and KSTORE=../other runs another clone.
 .PHONY: bench-apis
-bench-apis: peers ## fails if a regular request costs more CPU than on Kafka 4.4
-	@$(PYTHON) tests/setup/prepare.py jmx-exporter
-	$(BIN)/python -m benchmarks.apis $(if $(ONLY),--only $(ONLY)) $(if $(SHORT),--short) $(if $(ALONE),--kstore-only) \
-		$(if $(DIR),--directory $(DIR)) $(if $(KSTORE),--checkout $(KSTORE))
-
-# About 15 minutes. ONLY=consumers selects one kind of client.
-bench-churn: $(VENV)/.test ## memory while 100,000 clients come and go
-	$(BIN)/python -m benchmarks.growth.churn $(if $(ONLY),--only $(ONLY))
+bench-apis: build $(VENV)/.bench ## fails if a regular request costs more CPU than on Kafka 4.4
+	$(call run_benchmark,apis)
 
 bench-fixtures: $(VENV)/.test ## measures the test fixtures
 	$(BIN)/python -m compileall -q kstore

@@ -1,8 +1,8 @@
 """`kstore console` in Chromium: its pages with 10,000 partitions, and a search through a million Avro records."""
 
-import argparse
 import tempfile
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
@@ -151,14 +151,10 @@ def measure_avro() -> None:
         raise SystemExit(f"the console must stay below {MAX_MEMORY_MB} MB")
 
 
-def main() -> None:
-    parts = {"pages": measure_pages, "avro": measure_avro}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=parts)
-    only = parser.parse_args().only
-    for name in [only] if only else parts:
-        parts[name]()
+PARTS = {"pages": measure_pages, "avro": measure_avro}
+CHOICES = {"only": tuple(PARTS)}
 
 
-if __name__ == "__main__":
-    main()
+def main(only: Sequence[str] = CHOICES["only"]) -> None:
+    for name in only:
+        PARTS[name]()

@@ -1,4 +1,4 @@
-"""The CPU time of brokers without clients: `python -m benchmarks.idle_broker [kafka] [size] [cluster]`.
+"""The CPU time of brokers without clients: `make bench NAME=idle-broker`.
 
 `kafka` compares with Kafka 4.4, `size` compares 10,000 partitions with 100, and `cluster` does the same for three
 brokers under ZooKeeper. Each partition holds a record. All brokers run at the same time, with Kafka's default
@@ -6,11 +6,9 @@ intervals, and the CPU time of Kafka's JIT compilers is left out. The run takes 
 fails if a ratio misses its goal.
 """
 
-import signal
-import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
@@ -67,6 +65,7 @@ ROWS = [
         None,
     ),
 ]
+CHOICES = {"only": tuple(dict.fromkeys(row.group for row in ROWS))}
 
 
 def fill(scene: Scene, side: Side) -> None:
@@ -104,12 +103,9 @@ def measure(sides: list[Side]) -> dict[Side, list[float]]:
     return rates
 
 
-def main(groups: list[str]) -> int:
-    if unknown := set(groups).difference(row.group for row in ROWS):
-        sys.exit(f"no such group of rows: {', '.join(sorted(unknown))}\n{__doc__}")
+def main(only: Sequence[str] = CHOICES["only"]) -> bool:
     allow_all_open_files()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # This also ends the brokers.
-    rows = [row for row in ROWS if row.group in groups or not groups]
+    rows = [row for row in ROWS if row.group in only]
     rates = measure([side for row in rows for side in (row.base, row.measured)])
     lines, has_missed = [], False
     for row in rows:
@@ -121,7 +117,3 @@ def main(groups: list[str]) -> int:
         lines.append([row.title, *(f"{each:.2f}" for each in figures), str(row.goal or "")])
     print(markdown(("idle", "CPU, ms/s: first", "second", "ratio", "ratio of the sums", "goal"), lines))
     return has_missed
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

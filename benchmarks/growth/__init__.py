@@ -8,5 +8,6 @@ topics     scenarios: partitions, topics
 logs       scenarios: producers, segments, aborted transactions
 clients    scenarios: groups, members, ACLs, connections
 library    scenarios of the library
+check      runs the scenarios at both sizes
 churn      memory while clients come and go
 """

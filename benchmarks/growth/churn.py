@@ -1,9 +1,7 @@
 """The memory of a broker while clients come and go. Fails if a client leaves more behind than the broker must keep."""
 
-import argparse
-import sys
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from statistics import linear_regression
 from typing import NamedTuple
@@ -60,6 +58,7 @@ VISITS = {
     "expiring-producers-sasl-ssl": Visit(produce, "SASL_SSL", SHORT_EXPIRY),
     "consumers": Visit(consume, settings={"group.initial.rebalance.delay.ms": "0"}),
 }
+CHOICES = {"only": tuple(VISITS)}
 
 
 def resident_mb(visit: Visit, clients: int, directory: Path) -> list[float]:
@@ -87,22 +86,14 @@ def resident_mb(visit: Visit, clients: int, directory: Path) -> list[float]:
     return samples
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m benchmarks.growth.churn", description=__doc__)
-    parser.add_argument("--only", nargs="+", choices=VISITS, default=list(VISITS))
-    parser.add_argument("--clients", type=int, default=100_000)
-    options = parser.parse_args()
+def main(only: Sequence[str] = CHOICES["only"], clients: int = 100_000) -> bool:
     has_leak = False
-    for name in options.only:
+    for name in only:
         with tempfile.TemporaryDirectory(prefix="kstore-churn-") as directory:
-            samples = resident_mb(VISITS[name], options.clients, Path(directory))
+            samples = resident_mb(VISITS[name], clients, Path(directory))
         warm = samples[WARM_UP_SAMPLES:]
-        kept_bytes = 1e6 * linear_regression(range(len(warm)), warm).slope / (options.clients // SAMPLES)
+        kept_bytes = 1e6 * linear_regression(range(len(warm)), warm).slope / (clients // SAMPLES)
         has_leak |= kept_bytes > VISITS[name].max_kept_bytes
-        print(f"{name}: {kept_bytes:.0f} bytes stay for each of {options.clients:,} clients")
+        print(f"{name}: {kept_bytes:.0f} bytes stay for each of {clients:,} clients")
         print("  MB:", *(f"{each:.1f}" for each in samples), flush=True)
     return has_leak
-
-
-if __name__ == "__main__":
-    sys.exit(main())

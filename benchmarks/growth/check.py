@@ -1,9 +1,10 @@
-"""Runs each operation at a usual size and at ten times that size. Fails if a cost grows faster than the work."""
+"""Runs each operation at a usual size and at ten times that size. Fails if a cost grows faster than the work.
 
-import argparse
-import sys
+By default a scenario has one round, and three if that exceeds a limit. The files are in memory.
+"""
+
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -13,6 +14,9 @@ from benchmarks.growth.verdict import FACTOR, Cost, Round, faults, means, median
 
 SCENARIOS = topics.SCENARIOS | logs.SCENARIOS | clients.SCENARIOS | shares.SCENARIOS
 LIBRARY = "library"
+CHOICES = {"only": tuple(SCENARIOS | library.SCENARIOS), "on": (*BACK_ENDS, LIBRARY)}
+# A disk adds costs that are not kstore's: ext4 without a journal searches recently deleted inodes for each file.
+MEMORY = "/dev/shm"
 HEADER = f"{'':34}{'CPU s':>8}{'CPU s':>9}{'ratio':>7}{'elapsed s':>11}{'silent ms':>11}"
 
 # Runs a scenario in a directory at a size, and returns the cost of each operation.
@@ -63,33 +67,22 @@ def compare(title: str, run_round: Callable[[int], Round], usual_size: int, roun
     return failed
 
 
-def parse_arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="python -m benchmarks.growth", description=__doc__)
-    names = list(dict.fromkeys([*SCENARIOS, *library.SCENARIOS]))
-    parser.add_argument("--only", nargs="+", choices=names, default=names)
-    parser.add_argument("--on", nargs="+", choices=[*BACK_ENDS, LIBRARY], default=[*BACK_ENDS, LIBRARY])
-    parser.add_argument("--rounds", type=int, help="default: one, and three if that exceeds a limit")
-    # A disk adds costs that are not kstore's: ext4 without a journal searches recently deleted inodes for each file.
-    parser.add_argument("--directory", default="/dev/shm", help="the place of all files; default: in memory")
-    parser.add_argument("--checkout", help="run the brokers of another clone, built there")
-    return parser.parse_args()
-
-
-def main() -> int:
-    options = parse_arguments()
-    tempfile.tempdir = options.directory
+def main(
+    only: Sequence[str] = CHOICES["only"],
+    on: Sequence[str] = CHOICES["on"],
+    checkout: str | None = None,
+    directory: str = MEMORY,
+    rounds: int | None = None,
+) -> bool:
+    tempfile.tempdir = directory
     allow_all_open_files()
-    version = kstore_version(options.checkout)
+    version = kstore_version(checkout)
     failed = []
-    for place in options.on:
+    for place in on:
         scenarios = library.SCENARIOS if place == LIBRARY else SCENARIOS
-        for name in [name for name in options.only if name in scenarios]:
+        for name in [name for name in only if name in scenarios]:
             run = partial(run_library, name) if place == LIBRARY else partial(run_brokers, place, version, name)
             run_round = partial(run_for_equal_times if place == LIBRARY else run_pair, run)
-            failed += compare(f"{place}, {name}", run_round, scenarios[name].usual_size, options.rounds)
+            failed += compare(f"{place}, {name}", run_round, scenarios[name].usual_size, rounds)
     print(f"\n{len(failed)} operations exceed a limit", *failed, sep="\n  ")
     return bool(failed)
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,0 +1,100 @@
+"""The command line of all benchmarks: `python -m benchmarks NAME [OPTIONS]`, which `make bench NAME=` runs.
+
+A benchmark is a module with a function `main`, which returns a true value if the benchmark has failed. Its parameters
+are the options that it takes, with their defaults. The module's `CHOICES` lists the words that an option accepts.
+"""
+
+import argparse
+import compileall
+import importlib
+import inspect
+import signal
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from types import ModuleType
+from typing import Any, NamedTuple
+
+from tests.judge.home import REPOSITORY
+
+
+class Benchmark(NamedTuple):
+    module: str
+    summary: str
+
+
+def built_checkout(path: str) -> str:
+    """Checks the path, because Python would silently import this kstore in place of a missing one."""
+    if not any(Path(path).glob("kstore/_native/**/*.so")):
+        raise argparse.ArgumentTypeError(f"{path} is not a built checkout of kstore")
+    return str(Path(path).resolve())
+
+
+BENCHMARKS = {
+    "apis": Benchmark("apis.check", "each API beside Kafka; fails if a regular request costs more CPU"),
+    "growth": Benchmark("growth.check", "fails if a cost grows faster than the work"),
+    "churn": Benchmark("growth.churn", "a broker's memory while 100,000 clients come and go"),
+    "idle-broker": Benchmark("idle_broker", "the CPU time of brokers without clients"),
+    "console": Benchmark("console", "the console with 10,000 partitions, and with a million Avro records"),
+}
+# The options of all benchmarks, by the name of their parameter.
+OPTIONS: dict[str, dict[str, Any]] = {
+    "only": {"nargs": "+", "metavar": "WORD", "help": "selects loads or rows (make: ONLY)"},
+    "on": {"nargs": "+", "metavar": "WORD", "help": "selects back ends (make: ON)"},
+    "short": {"action": "store_true", "help": "a quick look, too short to warm Kafka up (make: SHORT=1)"},
+    "tiny": {"action": "store_true", "help": "only tries the requests, at a hundredth of the sizes"},
+    "against": {"type": built_checkout, "metavar": "DIR", "help": "compares with this built checkout (make: FROM)"},
+    "checkout": {"type": built_checkout, "metavar": "DIR", "help": "runs this checkout's brokers (make: KSTORE)"},
+    "alone": {"action": "store_true", "help": "runs kstore without a peer (make: ALONE=1)"},
+    "directory": {"metavar": "DIR", "help": "the place of the brokers' files (make: DIR)"},
+    "file_system": {"choices": ("ext4", "xfs", "local"), "help": "`local` leaves the model out (make: FS)"},
+    "rounds": {"type": int, "help": "the number of runs of each side (make: ROUNDS)"},
+    "warm_up_rounds": {"type": int, "help": "the number of runs that warm Kafka up"},
+    "seconds": {"type": float, "help": "the time of each run"},
+    "gigabytes": {"type": float, "help": "the amount that the large client writes; the model keeps it in memory"},
+    "clients": {"type": int, "help": "the number of clients that come and go"},
+    "profiler": {"metavar": "COMMAND", "help": "a shell command to start with the measurement; {pids} is replaced"},
+}
+
+
+def load(name: str) -> ModuleType:
+    """Imports only this benchmark, so that it does not need the packages of the others."""
+    return importlib.import_module(f"benchmarks.{BENCHMARKS[name].module}")
+
+
+def parse_options(name: str, arguments: Sequence[str]) -> dict[str, Any]:
+    """The arguments for the benchmark's `main`. Exits if the benchmark does not know an option or a word."""
+    module = load(name)
+    choices = getattr(module, "CHOICES", {})
+    parser = argparse.ArgumentParser(
+        prog=f"python -m benchmarks {name}", description=module.__doc__, argument_default=argparse.SUPPRESS
+    )
+    for option, parameter in inspect.signature(module.main).parameters.items():
+        is_required = parameter.default is parameter.empty
+        action = parser.add_argument(f"--{option.replace('_', '-')}", required=is_required, **OPTIONS[option])
+        if option in choices:
+            action.help = f"{action.help}: {', '.join(choices[option])}"
+    options = vars(parser.parse_args(arguments))
+    for option in options.keys() & choices:
+        options[option] = " ".join(options[option]).replace(",", " ").split()
+        if unknown := [word for word in options[option] if word not in choices[option]]:
+            parser.error(f"--{option} does not know {', '.join(unknown)}; --help lists its words")
+    return options
+
+
+def main(arguments: Sequence[str]) -> int:
+    if not arguments or arguments[0] not in BENCHMARKS:
+        print("usage: python -m benchmarks NAME [--help] [OPTIONS], or make bench NAME=\n")
+        for name, benchmark in BENCHMARKS.items():
+            print(f"  {name:16}{benchmark.summary}")
+        return 0 if not arguments or arguments[0] in ("help", "--help", "-h") else 2
+    name, *rest = arguments
+    options = parse_options(name, rest)
+    # An installation has bytecode. With PYTHONDONTWRITEBYTECODE, a checkout would compile its modules at each start.
+    compileall.compile_dir(REPOSITORY / "kstore", quiet=1)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # This also ends the brokers, and unmounts the volumes.
+    return 1 if load(name).main(**options) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
