@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-fixtures bench-growth bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-growth bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 DAILY := build run test-fast lint test
 
@@ -298,11 +298,9 @@ bench: build $(VENV)/.bench ## measures the parts of kstore (ONLY=peers), or run
 	$(if $(NAME),$(call run_benchmark,$(NAME)),$(run_pytest_benchmarks))
 
 .PHONY: bench-release
-bench-release: $(VENV)/.bench ## the library beside an earlier release: FROM=its built checkout
+bench-release: build $(VENV)/.bench ## the library beside an earlier release: FROM=its built checkout
 	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
-	@$(PYTHON) tests/setup/prepare.py fuse
-	$(BIN)/python -m compileall -q kstore
-	$(BIN)/python -m benchmarks.library_releases $(FROM) "$(ONLY)"
+	$(call run_benchmark,release)
 
 # Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
 # compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.
@@ -365,10 +363,6 @@ bench-growth: build $(VENV)/.bench ## fails if a cost grows faster than the work
 .PHONY: bench-apis
 bench-apis: build $(VENV)/.bench ## fails if a regular request costs more CPU than on Kafka 4.4
 	$(call run_benchmark,apis)
-
-bench-fixtures: $(VENV)/.test ## measures the test fixtures
-	$(BIN)/python -m compileall -q kstore
-	$(BIN)/python -m benchmarks.fixtures
 
 ### Packages
 

@@ -36,6 +36,9 @@ BENCHMARKS = {
     "churn": Benchmark("growth.churn", "a broker's memory while 100,000 clients come and go"),
     "idle-broker": Benchmark("idle_broker", "the CPU time of brokers without clients"),
     "console": Benchmark("console", "the console with 10,000 partitions, and with a million Avro records"),
+    "release": Benchmark("library_releases", "the library beside an earlier release"),
+    "idle-workers": Benchmark("idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
+    "fixtures": Benchmark("fixtures", "the start of the test fixtures"),
 }
 # The options of all benchmarks, by the name of their parameter.
 OPTIONS: dict[str, dict[str, Any]] = {

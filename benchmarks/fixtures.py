@@ -1,7 +1,6 @@
-"""Measures the test fixtures: `make bench-fixtures`. docs/performance.md quotes its table."""
+"""Measures the test fixtures: `make bench NAME=fixtures`. docs/performance.md quotes its table."""
 
 import os
-import statistics
 import subprocess
 import sys
 import tempfile
@@ -11,17 +10,19 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from benchmarks.report import Figure, figure_of, report
+from benchmarks.runner import KSTORE, PEER, run_pairs
 from kstore.testing import EphemeralBroker, EphemeralCluster
 
-RUNS = 15
 SUITE_RUNS = 3
 
+# The peer is librdkafka's mock broker.
 BROKERS = {
-    "kstore": """
+    KSTORE: """
 from kstore.testing import EphemeralBroker
 servers = EphemeralBroker().bootstrap_servers
 """,
-    "librdkafka's mock": """
+    PEER: """
 from confluent_kafka import Producer
 mock = Producer({"test.mock.num.brokers": 1, "log_level": 0})
 servers = "{0.host}:{0.port}".format(mock.list_topics().brokers[1])
@@ -29,7 +30,7 @@ servers = "{0.host}:{0.port}".format(mock.list_topics().brokers[1])
 }
 
 # librdkafka waits half of reconnect.backoff.ms between two connections, and a new client often needs a second one.
-CLIENTS = {"default clients": {}, "`reconnect.backoff.ms=10`": {"reconnect.backoff.ms": 10}}
+CLIENTS = {"default clients": {}, "reconnect.backoff.ms=10": {"reconnect.backoff.ms": 10}}
 
 # Both clients ask for the topic first, because librdkafka may otherwise wait for a timer of its own.
 FIRST_MESSAGE = """
@@ -63,9 +64,9 @@ class Seconds(NamedTuple):
     cpu: float
 
 
-def time_first_message(broker: str, client: dict[str, int]) -> Seconds:
+def time_first_message(client: dict[str, int], side: str) -> Seconds:
     settings = {"log_level": 0, **client}
-    program = f"{settings=}{broker}{FIRST_MESSAGE}"
+    program = f"{settings=}{BROKERS[side]}{FIRST_MESSAGE}"
     began = time.monotonic()
     ended, cpu = map(float, subprocess.check_output([sys.executable, "-c", program]).split())
     return Seconds(ended - began, cpu)
@@ -79,42 +80,32 @@ def run_suite() -> None:
         subprocess.check_output([sys.executable, "-m", "pytest", "-q", "-pkstore"], cwd=directory, env=environment)
 
 
-def measure(what: str, call: Callable[[], object], runs: int = RUNS) -> None:
-    durations = []
-    for _ in range(runs):
+def time_calls(name: str, call: Callable[[], object], rounds: int) -> Figure:
+    durations_ms = []
+    for _ in range(rounds):
         began = time.monotonic()
         call()
-        durations.append(time.monotonic() - began)
-    report(what, durations)
+        durations_ms.append(1000 * (time.monotonic() - began))
+    return Figure(name, "ms", [], durations_ms)
 
 
-def report(what: str, durations: list[float]) -> None:
-    median, least, most = (1000 * find(durations) for find in (statistics.median, min, max))
-    print(f"| {what} | {median:,.0f} | {least:,.0f} to {most:,.0f} |", flush=True)
-
-
-def main() -> None:
-    print("| | median, ms | range |\n|---|---|---|")
-    cpu_ratios = {}
+def main(rounds: int = 15) -> None:
+    figures = []
     for label, client in CLIENTS.items():
-        # Interleaved. The first round warms the caches.
-        rounds = [{name: time_first_message(code, client) for name, code in BROKERS.items()} for _ in range(1 + RUNS)]
-        for name in BROKERS:
-            durations = [each[name].elapsed for each in rounds[1:]]
-            report(f"start of Python to the first consumed message: {name}, {label}", durations)
-        ratios = [ours.cpu / theirs.cpu for ours, theirs in (each.values() for each in rounds[1:])]
-        cpu_ratios[label] = statistics.median(ratios)
-    measure("pytest with 1,000 tests that fill and check a topic", run_suite, SUITE_RUNS)
+        run = partial(time_first_message, client)
+        run_pairs(BROKERS, run, 1)  # It warms the caches.
+        runs = run_pairs(BROKERS, run, rounds, swaps=False)
+        name = f"start of Python to the first consumed message, {label}"
+        figures.append(figure_of(name, "ms", runs, lambda seconds: 1000 * seconds.elapsed))
+        figures.append(figure_of("the same in CPU time", "ms", runs, lambda seconds: 1000 * seconds.cpu))
+    figures.append(
+        time_calls("pytest with 1,000 tests that fill and check a topic", run_suite, min(rounds, SUITE_RUNS))
+    )
     for name, kind in (("broker", EphemeralBroker), ("cluster", EphemeralCluster)):
         with kind() as brokers:
-            measure(f"open and close another {name}", lambda kind=kind: kind().close())
+            figures.append(time_calls(f"open and close another {name}", lambda kind=kind: kind().close(), rounds))
             brokers.create_topic("t", partitions=10)
             brokers.fill("t", [bytes(100)] * 10_000)
-            snapshot = brokers.snapshot()
-            measure(f"restore 10,000 records in 10 partitions, {name}", partial(brokers.restore, snapshot))
-    for label, ratio in cpu_ratios.items():
-        print(f"CPU time to the first consumed message, kstore / mock, {label}: {ratio:.2f}")
-
-
-if __name__ == "__main__":
-    main()
+            restore = partial(brokers.restore, brokers.snapshot())
+            figures.append(time_calls(f"restore 10,000 records in 10 partitions, {name}", restore, rounds))
+    print(report(figures, peer="librdkafka's mock"))
