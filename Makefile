@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-consumers bench-shares bench-kraft bench-growth bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-kraft bench-growth bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 DAILY := build run test-fast lint test
 
@@ -197,7 +197,7 @@ sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b
 year: $(VENV)/.test ## logs, brokers and clusters grow old in virtual time: SEEDS=a:b
 	KSTORE_YEAR_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 2 --dist worksteal tests/aging
 
-.PHONY: heal bench-repair
+.PHONY: heal
 heal: $(VENV)/.test ## damages replicas, and kills them during the repair: SEEDS=a:b
 	KSTORE_HEAL_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 3 --dist worksteal tests/damage/test_seeds.py
 
@@ -308,46 +308,12 @@ bench-kafka: peers ## Kafka and kstore side by side
 	@$(PYTHON) tests/setup/prepare.py jmx-exporter
 	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(SLOW_DISK),--slow-disk) $(if $(KSTORE),--against $(KSTORE))
 
-# About ten minutes.
-bench-consumers: peers ## a large group of the consumer protocol, beside Kafka 4.3
-	$(BIN)/python -m benchmarks.consumer_protocol
-
-# About ten minutes.
-bench-shares: peers ## a share group, beside Kafka 4.4
-	$(BIN)/python -m benchmarks.share_groups
-
-.PHONY: bench-page bench-compaction bench-volume bench-volume-cluster
+.PHONY: bench-page
 
 # 40 minutes, as root, on a quiet machine. SHORT=1 only tries the loads, and ONLY="busy-max tls-none" selects rows.
 bench-page: build peers $(VENV)/.bench ## measures docs/performance.md; with FROM=a built release, its loads beside that
 	@$(PYTHON) tests/setup/prepare.py fuse jmx-exporter
 	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short) $(if $(FROM),--against $(FROM)) $(if $(ONLY),--only $(ONLY))
-
-# As root. ONLY="steady burst compaction quiet" selects loads, FS=xfs the other file system, and FS=local no model.
-bench-volume: $(VENV)/.test ## a small producer beside a large client on a cloud volume, beside Kafka 4.4
-	@$(PYTHON) tests/setup/prepare.py jars fuse
-	$(BIN)/python -m benchmarks.cloud_volume.small_producer $(if $(ONLY),--only $(ONLY)) $(if $(FS),--file-system $(FS))
-
-# As root, with 20 GB of memory.
-bench-volume-cluster: peers ## three brokers on cloud volumes, also while an empty one catches up
-	@$(PYTHON) tests/setup/prepare.py fuse
-	$(BIN)/python -m benchmarks.cloud_volume.cluster
-
-# As root. ONLY="twice random zstd transactions large" selects loads; the last one needs 18 GB of memory.
-bench-compaction: $(VENV)/.test ## compaction on a model of a cloud volume, beside Kafka 4.4
-	@$(PYTHON) tests/setup/prepare.py jars fuse
-	$(BIN)/python -m benchmarks.cloud_volume.compaction $(if $(ONLY),--only $(ONLY))
-
-# About five minutes, as root.
-bench-repair: peers ## the scrub and a repair on cloud volumes
-	@$(PYTHON) tests/setup/prepare.py fuse
-	$(BIN)/python -m benchmarks.cloud_volume.repair
-
-# About 40 minutes, as root. ONLY=broker, follower, controller, log-file or flush.
-.PHONY: bench-hung-disk
-bench-hung-disk: $(VENV)/.test ## the pause of clients when the disk of one broker hangs
-	@$(PYTHON) tests/setup/prepare.py jars fuse
-	$(BIN)/python -m benchmarks.cloud_volume.hung_disk $(if $(ONLY),--only $(ONLY))
 
 # About ten minutes. ONLY=cpu, failover or change.
 bench-kraft: peers ## brokers under a KRaft controller

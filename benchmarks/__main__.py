@@ -39,6 +39,15 @@ BENCHMARKS = {
     "release": Benchmark("library_releases", "the library beside an earlier release"),
     "idle-workers": Benchmark("idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
     "fixtures": Benchmark("fixtures", "the start of the test fixtures"),
+    "volume": Benchmark("cloud_volume.small_producer", "a small producer beside a large client on a cloud volume"),
+    "volume-cluster": Benchmark(
+        "cloud_volume.cluster", "three brokers on cloud volumes, also while an empty one catches up"
+    ),
+    "compaction": Benchmark("cloud_volume.compaction", "compaction on a cloud volume"),
+    "repair": Benchmark("cloud_volume.repair", "the scrub and a repair on cloud volumes"),
+    "hung-disk": Benchmark("cloud_volume.hung_disk", "the pause of clients when the disk of one broker hangs"),
+    "consumers": Benchmark("consumer_protocol", "a member joins a large group of the consumer protocol"),
+    "shares": Benchmark("share_groups", "the CPU time for a share group"),
 }
 # The options of all benchmarks, by the name of their parameter.
 OPTIONS: dict[str, dict[str, Any]] = {

@@ -1,11 +1,10 @@
-"""`make bench-consumers`: a member joins a group of 100 members and 1,000 partitions, on Kafka 4.3 and on kstore.
+"""`make bench NAME=consumers`: a member joins a group of 100 members and 1,000 partitions, on Kafka 4.3 and on kstore.
 
 The members are librdkafka consumers with the consumer protocol and Kafka's default times. A producer writes 500 records
 per second to all partitions in turn. In each round one more member joins, gets its partitions and leaves again. The
 brokers take turns, and the broker that is not measured is stopped with its clients (SIGSTOP).
 """
 
-import argparse
 import multiprocessing
 import os
 import signal
@@ -15,13 +14,13 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from multiprocessing.connection import Connection
 from pathlib import Path
-from statistics import median
 from typing import NamedTuple
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from benchmarks.report import ratio_of_pairs
-from benchmarks.side_by_side.brokers import Broker, running
+from benchmarks.report import figures_of, report
+from benchmarks.runner import run_pairs
+from benchmarks.side_by_side.brokers import Broker, peer_title, running, versions_of
 from benchmarks.side_by_side.machine import process_times
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
@@ -43,6 +42,9 @@ class Round(NamedTuple):
     join_s: float  # until the new member has all its partitions
     revoked: int  # partitions that the other members gave up
     longest_delay_s: float  # of a record in a partition that did not move
+
+
+UNITS = {"cpu_s": "s", "join_s": "s", "revoked": "partitions", "longest_delay_s": "s"}
 
 
 class Clients:
@@ -137,7 +139,6 @@ def contestant(broker: Broker) -> Iterator[Callable[[], Round]]:
         pipe.send(True)
         result: Round = pipe.recv()
         send_signal(signal.SIGSTOP)
-        print(f"{broker.name}: {result}", flush=True)
         return result
 
     try:
@@ -146,28 +147,14 @@ def contestant(broker: Broker) -> Iterator[Callable[[], Round]]:
         clients.kill()
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--warm-up-rounds", type=int, default=4, help="of Kafka; kstore has one")
-    options = parser.parse_args()
+def main(against: str | None = None, alone: bool = False, rounds: int = 5, warm_up_rounds: int = 4) -> None:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         sides = {}
-        for name, warm_up_rounds in (("kafka-4.3.0", options.warm_up_rounds), ("kstore", 1)):
-            sides[name] = stack.enter_context(
-                contestant(stack.enter_context(running(name, directory / name, SETTINGS)))
-            )
-            for _ in range(warm_up_rounds):
-                sides[name]()
-        pairs = [[run_round() for run_round in sides.values()] for _ in range(options.rounds)]
-    theirs, ours = zip(*pairs, strict=True)
-    for field in Round._fields:
-        medians = [median(getattr(each, field) for each in rounds) for rounds in (theirs, ours)]
-        print(f"{field}: Kafka {medians[0]:.2f}, kstore {medians[1]:.2f}")
-    ratio = ratio_of_pairs([each.cpu_s for each in theirs], [each.cpu_s for each in ours])
-    print(f"CPU of kstore / Kafka: {ratio.median:.2f} [{ratio.low:.2f}, {ratio.high:.2f}]")
-
-
-if __name__ == "__main__":
-    main()
+        for side, version in versions_of("kafka-4.3.0", against, alone=alone).items():
+            broker = stack.enter_context(running(version, directory / side, SETTINGS))
+            sides[side] = stack.enter_context(contestant(broker))
+            count = warm_up_rounds if version.startswith("kafka-") else 1
+            run_pairs([side], lambda each: sides[each](), count, title="warm-up")
+        results = run_pairs(sides, lambda side: sides[side](), rounds, title="join", swaps=False)
+    print(report(figures_of("join", results, UNITS), peer_title(against)))

@@ -16,11 +16,12 @@ from typing import NamedTuple
 
 from benchmarks.apis.contest import MEMORY
 from benchmarks.apis.scene import Scene
-from benchmarks.apis.stage import KAFKA, Stage, staged
+from benchmarks.apis.stage import Stage, staged
 from benchmarks.apis.timing import usage_of
 from benchmarks.growth.site import allow_all_open_files
 from benchmarks.report import markdown, ratio_of_pairs
 from benchmarks.runner import say
+from benchmarks.side_by_side.brokers import KAFKA
 
 # The new records are flushed after a minute, and the files of that flush are closed after another one.
 SETTLING_S = 135

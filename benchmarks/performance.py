@@ -15,6 +15,7 @@ from typing import NamedTuple
 from benchmarks.cloud_volume import compaction
 from benchmarks.ratio_chart import Bar, draw
 from benchmarks.report import ratio_of_pairs
+from benchmarks.runner import KSTORE, PEER
 from benchmarks.side_by_side import cells, cluster_cells, contests, workloads
 from benchmarks.side_by_side.brokers import CHECKOUT
 from benchmarks.side_by_side.cells import Figure
@@ -99,11 +100,8 @@ def measure(
     figures = []
     if any(name.startswith("compaction") for name in names):
         load = compaction.Load(keys=1_000_000) if is_short else compaction.Load()
-        costs = compaction.measure(load._replace(sides=(alone, "kstore")), 1 if is_short else 3)
-        figures += [
-            Figure(f"compaction-{name}", "", "", *([getattr(cost, name) for cost in side] for side in costs.values()))
-            for name in compaction.Cost._fields
-        ]
+        costs = compaction.measure("compaction", load, {PEER: alone, KSTORE: "kstore"}, 1 if is_short else 3)
+        figures += [Figure(each.name, "", "", each.peer, each.kstore) for each in costs]
     scale = cells.SHORT if is_short else cells.FULL._replace(pairs=5, gigabytes=0.5, restarts=5)
     cluster_scale = cluster_cells.SHORT if is_short else cluster_cells.FULL._replace(catch_ups=3)
     if release:  # has no JIT compilers

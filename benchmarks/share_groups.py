@@ -1,21 +1,21 @@
-"""`make bench-shares`: the broker's CPU for a share group, on Kafka 4.4 and on kstore.
+"""`make bench NAME=shares`: the broker's CPU for a share group, on Kafka 4.4 and on kstore.
 
 Kafka's ShareConsumerPerformance reads two partitions with three consumers. The records have 100 bytes, in batches of
 16 KB. Each round has a new group. The brokers take turns, and the one that is not measured is stopped (SIGSTOP).
 """
 
-import argparse
 import signal
 import tempfile
 import time
 from contextlib import ExitStack, closing
+from functools import partial
 from itertools import count
 from pathlib import Path
-from statistics import median
 from typing import NamedTuple
 
-from benchmarks.report import ratio_of_pairs
-from benchmarks.side_by_side.brokers import Broker, running
+from benchmarks.report import figure_of, report
+from benchmarks.runner import PEER, run_pairs, say
+from benchmarks.side_by_side.brokers import Broker, running, versions_of
 from benchmarks.side_by_side.machine import process_times
 from tests.fix_broker import Client
 from tests.judge.tools import KafkaTools
@@ -69,34 +69,26 @@ def run_round(broker: Broker, tools: KafkaTools, load: Load) -> float:
     names, values = (line.split(", ") for line in printed.splitlines() if ", " in line)
     records = int(values[names.index("data.consumed.in.nMsg")])
     assert records >= load.records, printed
-    print(f"  {broker.name}: {1e6 * cpu_s / records:.2f} us, {records / took_s:,.0f} records/s", flush=True)
+    say(f"{broker.name}: {1e6 * cpu_s / records:.2f} us, {records / took_s:,.0f} records/s")
     return 1e6 * cpu_s / records
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--warm-up-rounds", type=int, default=6, help="of Kafka, for each load")
-    options = parser.parse_args()
+def main(alone: bool = False, rounds: int = 5, warm_up_rounds: int = 6) -> None:
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         tools = stack.enter_context(closing(KafkaTools(KAFKA)))
-        sides = [
-            stack.enter_context(running(name, directory / name, SETTINGS)) for name in (f"kafka-{KAFKA}", "kstore")
-        ]
-        for broker in sides:
+        versions = versions_of(f"kafka-{KAFKA}", alone=alone)
+        brokers = {side: stack.enter_context(running(versions[side], directory / side, SETTINGS)) for side in versions}
+
+        def run(load: Load, side: str) -> float:
+            return run_round(brokers[side], tools, load)
+
+        for broker in brokers.values():
             fill(broker)
-        for load in list(LOADS.values()) * options.warm_up_rounds:
-            run_round(sides[0], tools, load)
+        for load in list(LOADS.values()) * (0 if alone else warm_up_rounds):
+            run(load, PEER)
+        figures = []
         for name, load in LOADS.items():
-            pairs = [[run_round(broker, tools, load) for broker in sides] for _ in range(options.rounds)]
-            theirs, ours = zip(*pairs, strict=True)
-            ratio = ratio_of_pairs(theirs, ours)
-            print(
-                f"{name}: Kafka {median(theirs):.2f} us, kstore {median(ours):.2f} us,"
-                f" ratio {ratio.median:.2f} [{ratio.low:.2f}, {ratio.high:.2f}], goal {load.goal}"
-            )
-
-
-if __name__ == "__main__":
-    main()
+            costs = run_pairs(brokers, partial(run, load), rounds, swaps=False)
+            figures.append(figure_of(name, "us of CPU per record", costs, float, load.goal))
+    print(report(figures))

@@ -15,14 +15,13 @@ from benchmarks.apis.login import PLAIN, SCRAM
 from benchmarks.apis.scene import Doors, Scene
 from benchmarks.growth.meter import FIXED_COMPILER_THREADS
 from benchmarks.growth.site import started
-from benchmarks.side_by_side.brokers import Broker
+from benchmarks.side_by_side.brokers import KAFKA, KAFKA_WITH_ZOOKEEPER, Broker
 from benchmarks.side_by_side.partitions.scrape import add_jmx_exporter
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker
 from tests.judge.secured_listeners import jaas
 
 HOST = "127.0.0.1"
-KAFKA, KAFKA_WITH_ZOOKEEPER = "kafka-4.4.0", "kafka-3.9.1"
 HOUR_MS = 3_600_000
 SETTINGS = {
     # Kafka's defaults, because the growth check has one partition.

@@ -1,36 +1,41 @@
-"""`make bench-compaction`: one partition is compacted on a cloud volume, by Kafka 4.4 and by kstore.
+"""`make bench NAME=compaction`: one partition is compacted on a cloud volume, by Kafka 4.4 and by kstore.
 
 librdkafka writes a table once, with two records for each key on average. In each round a new broker starts on a copy of
 that directory, which is not in the page cache. The clock runs from the change of `cleanup.policy` until the cleaner's
 checkpoint has the last sealed segment. Each broker has its default memory for keys.
 """
 
-import argparse
 import os
 import random
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from statistics import median
 from typing import NamedTuple
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from benchmarks.cloud_volume.volume import Volume, cloud_volume
-from benchmarks.report import ratio_of_pairs
-from benchmarks.side_by_side.brokers import Broker, make_broker, remove
+from benchmarks.report import Figure, figures_of, report
+from benchmarks.runner import run_pairs
+from benchmarks.side_by_side.brokers import (
+    KAFKA,
+    Broker,
+    Versions,
+    make_broker,
+    peer_title,
+    remove,
+    versions_of,
+)
 from benchmarks.side_by_side.machine import memory_mb, process_times
-from kstore import __version__
 from kstore._native.batches.batch import iter_batches
 from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT
 from kstore.log.storage.checkpoint_file import read_offsets
 from kstore.model import TopicPartition
 from tests.judge.java import wait_until
 
-KAFKA = "kafka-4.4.0"
 TABLE = TopicPartition("table", 0)
 SETTINGS = {"log.cleaner.backoff.ms": "500", "transaction.state.log.num.partitions": "4"}
 COMPACTED = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.001"}
@@ -43,7 +48,7 @@ class Load(NamedTuple):
     is_random: bool = False
     codec: str = "none"
     has_transactions: bool = False
-    sides: tuple[str, ...] = (KAFKA, "kstore")
+    has_peer: bool = True
 
 
 LOADS = {
@@ -51,8 +56,9 @@ LOADS = {
     "random": Load(is_random=True),
     "zstd": Load(is_random=True, codec="zstd"),
     "transactions": Load(is_random=True, has_transactions=True),
-    "large": Load(keys=50_000_000, sides=("kstore",)),
+    "large": Load(keys=50_000_000, has_peer=False),  # It needs 18 GB of memory.
 }
+CHOICES = {"only": tuple(LOADS)}
 
 
 class Cost(NamedTuple):
@@ -61,6 +67,9 @@ class Cost(NamedTuple):
     written_gb: float
     added_mb: float
     records_kept: int
+
+
+UNITS = {"seconds": "s", "cpu_s": "s", "written_gb": "GB", "added_mb": "MB", "records_kept": "records"}
 
 
 def records_of(load: Load) -> Iterator[tuple[bytes, bytes]]:
@@ -120,7 +129,7 @@ def compact(broker: Broker, end_offset: int) -> None:
 
 
 @contextmanager
-def cold_table(side: str, volume: Volume, source: Path) -> Iterator[tuple[Broker, int]]:
+def cold_table(version: str, volume: Volume, source: Path) -> Iterator[tuple[Broker, int]]:
     """An idle broker on a copy of `source`, and the end of the table's sealed segments."""
     *sealed, active = sorted((source / str(TABLE)).glob("*.log"))
     directory = volume.path / "round"
@@ -128,7 +137,7 @@ def cold_table(side: str, volume: Volume, source: Path) -> Iterator[tuple[Broker
     shutil.copytree(
         source, directory, copy_function=lambda a, b: (os.link if Path(a) in sealed else shutil.copy2)(a, b)
     )
-    broker, table = make_broker(side, directory, SETTINGS), directory / str(TABLE)
+    broker, table = make_broker(version, directory, SETTINGS), directory / str(TABLE)
     broker.start()
     try:
         wait_until(lambda: is_idle(broker), timeout=60, what="the broker has started")
@@ -139,8 +148,8 @@ def cold_table(side: str, volume: Volume, source: Path) -> Iterator[tuple[Broker
         remove(broker)
 
 
-def run_round(side: str, volume: Volume, source: Path) -> Cost:
-    with cold_table(side, volume, source) as (broker, end_offset):
+def run_round(version: str, volume: Volume, source: Path) -> Cost:
+    with cold_table(version, volume, source) as (broker, end_offset):
         table = broker.log_directory / str(TABLE)
         before = time.monotonic(), process_times(broker.pid).total, volume.written_bytes() / 1e9, memory_mb(broker.pid)
         compact(broker, end_offset)
@@ -151,46 +160,26 @@ def run_round(side: str, volume: Volume, source: Path) -> Cost:
         )
 
 
-def measure(load: Load, rounds: int) -> dict[str, list[Cost]]:
-    """The costs of each side, which take turns. All must keep the same number of records."""
-    costs: dict[str, list[Cost]] = {side: [] for side in load.sides}
+def measure(name: str, load: Load, versions: Versions, rounds: int) -> list[Figure]:
+    """All sides must keep the same number of records."""
     with cloud_volume(3 + load.keys // 3_000_000) as volume:
-        write_table(load, volume.path / "source")
-        for side in load.sides * rounds:
-            costs[side].append(run_round(side, volume, volume.path / "source"))
-            print(f"  {side}: {text_of(costs[side][-1:])}", flush=True)
+        source = volume.path / "source"
+        write_table(load, source)
+        costs = run_pairs(
+            versions, lambda side: run_round(versions[side], volume, source), rounds, title=name, swaps=False
+        )
     assert len({cost.records_kept for of_side in costs.values() for cost in of_side}) == 1, costs
-    return costs
+    return figures_of(name, costs, UNITS)
 
 
-def text_of(costs: list[Cost]) -> str:
-    medians = map(median, zip(*costs, strict=True))
-    return "{:.1f} s, CPU {:.2f} s, written {:.3f} GB, memory +{:.0f} MB, {:,.0f} records".format(*medians)
-
-
-def ratios_of(theirs: list[Cost], ours: list[Cost]) -> str:
-    columns = zip(zip(*theirs, strict=True), zip(*ours, strict=True), strict=True)
-    return "time {:.2f}, CPU {:.2f}, written {:.2f}".format(
-        *(ratio_of_pairs(*each).median for each in list(columns)[:3])
-    )
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", nargs="+", choices=LOADS, default=list(LOADS))
-    options = parser.parse_args()
-    print(f"kstore {__version__}, medians of {options.rounds} rounds")
-    results = {}
-    for name in options.only:
-        costs = results[name] = measure(LOADS[name], options.rounds)
-        for side, of_side in costs.items():
-            print(f"{name}, {side}: {text_of(of_side)}")
-        if KAFKA in costs:
-            print(f"{name}, kstore / Kafka: {ratios_of(costs[KAFKA], costs['kstore'])}", flush=True)
-    if results.keys() >= {"twice", "large"}:
-        print(f"large / twice: {ratios_of(results['twice']['kstore'], results['large']['kstore'])}")
-
-
-if __name__ == "__main__":
-    main()
+def main(
+    only: Sequence[str] = CHOICES["only"], against: str | None = None, alone: bool = False, rounds: int = 3
+) -> None:
+    figures = {}
+    for name in only:
+        versions = versions_of(KAFKA, against, alone=alone or not LOADS[name].has_peer)
+        figures[name] = measure(name, LOADS[name], versions, rounds)
+        print(report(figures[name], peer_title(against)), end="\n\n", flush=True)
+    if figures.keys() >= {"twice", "large"}:
+        pairs = zip(figures["twice"], figures["large"], strict=True)
+        print(report([large._replace(peer=twice.kstore) for twice, large in pairs], peer="kstore with `twice`"))

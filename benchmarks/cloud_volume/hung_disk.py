@@ -1,22 +1,20 @@
-"""`make bench-hung-disk`: the cloud volume of one of three brokers hangs, while Java and librdkafka write.
+"""`make bench NAME=hung-disk`: the cloud volume of one of three brokers hangs, while Java and librdkafka write.
 
 Each client has a topic with six partitions, so the broker leads some and follows others. Timeouts are the defaults.
-The exit status is 1 if a partition waits more than 15 s, or an acknowledged record is missing.
+The exit status is 1 if a partition waits more than 15 s, or an acknowledged record is missing. `--seconds` is the
+length of the hang.
 """
 
-import argparse
 import json
 import os
 import subprocess
-import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from itertools import pairwise, product
 from pathlib import Path
-from statistics import median
 from threading import Event
 from typing import NamedTuple
 
@@ -24,7 +22,8 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartit
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from benchmarks.cloud_volume.volume import Volume, cloud_volume
-from kstore import __version__
+from benchmarks.report import figures_of, report
+from benchmarks.runner import KSTORE, run_pairs
 from tests.judge.java import java_command, wait_until
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kraft import Quorum
@@ -52,6 +51,7 @@ CASES = {
     "log-file": Case(victim=1, has_log_file=True),
     "flush": Case(flushes=True),
 }
+CHOICES = {"only": tuple(CASES), "on": BACK_ENDS}
 
 
 class Ack(NamedTuple):
@@ -65,6 +65,14 @@ class Result(NamedTuple):
     librdkafka_s: float
     in_sync_s: float
     lost: int
+
+
+UNITS = {
+    "java_s": "s, the longest pause",
+    "librdkafka_s": "s, the longest pause",
+    "in_sync_s": "s after the hang",
+    "lost": "records",
+}
 
 
 def start_cluster(stack: ExitStack, back_end: str, case: Case, work: Path, volume: Volume) -> str:
@@ -174,32 +182,20 @@ def run_round(back_end: str, case: Case, hang_s: float) -> Result:
         return Result(*(longest_pause_s(each, end_s) for each in acks.values()), end_s - mended_s, lost)
 
 
-def text_of(results: list[Result]) -> str:
-    *times, lost = zip(*results, strict=True)
-    text = "longest pause of Java {:.1f} s, of librdkafka {:.1f} s; in sync {:.1f} s after the hang; {} records lost"
-    return text.format(*map(median, times), sum(lost))
+def main(
+    only: Sequence[str] = CHOICES["only"], on: Sequence[str] = BACK_ENDS, seconds: float = 60, rounds: int = 3
+) -> bool:
+    def measure(back_end: str, name: str) -> dict[str, list[Result]]:
+        return run_pairs(
+            [KSTORE], lambda _: run_round(back_end, CASES[name], seconds), rounds, title=f"{back_end}-{name}"
+        )
 
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=60, help="the length of the hang")
-    parser.add_argument("--back-ends", nargs="+", choices=BACK_ENDS, default=BACK_ENDS)
-    parser.add_argument("--only", nargs="+", choices=CASES, default=list(CASES))
-    options = parser.parse_args()
-    print(f"kstore {__version__}, hangs of {options.seconds:g} s, medians of {options.rounds} rounds")
-    has_failed = False
-    for back_end, name in product(options.back_ends, options.only):
+    figures, has_failed = [], False
+    for back_end, name in product(on, only):
         if (back_end, name) == ("kraft", "controller"):
             continue
-        results = []
-        for _ in range(options.rounds):
-            results.append(run_round(back_end, CASES[name], options.seconds))
-            print(f"  {text_of(results[-1:])}", flush=True)
-        print(f"{back_end}, {name}: {text_of(results)}", flush=True)
-        has_failed |= any(each.lost or max(each.java_s, each.librdkafka_s) > LIMIT_S for each in results)
-    return int(has_failed)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+        results = measure(back_end, name)
+        figures += figures_of(f"{back_end}-{name}", results, UNITS)
+        has_failed |= any(each.lost or max(each.java_s, each.librdkafka_s) > LIMIT_S for each in results[KSTORE])
+    print(f"Hangs of {seconds:g} s\n\n{report(figures)}")
+    return has_failed

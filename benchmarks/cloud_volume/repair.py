@@ -1,9 +1,8 @@
-"""`make bench-repair`: the scrub and a repair of 4 KiB in a segment of 1 GiB, with two brokers on cloud volumes.
+"""`make bench NAME=repair`: the scrub and a repair of 4 KiB in a segment of 1 GiB, with two brokers on cloud volumes.
 
 Each record is a batch of its own, which costs the check most. A small producer writes to other partitions meanwhile.
 """
 
-import argparse
 import os
 import signal
 import subprocess
@@ -13,15 +12,15 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
-from statistics import median
 
 from confluent_kafka import Consumer, ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from benchmarks.cloud_volume.small_producer import LIVE, LIVE_PARTITIONS, settings_for, small_producer
 from benchmarks.cloud_volume.volume import Volume, cloud_volume
+from benchmarks.report import Figure, report
+from benchmarks.runner import say
 from benchmarks.side_by_side.machine import process_times
-from kstore import __version__
 from tests.damage.harm import overwrite
 from tests.judge.java import wait_until
 from tests.judge.kafka import ZooKeeper
@@ -123,17 +122,9 @@ def measure(rounds: int) -> Iterator[tuple[str, float]]:
             yield from repair(broker, segment, volumes, SEGMENT_BYTES - (number + 1 << 20))
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    rounds, results = parser.parse_args().rounds, defaultdict(list)
-    print(f"kstore {__version__}, medians of {rounds} rounds")
+def main(rounds: int = 3) -> None:
+    results = defaultdict(list)
     for name, value in measure(rounds):
         results[name].append(value)
-        print(f"  {name}: {value:.1f}", flush=True)
-    for name, values in results.items():
-        print(f"{name}: {median(values):.1f}")
-
-
-if __name__ == "__main__":
-    main()
+        say(f"{name}: {value:.1f}")
+    print(report([Figure(name, "", [], values) for name, values in results.items()]))

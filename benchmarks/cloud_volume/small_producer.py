@@ -1,32 +1,31 @@
-"""`make bench-volume`: the waits of a small producer beside a large client, at one broker on a cloud volume.
+"""`make bench NAME=volume`: the waits of a small producer beside a large client, at one broker on a cloud volume.
 
 The small producer sends up to 100 records of 200 bytes a second to 12 partitions. Both clients are librdkafka. Each
 round has a new volume and a new broker, and the sides take turns.
 """
 
-import argparse
 import multiprocessing
 import os
 import random
 import tempfile
 import time
-from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
 from shutil import copytree
-from statistics import median
 from typing import NamedTuple
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from benchmarks.cloud_volume import compaction
-from benchmarks.cloud_volume.compaction import KAFKA, send
-from benchmarks.cloud_volume.volume import FILE_SYSTEMS, Volume, cloud_volume, local_disk
-from benchmarks.side_by_side.brokers import Broker, running
+from benchmarks.cloud_volume.compaction import send
+from benchmarks.cloud_volume.volume import Volume, cloud_volume, local_disk
+from benchmarks.report import figures_of, report
+from benchmarks.runner import KSTORE, run_pairs
+from benchmarks.side_by_side.brokers import KAFKA, Broker, peer_title, running, versions_of
 from benchmarks.side_by_side.machine import process_times
-from kstore import __version__
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 
@@ -43,6 +42,9 @@ class Waits(NamedTuple):
     longest_ms: float
     seconds: float
     cpu_s: float
+
+
+UNITS = {"p99_ms": "ms", "longest_ms": "ms", "seconds": "s", "cpu_s": "s"}
 
 
 def settings_for(bootstrap: str) -> dict[str, object]:
@@ -82,8 +84,8 @@ def small_producer(bootstrap: str) -> Iterator[list[float]]:
 
 
 class Round:
-    def __init__(self, side: str, volume: Volume, table: Path, gigabytes: float) -> None:
-        self._side, self._volume, self._table = side, volume, table
+    def __init__(self, version: str, volume: Volume, table: Path, gigabytes: float) -> None:
+        self._version, self._volume, self._table = version, volume, table
         self._records = int(gigabytes * 1e9) // RECORD_BYTES
         self.waits: dict[str, Waits] = {}
 
@@ -104,7 +106,7 @@ class Round:
         if not self._table.exists():
             compaction.write_table(compaction.Load(), self._table)
         source = Path(copytree(self._table, self._volume.path / "source"))
-        with compaction.cold_table(self._side, self._volume, source) as (broker, end_offset):
+        with compaction.cold_table(self._version, self._volume, source) as (broker, end_offset):
             fill_topic(broker, LIVE, LIVE_PARTITIONS)
             with self._measured("compaction", broker):
                 compaction.compact(broker, end_offset)
@@ -122,7 +124,7 @@ class Round:
 
     @contextmanager
     def _broker(self, topic: str, partitions: int, config: dict[str, str] | None = None) -> Iterator[Broker]:
-        with running(self._side, self._volume.path / "data") as broker:
+        with running(self._version, self._volume.path / "data") as broker:
             fill_topic(broker, LIVE, LIVE_PARTITIONS)
             fill_topic(broker, topic, partitions, config)
             yield broker
@@ -159,6 +161,7 @@ class Round:
 LOADS: dict[str, Callable[[Round], None]] = {
     load.__name__: load for load in (Round.steady, Round.burst, Round.compaction, Round.quiet)
 }
+CHOICES = {"only": tuple(LOADS)}
 
 
 def fill_topic(broker: Broker, topic: str, partitions: int, config: dict[str, str] | None = None) -> None:
@@ -173,41 +176,26 @@ def one_for_each(producer: Producer, topic: str, partitions: int) -> None:
     assert not producer.flush(120)
 
 
-def measure(
-    loads: Sequence[str], sides: Sequence[str], rounds: int, *, file_system: str = "ext4", gigabytes: float = 3
-) -> dict[tuple[str, str], list[Waits]]:
-    """The results by row and side."""
-    results = defaultdict(list)
+def main(
+    only: Sequence[str] = CHOICES["only"],
+    against: str | None = None,
+    alone: bool = False,
+    file_system: str = "ext4",
+    gigabytes: float = 3,
+    rounds: int = 3,
+) -> None:
+    versions = versions_of(KAFKA, against, alone=alone)
+
+    def run(load: str, table: Path, side: str) -> dict[str, Waits]:
+        with local_disk() if file_system == LOCAL else cloud_volume(int(gigabytes) + 9, file_system) as volume:
+            LOADS[load](done := Round(versions[side], volume, table, gigabytes))
+        return done.waits
+
+    figures = []
     with tempfile.TemporaryDirectory() as top:
-        for load in loads:
-            for side in [*sides] * rounds:
-                with local_disk() if file_system == LOCAL else cloud_volume(int(gigabytes) + 9, file_system) as volume:
-                    LOADS[load](done := Round(side, volume, Path(top, "table"), gigabytes))
-                for row, waits in done.waits.items():
-                    results[row, side].append(waits)
-                    print(f"  {row}, {side}: {text_of([waits])}", flush=True)
-    return results
-
-
-def text_of(rounds: list[Waits]) -> str:
-    return "p99 {:.1f} ms, longest {:.0f} ms, {:.1f} s, CPU {:.1f} s".format(*map(median, zip(*rounds, strict=True)))
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--only", nargs="+", choices=LOADS, default=list(LOADS))
-    parser.add_argument("--sides", nargs="+", default=[KAFKA, "kstore"], help="also checkout:DIRECTORY")
-    parser.add_argument("--file-system", choices=[*FILE_SYSTEMS, LOCAL], default="ext4")
-    parser.add_argument(
-        "--gigabytes", type=float, default=3, help="of the large client; the model keeps them in memory"
-    )
-    given = parser.parse_args()
-    print(f"kstore {__version__} on {given.file_system}, medians of {given.rounds} rounds")
-    results = measure(given.only, given.sides, given.rounds, file_system=given.file_system, gigabytes=given.gigabytes)
-    for (row, side), rounds in sorted(results.items()):
-        print(f"{row}, {side}: {text_of(rounds)}")
-
-
-if __name__ == "__main__":
-    main()
+        for load in only:
+            results = run_pairs(versions, partial(run, load, Path(top, "table")), rounds, title=load, swaps=False)
+            for row in results[KSTORE][0]:
+                waits = {side: [each[row] for each in of_side] for side, of_side in results.items()}
+                figures += figures_of(row, waits, UNITS)
+    print(f"File system: {file_system}\n\n{report(figures, peer_title(against))}")

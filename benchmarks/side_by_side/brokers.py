@@ -10,6 +10,7 @@ from pathlib import Path
 
 from kafka.protocol.admin import DeleteTopicsRequest
 
+from benchmarks.runner import KSTORE, PEER
 from benchmarks.side_by_side.slow_disk import Disk
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
@@ -43,6 +44,19 @@ KAFKA_SETTINGS = {"broker.session.timeout.ms": "9000", "broker.heartbeat.interva
 
 Broker = KafkaBroker | KstoreServer
 CHECKOUT = "checkout:"
+KAFKA, KAFKA_WITH_ZOOKEEPER = "kafka-4.4.0", "kafka-3.9.1"
+# The name for `make_broker` of each side.
+Versions = Mapping[str, str]
+
+
+def versions_of(kafka: str, against: str | None = None, *, alone: bool = False) -> Versions:
+    """The peer is the checkout `against`, or else this version of Kafka."""
+    peer = {} if alone else {PEER: f"{CHECKOUT}{against}" if against else kafka}
+    return peer | {KSTORE: "kstore"}
+
+
+def peer_title(against: str | None) -> str:
+    return "other kstore" if against else "Kafka"
 
 
 def make_broker(name: str, directory: Path, overrides: Mapping[str, str] | None = None) -> Broker:

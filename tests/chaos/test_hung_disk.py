@@ -1,4 +1,4 @@
-"""Real brokers whose disk calls do not return. `make bench-hung-disk` lets a block device hang instead."""
+"""Real brokers whose disk calls do not return. `make bench NAME=hung-disk` lets a block device hang instead."""
 
 from pathlib import Path
 from urllib.request import urlopen
