@@ -14,7 +14,7 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-kraft bench-growth bench-kafka wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-growth wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
 
 DAILY := build run test-fast lint test
 
@@ -302,22 +302,11 @@ bench-release: build $(VENV)/.bench ## the library beside an earlier release: FR
 	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
 	$(call run_benchmark,release)
 
-# Kafka and kstore side by side: SHORT=1 for a quick look, KAFKA=kafka-4.3.0, ONLY=produce-16k,start. KSTORE=../other
-# compares with the kstore of another clone instead. With SLOW_DISK=1 every fsync takes 10 ms.
-bench-kafka: peers ## Kafka and kstore side by side
-	@$(PYTHON) tests/setup/prepare.py jmx-exporter
-	$(BIN)/python -m benchmarks.side_by_side $(if $(SHORT),--short) $(if $(KAFKA),--kafka $(KAFKA)) $(if $(ONLY),--only $(ONLY)) $(if $(PINNED),--pinned) $(if $(SLOW_DISK),--slow-disk) $(if $(KSTORE),--against $(KSTORE))
-
 .PHONY: bench-page
 
 # 40 minutes, as root, on a quiet machine. SHORT=1 only tries the loads, and ONLY="busy-max tls-none" selects rows.
-bench-page: build peers $(VENV)/.bench ## measures docs/performance.md; with FROM=a built release, its loads beside that
-	@$(PYTHON) tests/setup/prepare.py fuse jmx-exporter
-	$(BIN)/python -m benchmarks.performance $(if $(SHORT),--short) $(if $(FROM),--against $(FROM)) $(if $(ONLY),--only $(ONLY))
-
-# About ten minutes. ONLY=cpu, failover or change.
-bench-kraft: peers ## brokers under a KRaft controller
-	$(BIN)/python -m benchmarks.kraft $(if $(ONLY),--only $(ONLY))
+bench-page: build $(VENV)/.bench ## measures docs/performance.md; with FROM=a built release, its loads beside that
+	$(call run_benchmark,page)
 
 # ONLY="partitions acls" and ON="zookeeper library" select scenarios and back ends. DIR=/some/dir puts the files on a
 # disk. KSTORE=../other runs the brokers of another clone.

@@ -31,6 +31,9 @@ def built_checkout(path: str) -> str:
 
 
 BENCHMARKS = {
+    "page": Benchmark("performance", "measures and writes the first table of docs/performance.md"),
+    "kafka": Benchmark("side_by_side.suite", "all figures of the loads of that table, and of Kafka Streams"),
+    "profile": Benchmark("side_by_side.partitions.profiling", "a load of the cluster on kstore alone, for a profiler"),
     "apis": Benchmark("apis.check", "each API beside Kafka; fails if a regular request costs more CPU"),
     "growth": Benchmark("growth.check", "fails if a cost grows faster than the work"),
     "churn": Benchmark("growth.churn", "a broker's memory while 100,000 clients come and go"),
@@ -48,6 +51,7 @@ BENCHMARKS = {
     "hung-disk": Benchmark("cloud_volume.hung_disk", "the pause of clients when the disk of one broker hangs"),
     "consumers": Benchmark("consumer_protocol", "a member joins a large group of the consumer protocol"),
     "shares": Benchmark("share_groups", "the CPU time for a share group"),
+    "kraft": Benchmark("kraft", "brokers under a KRaft controller"),
 }
 # The options of all benchmarks, by the name of their parameter.
 OPTIONS: dict[str, dict[str, Any]] = {

@@ -11,7 +11,8 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from confluent_kafka.schema_registry import SchemaRegistryClient
 
-from benchmarks.kraft import started, wait_until_idle
+from benchmarks.kraft import wait_until_idle
+from benchmarks.side_by_side.cluster import started
 from benchmarks.side_by_side.machine import memory_mb, process_times
 from tests.judge.browser import Browser, running_console
 from tests.judge.java import wait_until
@@ -62,7 +63,7 @@ def seconds_of(browser: Browser, url: str, element: tuple[str, str]) -> float:
 
 def measure_pages() -> None:
     with ExitStack() as stack:
-        cluster = started(stack, "kstore", Path(stack.enter_context(tempfile.TemporaryDirectory())))
+        cluster = started(stack, "kstore", Path(stack.enter_context(tempfile.TemporaryDirectory())) / "cluster")
         fill(cluster.bootstrap)
         for pid in cluster.pids:
             wait_until_idle(pid)

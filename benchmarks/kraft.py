@@ -1,55 +1,58 @@
 """Three brokers under a KRaft controller: CPU, failover, memory, and the cost of one change of the metadata."""
 
-import argparse
-import tempfile
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack
+from itertools import cycle
 from pathlib import Path
-from statistics import median
 
 from confluent_kafka.admin import AdminClient, NewPartitions
 
-from benchmarks.report import ratio_of_pairs
-from benchmarks.side_by_side.cluster import IDS, KRAFT, PATIENCE_S, Cluster, rotated
-from benchmarks.side_by_side.load import build_programs
+from benchmarks.report import figure_of, report
+from benchmarks.runner import KSTORE, PEER, run_pairs
+from benchmarks.side_by_side.cluster import IDS, KRAFT, PATIENCE_S, Cluster, rotated, started
 from benchmarks.side_by_side.machine import memory_mb, process_times
-from benchmarks.side_by_side.partitions.clients import build_jar
-from benchmarks.side_by_side.partitions.contest import FULL, LoadContest
-from benchmarks.side_by_side.partitions.loads import LOADS
+from benchmarks.side_by_side.partitions.comparison import compare
+from benchmarks.side_by_side.partitions.loads import UNLIMITED, Load
 from benchmarks.side_by_side.prober import Prober
+from benchmarks.side_by_side.setup import Setup, prepared
 from tests.judge.java import wait_until
 
-KSTORE, KAFKA = f"kstore{KRAFT}", f"kafka-4.3.0{KRAFT}"
+CHOICES = {"only": ("cpu", "failover", "change")}
+VERSIONS = {KSTORE: f"kstore{KRAFT}", PEER: f"kafka-4.3.0{KRAFT}"}
 MANY = 250
 FAILOVERS = 6
 CHANGES = 1000
+MAX_CPU_RATIO = 1.1
+LOADS = (
+    Load("low", 1000, MAX_CPU_RATIO),
+    Load("unlimited", UNLIMITED, MAX_CPU_RATIO),
+    Load("sparse", 200, MAX_CPU_RATIO, partitions=MANY),
+)
 
 
-def cpu(directory: Path) -> None:
-    """The keyed loads, in turn under the controller and under ZooKeeper."""
-    build_programs()
-    build_jar()
-    for name in ("load-a", "load-b", "load-c"):
-        contest = LoadContest(KSTORE, directory, FULL._replace(seconds=5), lambda text: None)
-        found = contest.measure(LOADS[name])[0]
-        ratio = ratio_of_pairs(found.kstore, found.kafka)
-        print(f"{name}: CPU under KRaft / under ZooKeeper {ratio.median:.2f} [{ratio.low:.2f}, {ratio.high:.2f}]")
+def cpu(directory: Path, rounds: int | None) -> None:
+    """Keyed loads on kstore, in turn under ZooKeeper and under the controller."""
+    setup = Setup({PEER: "kstore", KSTORE: VERSIONS[KSTORE]}, directory, rounds=rounds)
+    print(report(compare(setup, LOADS), peer="kstore with ZooKeeper"))
 
 
-def failover(directory: Path) -> None:
+def failover(directory: Path, rounds: int | None) -> None:
     with ExitStack() as stack:
-        clusters = [started(stack, version, directory) for version in (KAFKA, KSTORE)]
-        seconds: dict[str, list[float]] = {cluster.name: [] for cluster in clusters}
-        for cluster in clusters:
+        clusters = {side: started(stack, version, directory / side) for side, version in VERSIONS.items()}
+        for cluster in clusters.values():
             cluster.create_topic("many", rotated(MANY))
             cluster.wait_for_isr("many")
             Prober(cluster, "many").first_acks(list(range(MANY)))
-        for number in range(FAILOVERS):
-            for cluster in clusters if number % 2 else reversed(clusters):
-                seconds[cluster.name].append(kill_leader(cluster, IDS[number % len(IDS)]))
-        for cluster in clusters:
-            resident = max(memory_mb(pid) for pid in cluster.pids)
-            print(f"{cluster.name}: failover {median(seconds[cluster.name]):.2f} s, largest broker {resident:.0f} MB")
+        victims = {side: cycle(IDS) for side in clusters}
+
+        def run(side: str) -> float:
+            return kill_leader(clusters[side], next(victims[side]))
+
+        seconds = run_pairs(clusters, run, rounds or FAILOVERS, title="failover", describe="{:.2f} s".format)
+        largest_mb = {side: [max(map(memory_mb, cluster.pids))] for side, cluster in clusters.items()}
+    memory = figure_of("memory", "MB in the largest broker", largest_mb, float)
+    print(report([figure_of("failover", "s", seconds, float, goal=1), memory]))
 
 
 def kill_leader(cluster: Cluster, victim: int) -> float:
@@ -74,7 +77,7 @@ def change(directory: Path) -> None:
     """Broker 1 has all partitions of a topic, and applies new ones of broker 2. So no disk counts."""
     for partitions in (100, 9_990):  # the controller refuses more than 10,000 records at once
         with ExitStack() as stack:
-            cluster = started(stack, KSTORE, directory)
+            cluster = started(stack, VERSIONS[KSTORE], directory / "cluster")
             cluster.create_topic("large", [[1]] * partitions)
             cluster.wait_for_isr("large", 1)
             admin, pid = AdminClient({"bootstrap.servers": cluster.brokers[2].bootstrap}), cluster.pids[0]
@@ -100,22 +103,11 @@ def wait_until_idle(pid: int) -> None:
     wait_until(is_idle, timeout=5 * PATIENCE_S, what="an idle broker")
 
 
-def started(stack: ExitStack, version: str, directory: Path) -> Cluster:
-    cluster = Cluster(version, directory / version)
-    stack.callback(cluster.end)
-    cluster.start()
-    return cluster
-
-
-def main() -> None:
-    parts = {each.__name__: each for each in (cpu, failover, change)}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--only", choices=parts)
-    only = parser.parse_args().only
-    with tempfile.TemporaryDirectory() as directory:
-        for name in [only] if only else parts:
-            parts[name](Path(directory))
-
-
-if __name__ == "__main__":
-    main()
+def main(only: Sequence[str] = CHOICES["only"], rounds: int | None = None) -> None:
+    with prepared() as directory:
+        if "cpu" in only:
+            cpu(directory, rounds)
+        if "failover" in only:
+            failover(directory, rounds)
+        if "change" in only:
+            change(directory)

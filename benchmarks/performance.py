@@ -1,35 +1,29 @@
 """`make bench-page`: measures the tables of docs/performance.md and README.md, all rows in one run of one commit.
 
 With `--against` an earlier release takes Kafka's place. No page is written then, and a row that is worse fails the run.
+A run with `--short` or `--only` writes no page either.
 """
 
-import argparse
 import re
 import sys
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from statistics import median
 from typing import NamedTuple
 
 from benchmarks.cloud_volume import compaction
 from benchmarks.ratio_chart import Bar, draw
-from benchmarks.report import ratio_of_pairs
-from benchmarks.runner import KSTORE, PEER
-from benchmarks.side_by_side import cells, cluster_cells, contests, workloads
-from benchmarks.side_by_side.brokers import CHECKOUT
-from benchmarks.side_by_side.cells import Figure
-from benchmarks.side_by_side.load import Run
-from benchmarks.side_by_side.machine import describe
-from benchmarks.side_by_side.partitions import contest as partitions
-from benchmarks.side_by_side.report import number, ratio_text
-from benchmarks.side_by_side.workloads import SIDES
+from benchmarks.report import Figure, markdown, number, ratio_text
+from benchmarks.side_by_side import suite
+from benchmarks.side_by_side.brokers import KAFKA, versions_of
+from benchmarks.side_by_side.machine import description
+from benchmarks.side_by_side.setup import prepared
 from kstore import __version__
 from tests.judge.home import REPOSITORY
 
 MEASURED = re.compile(r"(?<=<!-- measured -->\n).*(?=<!-- end of measured -->)", re.DOTALL)
 WORSE = 1.1
-Runs = Mapping[str, Mapping[str, list[Run]]]
 
 PAGE = """![The ratios of the table below](images/ratios.svg)
 
@@ -89,91 +83,60 @@ ROWS = (
     Row("compaction-cpu_s", "compaction of 5 million keys: CPU", "s", is_in_readme=True),
     Row("compaction-written_gb", "compaction of 5 million keys: written", "GB"),
 )
+CHOICES = {"only": tuple(row.figure for row in ROWS)}
 
 
-def measure(
-    workplace: Path, names: Collection[str], release: str | None, *, is_short: bool
-) -> tuple[dict[str, Figure], Runs]:
-    """The figures with these names, beside `release` or else beside Kafka."""
-    alone, in_cluster = release or compaction.KAFKA, release or contests.KAFKA_WITH_ZOOKEEPER
-    wanted = [name.removesuffix("-rate").removesuffix("-memory") for name in names]
+def measure(names: Collection[str], against: str | None, *, is_short: bool) -> dict[str, Figure]:
+    """All figures of the loads that these rows need, beside the checkout `against` or else beside Kafka."""
     figures = []
-    if any(name.startswith("compaction") for name in names):
-        load = compaction.Load(keys=1_000_000) if is_short else compaction.Load()
-        costs = compaction.measure("compaction", load, {PEER: alone, KSTORE: "kstore"}, 1 if is_short else 3)
-        figures += [Figure(each.name, "", "", each.peer, each.kstore) for each in costs]
-    scale = cells.SHORT if is_short else cells.FULL._replace(pairs=5, gigabytes=0.5, restarts=5)
-    cluster_scale = cluster_cells.SHORT if is_short else cluster_cells.FULL._replace(catch_ups=3)
-    if release:  # has no JIT compilers
-        scale, cluster_scale = scale._replace(warm_up_seconds=5), cluster_scale._replace(warm_up_seconds=5)
-    if "start-empty" in names:
-        figures.append(cells.empty_start(alone, workplace, scale))
-    runs: dict[str, dict[str, list[Run]]] = {}
-    for contest, peer, its_scale in (
-        (contests.contest_with_tls, alone, scale),
-        (contests.workload_contest, alone, workloads.SHORT if is_short else workloads.FULL),
-        (contests.partition_contest, in_cluster, partitions.SHORT if is_short else partitions.BUSY),
-        (contests.cluster_contest, in_cluster, cluster_scale),
-    ):
-        its_figures, its_runs, _ = contest(peer, workplace, its_scale, wanted)
-        figures += its_figures
-        runs |= its_runs
-    return {figure.name: figure for figure in figures if figure.name in names}, runs
+    with prepared() as workplace:
+        if any(name.startswith("compaction") for name in names):
+            load = compaction.Load(keys=1_000_000) if is_short else compaction.Load()
+            figures += compaction.measure("compaction", load, versions_of(KAFKA, against), 1 if is_short else 3)
+        loads = [name.removesuffix("-rate").removesuffix("-memory") for name in names]
+        figures += suite.measure(loads, workplace, against, is_short=is_short)
+    return {figure.name: figure for figure in figures}
 
 
-def latency_text(runs: Mapping[str, list[Run]] | None) -> str:
-    if not runs or not all(run.latency_us for side in SIDES for run in runs[side]):
-        return ""
-    return " / ".join(number(median(run.latency_us["p99"] for run in runs[side]) / 1000) for side in SIDES) + " ms"
+def latency_text(p99: Figure | None) -> str:
+    return f"{number(median(p99.peer))} / {number(median(p99.kstore))} ms" if p99 else ""
 
 
-def table(figures: Mapping[str, Figure], runs: Runs, *, is_whole: bool, peer: str = "Kafka") -> str:
-    lines = [["", peer, "kstore", f"kstore / {peer}", f"p99: {peer} / kstore", "limit"], ["---"] * 6]
-    for row in ROWS:
-        if row.figure not in figures or not (is_whole or row.is_in_readme):
-            continue
+def table(rows: Iterable[Row], figures: Mapping[str, Figure], *, is_whole: bool, peer: str = "Kafka") -> str:
+    """The short form is that of the README. It has no intervals and no limits."""
+    header = ["", peer, "kstore", f"kstore / {peer}", f"p99: {peer} / kstore", *(["limit"] if is_whole else [])]
+    lines = []
+    for row in rows:
         figure = figures[row.figure]
-        values = (f"{number(median(side))} {row.unit}".strip() for side in (figure.kafka, figure.kstore))
-        ratio = ratio_text(figure, with_interval=is_whole)
-        lines.append([row.title, *values, ratio, latency_text(runs.get(row.figure)), figure.limit])
-    return "".join(f"| {' | '.join(line if is_whole else line[:-1])} |\n" for line in lines)
+        values = (f"{number(median(side))} {row.unit}".strip() for side in (figure.peer, figure.kstore))
+        ratio, latency = ratio_text(figure, with_interval=is_whole), latency_text(figures.get(f"{row.figure}-p99"))
+        lines.append([row.title, *values, ratio, latency, *([figure.limit] if is_whole else [])])
+    return markdown(header, lines)
 
 
 def is_worse(figure: Figure) -> bool:
-    ratio = ratio_of_pairs(figure.kafka, figure.kstore).median
+    ratio = figure.ratio.median
     return (1 / ratio if figure.is_more_better else ratio) > WORSE
 
 
-def write_pages(root: Path, figures: Mapping[str, Figure], runs: Runs, whole: str) -> None:
-    summary = SUMMARY.format(table(figures, runs, is_whole=False))
+def write_pages(root: Path, figures: Mapping[str, Figure], whole: str) -> None:
+    summary = SUMMARY.format(table([row for row in ROWS if row.is_in_readme], figures, is_whole=False))
     for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
         before, after = MEASURED.split((root / name).read_text())
         (root / name).write_text(f"{before}\n{text}\n{after}")
     draw([Bar.of(row.title, figures[row.figure]) for row in ROWS if row.is_in_chart], root / "docs/images/ratios.svg")
 
 
-def main() -> None:
-    names = [row.figure for row in ROWS]
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--short", action="store_true", help="only tries the loads, and writes no page")
-    parser.add_argument("--against", type=Path, help="the built checkout of an earlier release")
-    parser.add_argument("--only", nargs="+", choices=names, help="measures these rows, and writes no page")
-    options = parser.parse_args()
-    release = options.against and f"{CHECKOUT}{options.against.resolve()}"
-    is_for_page = not (options.short or release or options.only)
+def main(only: Collection[str] = (), short: bool = False, against: str | None = None) -> None:
+    is_for_page = not (short or against or only)
     if is_for_page and __version__.endswith(("changed", "unknown")):
         sys.exit(f"bench-page: kstore {__version__} is not the build of a commit")
-    with contests.prepared(REPOSITORY / "build" / "bench") as workplace:
-        figures, runs = measure(workplace, options.only or names, release, is_short=options.short)
-    facts = "; ".join(f"{key}: {value}" for key, value in describe().items())
-    whole = table(figures, runs, is_whole=True, peer="release" if release else "Kafka")
-    whole += f"\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{facts}.\n"
+    rows = [row for row in ROWS if row.figure in only or not only]
+    figures = measure([row.figure for row in rows], against, is_short=short)
+    whole = table(rows, figures, is_whole=True, peer="release" if against else "Kafka")
+    whole += f"\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{description()}.\n"
     print(whole)
     if is_for_page:
-        write_pages(REPOSITORY, figures, runs, whole)
-    if release and (worse := [name for name, figure in figures.items() if is_worse(figure)]):
+        write_pages(REPOSITORY, figures, whole)
+    if against and (worse := [row.figure for row in rows if is_worse(figures[row.figure])]):
         sys.exit(f'bench-page: more than 10 % worse than the release; measure again with ONLY="{" ".join(worse)}"')
-
-
-if __name__ == "__main__":
-    main()

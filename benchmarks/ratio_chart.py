@@ -8,8 +8,7 @@ import matplotlib as mpl
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure as Canvas
 
-from benchmarks.report import Ratio, ratio_of_pairs
-from benchmarks.side_by_side.cells import Figure
+from benchmarks.report import Figure, Ratio
 
 BAR_COLOR, LINE_COLOR = "#93c5fd", "#475569"
 # Text stays text, and equal figures give an equal file.
@@ -23,7 +22,7 @@ class Bar(NamedTuple):
 
     @classmethod
     def of(cls, title: str, figure: Figure) -> Self:
-        return cls(title.replace("`", ""), ratio_of_pairs(figure.kafka, figure.kstore), figure.is_more_better)
+        return cls(title.replace("`", ""), figure.ratio, figure.is_more_better)
 
 
 def draw(bars: Sequence[Bar], path: Path) -> None:

@@ -19,10 +19,9 @@ from benchmarks.report import figures_of, report
 from benchmarks.runner import run_pairs
 from benchmarks.side_by_side.brokers import KAFKA_WITH_ZOOKEEPER, peer_title, versions_of
 from benchmarks.side_by_side.cluster import IDS, Cluster, rotated
-from benchmarks.side_by_side.contests import prepared
 from benchmarks.side_by_side.partitions.clients import JavaClients
 from benchmarks.side_by_side.partitions.loads import LOADS
-from tests.judge.home import REPOSITORY
+from benchmarks.side_by_side.setup import prepared
 
 LOAD = LOADS["busy-steady"]
 VOLUME_GB = 2
@@ -53,7 +52,7 @@ class Side:
         cluster, topic = self._cluster, next(self._topics)
         # Each round warms Kafka up, because the previous one has left a new JVM.
         with self._connected(f"warm{topic}"):
-            self._p99_ms(WARM_UP_S if cluster.version.startswith("kafka") else LEAD_IN_S)
+            self._p99_ms(WARM_UP_S if cluster.is_kafka else LEAD_IN_S)
         with self._connected(topic), ThreadPoolExecutor() as threads:
             self._p99_ms(LEAD_IN_S)
             steady_ms = self._p99_ms(STEADY_S)
@@ -78,12 +77,12 @@ class Side:
             yield
 
     def _p99_ms(self, seconds: float) -> float:
-        return self._clients.run(None, seconds, LOAD.rate, LOAD.window).latency_us["p99"] / 1000
+        return self._clients.run(None, seconds, LOAD.rate).latency_us["p99"] / 1000
 
 
 def main(against: str | None = None, alone: bool = False, rounds: int = 3) -> None:
     versions = versions_of(KAFKA_WITH_ZOOKEEPER, against, alone=alone)
-    with prepared(REPOSITORY / "build" / "bench") as top, JavaClients(top / "log") as clients, ExitStack() as stack:
+    with prepared() as top, JavaClients(top / "log") as clients, ExitStack() as stack:
         sides = {side: Side(version, top / side, clients, stack) for side, version in versions.items()}
         results = run_pairs(sides, lambda side: sides[side].run_round(), rounds, title="cluster", swaps=False)
     print(report(figures_of("cluster", results, UNITS), peer_title(against)))

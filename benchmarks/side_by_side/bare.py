@@ -9,8 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.side_by_side.load import BROKER_CPU, Placement, program
-from benchmarks.side_by_side.machine import pin
+from benchmarks.side_by_side.load import program
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.api_versions import ApiVersionsResponse
 from kstore.protocol.messages.metadata import MetadataResponse
@@ -54,8 +53,6 @@ def tls_broker(pem: Path, parent: Path) -> Iterator[TlsListener]:
             [program("bare"), "tls", f"{directory}/log", pem, directory], stdin=listener.fileno()
         ) as process:
             try:
-                if Placement.is_pinned:
-                    pin(process.pid, BROKER_CPU)
                 yield TlsListener(f"{host}:{port}", process.pid)
             finally:
                 process.kill()

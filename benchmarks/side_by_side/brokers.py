@@ -11,7 +11,6 @@ from pathlib import Path
 from kafka.protocol.admin import DeleteTopicsRequest
 
 from benchmarks.runner import KSTORE, PEER
-from benchmarks.side_by_side.slow_disk import Disk
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
@@ -80,10 +79,8 @@ def make_broker(name: str, directory: Path, overrides: Mapping[str, str] | None 
 
 
 def environment_of(name: str) -> dict[str, str]:
-    """Chooses the disk. For a checkout, Python imports kstore from there and nothing from the current directory."""
-    if not name.startswith(CHECKOUT):
-        return Disk.environment()
-    return Disk.environment() | {"PYTHONPATH": name.removeprefix(CHECKOUT), "PYTHONSAFEPATH": "1"}
+    """For a checkout, Python imports kstore from there and nothing from the current directory."""
+    return {"PYTHONPATH": name.removeprefix(CHECKOUT), "PYTHONSAFEPATH": "1"} if name.startswith(CHECKOUT) else {}
 
 
 def warm_up_seconds(broker: Broker, of_kafka: float) -> float:
@@ -131,21 +128,17 @@ def delete_topic(broker: Broker, name: str) -> None:
     )
 
 
-def first_ack_seconds(broker: ServerProcess, port: int, topic_name: str, partitions: int) -> tuple[float, float]:
-    """Starts the process; seconds until a record is acknowledged by one partition, and by all of them."""
-    frames = [produce_frame(topic_name, partition) for partition in range(partitions)]
+def first_ack_seconds(broker: Broker, topic_name: str) -> float:
+    """Starts the process, and returns the time until it has created the topic and acknowledged a record."""
+    frame = produce_frame(topic_name, 0)
     started = time.monotonic()
-    broker.spawn_only()  # type: ignore[attr-defined]
-    connection = connected(port, broker, started)
-    ask(connection, metadata_frame(topic_name))
-    first = 0.0
-    for frame in frames:
+    broker.spawn_only()
+    with connected(broker.port, broker, started) as connection:
+        ask(connection, metadata_frame(topic_name))
         while ask(connection, frame, error_at=produce_error_position(topic_name)):
             time.sleep(0.001)
             ask(connection, metadata_frame(topic_name))
-        first = first or time.monotonic() - started
-    connection.close()
-    return first, time.monotonic() - started
+        return time.monotonic() - started
 
 
 def connected(port: int, broker: ServerProcess, started: float) -> socket.socket:

@@ -1,16 +1,14 @@
 """Three brokers of one kind on a ZooKeeper or a KRaft controller of their own, as their users run them."""
 
 import shutil
-import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
-from kazoo.client import KazooClient
 
 from benchmarks.side_by_side.brokers import CHECKOUT, KAFKA_FLAGS, SETTINGS, Broker, environment_of
 from kstore.cli.clients.cluster_client import ClusterClient
@@ -47,7 +45,7 @@ class Cluster:
 
     def _make(self, number: int) -> Broker:
         directory = self.directory / f"broker-{number}"
-        if not self.version.startswith("kafka-"):
+        if not self.is_kafka:
             identity = {"broker.id": str(number), "zookeeper.connect": self.zookeeper.connect}
             if self.quorum is not None:
                 identity = self.quorum.broker_settings(number)
@@ -65,6 +63,10 @@ class Cluster:
             return self.quorum.kafka_broker(directory, number, **options)
         version = self.version.removeprefix("kafka-")
         return KafkaBroker(version, directory, zookeeper=self.zookeeper, node_id=number, **options)
+
+    @property
+    def is_kafka(self) -> bool:
+        return self.version.startswith("kafka-")
 
     @property
     def bootstrap(self) -> str:
@@ -187,42 +189,9 @@ def rotated(partitions: int) -> list[list[int]]:
     return [[IDS[(index + place) % 3] for place in range(3)] for index in range(partitions)]
 
 
-class Departure:
-    """Records when a broker's znode disappears, because no election can begin before that."""
-
-    def __init__(self, cluster: Cluster, broker_id: int) -> None:
-        self._path = f"/brokers/ids/{broker_id}"
-        self._client = KazooClient(cluster.zookeeper.connect)
-        self._gone = threading.Event()
-        self.at = 0.0
-
-    def __enter__(self) -> "Departure":
-        self._client.start(10)
-        assert self._client.exists(self._path, watch=self._changed), f"{self._path} is not there"
-        return self
-
-    def _changed(self, event: Any) -> None:
-        self.at = time.monotonic()
-        self._gone.set()
-
-    def wait(self) -> float:
-        assert self._gone.wait(PATIENCE_S), f"{self._path} stays"
-        return self.at
-
-    def __exit__(self, *error: object) -> None:
-        self._client.stop()
-        self._client.close()
-
-
-@contextmanager
-def both(kafka: str, workplace: Path) -> Iterator[Mapping[str, Cluster]]:
-    """`kafka` is the version that takes Kafka's place."""
-    versions = {"kafka": kafka, "kstore": "kstore"}
-    clusters = {side: Cluster(version, workplace / f"{side}-cluster") for side, version in versions.items()}
-    try:
-        for cluster in clusters.values():
-            cluster.start()
-        yield clusters
-    finally:
-        for cluster in clusters.values():
-            cluster.end()
+def started(stack: ExitStack, version: str, directory: Path) -> Cluster:
+    """The cluster runs until the stack is closed."""
+    cluster = Cluster(version, directory)
+    stack.callback(cluster.end)
+    cluster.start()
+    return cluster

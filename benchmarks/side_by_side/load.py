@@ -1,29 +1,34 @@
 """Runs the load generator (load.c) against a broker and says what broker, client and machine spent on it."""
 
 import json
-import re
-import resource
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, ClassVar, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
-from benchmarks.side_by_side.brokers import Broker
+from benchmarks.report import Figure, figure_of
+from benchmarks.runner import say
 from benchmarks.side_by_side.machine import ProcessTimes, machine_times, process_times
 from tests.judge import home
-from tests.judge.java import java_command
 
 LINKER_FLAGS = {  # of each program in C
     "load": ["-lrdkafka"],
     "wire": [],
     "bare": ["-lssl", "-lcrypto", "-lpthread"],
-    "crowd": ["-lrdkafka", "-lpthread"],
-    "slow_disk.so": ["-shared", "-fPIC", "-ldl"],
 }
-BROKER_CPU, CLIENT_CPU = 0, 1  # with --pinned
 FLAGS = ["-std=c11", "-D_GNU_SOURCE", "-O2", "-Wall", "-Wextra", "-Wconversion", "-Werror"]
+# A run is disturbed if the host of the virtual machine took more than this part of its CPU time away.
+STOLEN_LIMIT = 0.01
+# Settings of librdkafka's producer.
+COMMON: dict[str, Any] = {
+    "acks": 1,
+    "queue__buffering__max__messages": 100_000,
+    "queue__buffering__max__kbytes": 200_000,
+}
+BATCH_16K: dict[str, Any] = {"batch__size": 16384, "batch__num__messages": 10000, "linger__ms": 5}
+BATCH_1M: dict[str, Any] = {"batch__size": 1_000_000, "batch__num__messages": 100_000, "linger__ms": 50}
 
 
 class Run(NamedTuple):
@@ -39,11 +44,10 @@ class Run(NamedTuple):
     stolen_part: float
     latency_us: dict[str, int]
     sum: str
-    sendfile_cpu: float = 0.0  # of a bare sendfile of the same bytes, where a cell measures it
+    sendfile_cpu: float = 0.0  # of a bare sendfile of the same bytes, where a load measures it
     compiler_cpu: float = 0.0  # the part of the brokers' CPU time that the JVM's compilers took, likewise
     # Only the loads in `partitions` measure these.
     requests: int = 0
-    fetches: int = 0  # a part of the requests
     resident_mb: float = 0.0  # of the largest broker, at the end
 
     @property
@@ -63,17 +67,42 @@ class Run(NamedTuple):
     def cpu_us_per_record(self) -> float:
         return self.broker_cpu / self.records * 1e6
 
+    @property
+    def compiled_us_per_record(self) -> float:
+        """The CPU time without the JVM's compilers."""
+        return (self.broker_cpu - self.compiler_cpu) / self.records * 1e6
 
-class Placement:
-    """Both CPUs shared by everybody, or brokers on one and the client on the other."""
+    @property
+    def rate(self) -> float:
+        return self.records / self.seconds
 
-    is_pinned = False
-    client: ClassVar[list[str]] = []
 
-    @classmethod
-    def pin_clients(cls) -> None:
-        cls.is_pinned = True
-        cls.client = ["taskset", "-c", str(CLIENT_CPU)]
+# Runs a load once, for so many seconds.
+RunOnce = Callable[[float], Run]
+
+
+def compiler_part(runs: Sequence[Run]) -> float:
+    return sum(run.compiler_cpu for run in runs) / sum(run.broker_cpu for run in runs)
+
+
+def undisturbed(run: Callable[[], Run], tries: int = 2) -> Run:
+    """Repeats a run that the host has disturbed. The last try counts in any case."""
+    for _ in range(tries):
+        found = run()
+        if found.stolen_part <= STOLEN_LIMIT:
+            break
+        say(f"the host took {found.stolen_part:.1%} of the CPU time away")
+    return found
+
+
+def latency_figures(name: str, runs: Mapping[str, Sequence[Run]]) -> list[Figure]:
+    """The p50 and the p99, if the client measures them."""
+    if not all(run.latency_us for of_side in runs.values() for run in of_side):
+        return []
+    return [
+        figure_of(f"{name}-p50", "ms", runs, lambda run: run.latency_us["p50"] / 1000),
+        figure_of(f"{name}-p99", "ms", runs, lambda run: run.latency_us["p99"] / 1000),
+    ]
 
 
 def program(name: str) -> Path:
@@ -90,7 +119,7 @@ def build_programs() -> None:
             continue
         done = subprocess.run(["cc", *FLAGS, "-o", str(built), str(source), *libraries])
         if done.returncode:
-            sys.exit("bench-kafka: headers are missing: apt-get install librdkafka-dev libssl-dev")
+            sys.exit("headers are missing: apt-get install librdkafka-dev libssl-dev")
 
 
 class Target(Protocol):
@@ -128,14 +157,13 @@ def measured(target: Target | None, run: Callable[[], dict[str, Any]]) -> Run:
     )
 
 
-def load(mode: str, broker: Target | None, **options: object) -> Run:
+def load(mode: str, broker: Target, **options: object) -> Run:
     """`options` are load.c's and librdkafka's; a dot in a name is written as two underscores."""
     words = [f"{name.replace('__', '.')}={value}" for name, value in options.items()]
-    if broker is not None:
-        words.append(f"bootstrap.servers={broker.bootstrap}")
+    words.append(f"bootstrap.servers={broker.bootstrap}")
 
     def run() -> dict[str, Any]:
-        command = [*Placement.client, str(program("load")), mode, *words]
+        command = [str(program("load")), mode, *words]
         done = subprocess.run(command, capture_output=True, text=True, timeout=1200)
         if done.returncode:
             raise RuntimeError(f"{mode} {words}: {done.stderr[-2000:]}")
@@ -143,40 +171,6 @@ def load(mode: str, broker: Target | None, **options: object) -> Run:
         return found
 
     return measured(broker, run)
-
-
-def java_producer(broker: Broker, *, topic: str, records: int, size: int, settings: Sequence[str]) -> Run:
-    """The same with Kafka's own ProducerPerformance, in a fresh JVM each time, as its users have it."""
-    main = "org.apache.kafka.tools.ProducerPerformance"
-    words = ["--topic", topic, "--num-records", str(records), "--record-size", str(size), "--throughput", "-1"]
-    words += ["--producer-props", f"bootstrap.servers={broker.bootstrap}", *settings]
-    command = [*Placement.client, *java_command("3.9.1", heap="512m", flags=()), main, *words]
-    before_machine, before, children = machine_times(), process_times(broker.pid), child_cpu()
-    done = subprocess.run(command, capture_output=True, text=True, timeout=1200)
-    after_machine, after = machine_times(), process_times(broker.pid)
-    found = re.search(
-        rf"{records} records sent, ([\d.]+) records/sec.* (\d+) ms 50th, .* (\d+) ms 99th, (\d+) ms 99.9th", done.stdout
-    )
-    if done.returncode or found is None:
-        raise RuntimeError(f"{words}: {done.stdout[-1000:]}{done.stderr[-1000:]}")
-    spent_all = after_machine.all - before_machine.all
-    return Run(
-        records=records,
-        gigabytes=records * size / 1e9,
-        seconds=records / float(found[1]),
-        broker_user=after.user - before.user,
-        broker_system=after.system - before.system,
-        client_cpu=child_cpu() - children,
-        machine_busy=after_machine.busy - before_machine.busy,
-        stolen_part=(after_machine.stolen - before_machine.stolen) / spent_all,
-        latency_us={name: int(found[i]) * 1000 for i, name in enumerate(("p50", "p99", "p999"), start=2)},
-        sum="",
-    )
-
-
-def child_cpu() -> float:
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return used.ru_utime + used.ru_stime
 
 
 def settle_disk(seconds: float = 60) -> None:

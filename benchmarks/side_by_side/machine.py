@@ -4,14 +4,10 @@ import mmap
 import os
 import platform
 import subprocess
-import time
 from pathlib import Path
 from typing import NamedTuple
 
 TICKS = os.sysconf("SC_CLK_TCK")
-# The machine counts as quiet if less than this share of one CPU was busy for a second.
-QUIET_CPUS = 0.25
-QUIET_PATIENCE_S = 60.0
 # This many bytes of memory are left free for other processes.
 LEFT_FREE = 1 << 30
 
@@ -39,22 +35,8 @@ def memory_mb(pid: int, field: str = "VmRSS") -> float:
     raise ValueError(f"no {field} of {pid}")
 
 
-def proportional_mb(pid: int) -> float:
-    """Resident memory with shared pages counted by share (PSS)."""
-    for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
-        if line.startswith("Pss:"):
-            return int(line.split()[1]) * 1024 / 1e6
-    raise ValueError(f"no Pss of {pid}")
-
-
 def disk_read_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/io").read_text().split("read_bytes:")[1].split()[0])
-
-
-def pin(pid: int, cpu: int) -> None:
-    """Keeps a process that already runs, with all its threads and those to come, on one CPU."""
-    for task in Path(f"/proc/{pid}/task").iterdir():
-        os.sched_setaffinity(int(task.name), {cpu})
 
 
 class MachineTimes(NamedTuple):
@@ -69,18 +51,6 @@ def machine_times() -> MachineTimes:
     values = [int(word) / TICKS for word in Path("/proc/stat").read_text().split("\n", 1)[0].split()[1:]]
     idle = values[3] + values[4]
     return MachineTimes(sum(values[:8]) - idle - values[7], values[7], sum(values[:8]))
-
-
-def wait_until_quiet() -> bool:
-    """Returns True when the machine is quiet, or False after a minute in which it was not."""
-    deadline = time.monotonic() + QUIET_PATIENCE_S
-    while time.monotonic() < deadline:
-        before, started = machine_times(), time.monotonic()
-        time.sleep(1)
-        after = machine_times()
-        if after.busy - before.busy < QUIET_CPUS * (time.monotonic() - started):
-            return True
-    return False
 
 
 def touch_free_memory() -> None:
@@ -107,6 +77,10 @@ def describe() -> dict[str, str]:
         "Java": java[0] if java else "unknown",
         "Python": platform.python_version(),
     }
+
+
+def description() -> str:
+    return "; ".join(f"{key}: {value}" for key, value in describe().items())
 
 
 def system_name() -> str:

@@ -1,43 +1,41 @@
-"""The cell `streams`: the broker's CPU time for each commit of an exactly-once Kafka Streams application.
+"""The load `streams`: the broker's CPU time for each commit of an exactly-once Kafka Streams application.
 
 The application is `tests/judge/Shop.java`. Streams commits as often as the broker allows, so the total CPU time would
 punish the faster broker. Each broker has its default `transaction.version`: 0 in kstore, 2 in Kafka 4.
 """
 
-import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from confluent_kafka import Producer
 
+from benchmarks.report import Figure, figure_of
+from benchmarks.runner import COLD_COMPILER_PART, PEER, WarmUp, run_pairs, say
 from benchmarks.side_by_side.brokers import Broker, warm_up_seconds
-from benchmarks.side_by_side.cells import Figure, cpu_per_record, cpu_without_compilers
-from benchmarks.side_by_side.load import Placement, Run, measured
-from benchmarks.side_by_side.partitions.contest import COLD_COMPILER_PART, compiler_part
+from benchmarks.side_by_side.load import Run, compiler_part, measured
 from benchmarks.side_by_side.partitions.counters import compiler_seconds
-from benchmarks.side_by_side.workloads import SIDES
+from benchmarks.side_by_side.setup import Setup
 from tests.judge import home
 from tests.judge.shop import Outcome, Shop
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 
-NAME = "streams"
+NAMES = ("streams",)
 ORDERS_PER_SECOND = 200
 PARTITIONS_PER_TOPIC = 100
 CLIENT_WARM_UP_S = 15
 
 
-class StreamsScale(NamedTuple):
-    pairs: int
+class Scale(NamedTuple):
     seconds: float  # of each run
     warm_up_seconds: float  # of Kafka
     idle_partitions: int  # The application adds 216.
 
 
-FULL = StreamsScale(6, 5, 60, 2800)
-SHORT = StreamsScale(2, 3, 10, 200)
+FULL = Scale(5, 60, 2800)
+SHORT = Scale(3, 10, 200)
 
 
 class Side:
@@ -61,10 +59,10 @@ class Side:
 
 
 @contextmanager
-def loaded(broker: Broker, directory: Path, scale: StreamsScale) -> Iterator[Side]:
+def loaded(broker: Broker, directory: Path, scale: Scale) -> Iterator[Side]:
     """Raises RuntimeError in the end if a result of the application is wrong."""
     add_idle_partitions(broker, scale.idle_partitions)
-    with Shop(home.KAFKA_4, broker.bootstrap, "exactly_once_v2", directory, wrapper=Placement.client) as shop:
+    with Shop(home.KAFKA_4, broker.bootstrap, "exactly_once_v2", directory) as shop:
         side = Side(broker, shop)
         yield side
         if (outcome := shop.close()) != Outcome(side.orders):
@@ -85,39 +83,31 @@ def add_idle_partitions(broker: Broker, count: int) -> None:
         raise RuntimeError(f"{broker.name} has not acknowledged the records of the idle partitions")
 
 
-def measure(
-    brokers: Mapping[str, Broker], workplace: Path, scale: StreamsScale, say: Callable[[str], None]
-) -> dict[str, list[Run]]:
-    runs: dict[str, list[Run]] = {name: [] for name in SIDES}
-    with ExitStack() as stack:
-        sides = {name: stack.enter_context(loaded(brokers[name], workplace / name, scale)) for name in SIDES}
+def measure(setup: Setup, names: Sequence[str]) -> list[Figure]:
+    (name,), scale = names, SHORT if setup.is_short else FULL
+    with setup.brokers() as brokers, ExitStack() as stack:
+        sides = {
+            side: stack.enter_context(loaded(broker, setup.workplace / "clients" / side, scale))
+            for side, broker in brokers.items()
+        }
         for side in sides.values():
-            say(f"{NAME}: warming up {side.broker.name}")
-            end = time.monotonic() + max(CLIENT_WARM_UP_S, warm_up_seconds(side.broker, scale.warm_up_seconds))
-            while time.monotonic() < end:
+            say(f"{name}: warming up {side.broker.name}")
+            warm_up = WarmUp(max(CLIENT_WARM_UP_S, warm_up_seconds(side.broker, scale.warm_up_seconds)))
+            while not warm_up.is_over:
                 side.run(scale.seconds)
-        for number in range(scale.pairs):
-            for name in SIDES if number % 2 == 0 else reversed(SIDES):
-                runs[name].append(run := sides[name].run(scale.seconds))
-                say(
-                    f"{NAME} {number + 1}/{scale.pairs}: {name} {run.cpu_us_per_record:.0f} us CPU per commit, "
-                    f"{run.records} commits; others used {run.other_cpus:.1f} CPUs"
-                )
-    return runs
-
-
-def figures(runs: Mapping[str, list[Run]]) -> list[Figure]:
-    def figure(suffix: str, title: str, unit: str, value: Callable[[Run], float]) -> Figure:
-        theirs, ours = ([value(run) for run in runs[side]] for side in SIDES)
-        return Figure(f"{NAME}{suffix}", f"{NAME}: {title}", unit, theirs, ours)
-
-    def rate(run: Run) -> float:
-        return run.records / run.seconds
-
-    cpu = figure("", "exactly-once, 200 orders a second", "broker CPU us per commit", cpu_per_record)
+        runs = run_pairs(
+            sides, lambda side: sides[side].run(scale.seconds), setup.pairs(6), title=name, describe=summary
+        )
+    cpu = figure_of(name, "us of CPU per commit", runs, lambda run: run.cpu_us_per_record)
     return [
-        cpu._replace(is_kafka_cold=compiler_part(runs["kafka"]) > COLD_COMPILER_PART),
-        figure("-compiled", "CPU without the JIT compilers", "us per commit", cpu_without_compilers),
-        figure("-total", "CPU in total", "ms per second", lambda run: cpu_per_record(run) * rate(run) / 1000),
-        figure("-commits", "commits", "per second", rate),
+        cpu._replace(is_kafka_cold=compiler_part(runs[PEER]) > COLD_COMPILER_PART),
+        figure_of(f"{name}-compiled", "the same without JIT compilers", runs, lambda run: run.compiled_us_per_record),
+        figure_of(f"{name}-total", "ms of CPU per second", runs, lambda run: 1000 * run.broker_cpu / run.seconds),
+        figure_of(f"{name}-commits", "commits per second", runs, lambda run: run.rate),
     ]
+
+
+def summary(run: Run) -> str:
+    return (
+        f"{run.cpu_us_per_record:.0f} us CPU per commit, {run.records} commits; others used {run.other_cpus:.1f} CPUs"
+    )

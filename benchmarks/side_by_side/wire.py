@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
-from benchmarks.side_by_side.load import Placement, Run, Target, measured, program
+from benchmarks.side_by_side.load import Run, Target, measured, program
 
 ENTRY = struct.Struct("=6i")
 UNLIMITED = 1 << 30
@@ -42,7 +42,7 @@ class WireLoad:
 
     def run(self, seconds: float, in_flight: int = UNLIMITED) -> Run:
         numbers = (str(seconds), str(in_flight), str(self._spread_ms))
-        command = [*Placement.client, str(program("wire")), str(self._plan), *numbers]
+        command = [str(program("wire")), str(self._plan), *numbers]
         descriptors = [connection.fileno() for connection in self._sockets]
 
         def run() -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Installs the prerequisites of `make test` and `make bench-kafka`, other than the virtual environment.
+"""Installs the prerequisites of `make test` and `make bench`, other than the virtual environment.
 
 Debian packages (kcat, zookeeper, chromium, librdkafka's headers) where this is root or may use sudo, and Kafka's jars
 by Maven where `mvn` is present. A missing compiler or Python.h is named with the command that installs it.

@@ -1,1 +1,1 @@
-"""Cells with many partitions that each get small batches: loads with random keys, and steps on a slow disk."""
+"""Loads on three brokers, in which keys spread each request over many partitions."""

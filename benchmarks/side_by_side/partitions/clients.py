@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Self
 
-from benchmarks.side_by_side.load import Placement, Run, Target, measured, program
+from benchmarks.side_by_side.load import Run, Target, measured, program
 from tests.judge import home
 from tests.judge.java import java_command
 
@@ -42,7 +42,7 @@ class JavaClients:
 
     def __init__(self, log: Path) -> None:
         self._log = log
-        command = [*Placement.client, *java_with_jar(), "Clients"]
+        command = [*java_with_jar(), "Clients"]
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("wb") as file:
             self._process = subprocess.Popen(
@@ -57,9 +57,9 @@ class JavaClients:
         yield
         self._ask("close")
 
-    def run(self, target: Target | None, seconds: float, rate: int, window: int) -> Run:
+    def run(self, target: Target | None, seconds: float, rate: int) -> Run:
         def run() -> dict[str, Any]:
-            found: dict[str, Any] = json.loads(self._ask(f"run {seconds} {rate} {window}"))
+            found: dict[str, Any] = json.loads(self._ask(f"run {seconds} {rate} 0"))
             return found
 
         return measured(target, run)
