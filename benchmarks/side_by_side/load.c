@@ -4,16 +4,12 @@
  *   load produce key=value...    sends `records` records of `size` bytes and waits for every acknowledgement
  *   load fetch key=value...      reads `records` records of `partitions` partitions from their beginning
  *
- * A record is 8 bytes of its number, then bytes of a random pool that the seed fills, so what is sent can be
+ * A record is 8 bytes of its number, then a slice of a pool of random bytes, so what is sent can be
  * told from what is read: `sum` adds up a hash of every record and does not depend on the order of
- * partitions. Latencies are those of delivery reports: with rate=N from the moment that the schedule gave the
- * record, so that a slow broker does not hide its own delays (no coordinated omission). With a rate the first
- * record of each partition is sent before the schedule begins and its latency does not count: by then every
- * leader is connected to.
+ * partitions. Latencies are those of delivery reports.
  */
 
 #include <librdkafka/rdkafka.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -27,10 +23,6 @@ struct options {
     int64_t records;
     int64_t size;
     int64_t partitions;
-    int64_t rate; /* records a second, 0: as fast as it goes */
-    uint64_t seed;
-    int64_t random_percent; /* of a record that does not compress */
-    bool mock;              /* librdkafka's own broker in this process: how fast is the client alone */
 };
 
 struct tally {
@@ -55,14 +47,12 @@ static uint64_t mix(uint64_t x) {
     return x ^ (x >> 31);
 }
 
-/* `random_percent` of every 64 bytes are random, the rest is one letter. */
-static void fill_pool(uint64_t seed, int64_t random_percent) {
-    uint64_t state = mix(seed + 1);
+static void fill_pool(void) {
+    uint64_t state = mix(1);
     for (size_t i = 0; i < sizeof pool; i++) {
         if (i % 8 == 0)
             state = mix(state + UINT64_C(0x9e3779b97f4a7c15));
-        bool random = (int64_t)(i % 64) * 100 < random_percent * 64;
-        pool[i] = random ? (unsigned char)(state >> (i % 8 * 8)) : 'k';
+        pool[i] = (unsigned char)(state >> (i % 8 * 8));
     }
 }
 
@@ -100,37 +90,20 @@ static void print_result(const char *mode, int64_t records, int64_t bytes, int64
            mode, records, bytes, (double)took_us / 1e6, cpu, sum);
 }
 
-/* Keeps to the schedule where there is one; the time from which the record's latency counts. */
-static int64_t scheduled(rd_kafka_t *client, const struct options *options, int64_t started, int64_t number) {
-    if (options->rate <= 0)
-        return now_us();
-    int64_t due = started + number * 1000000 / options->rate;
-    int64_t wait;
-    while ((wait = due - now_us()) > 0) {
-        if (rd_kafka_poll(client, wait > 2000 ? 1 : 0) == 0 && wait > 100 && wait <= 2000) {
-            struct timespec nap = {0, 50000};
-            nanosleep(&nap, NULL);
-        }
-    }
-    return due;
-}
-
-/* Sends the records from `first` up to `end`; the sum of what was sent. */
-static uint64_t send_some(rd_kafka_t *client, rd_kafka_topic_t *topic, const struct options *options,
-                          int64_t first, int64_t end) {
+/* Returns the sum of the records. */
+static uint64_t send_all(rd_kafka_t *client, rd_kafka_topic_t *topic, const struct options *options) {
     uint64_t sum = 0;
     unsigned char *record = malloc((size_t)options->size);
     if (record == NULL)
         fail("memory", "record");
-    int64_t started = now_us();
-    for (int64_t number = first; number < end; number++) {
+    for (int64_t number = 0; number < options->records; number++) {
         memcpy(record, pool_slice(number), (size_t)options->size);
         memcpy(record, &number, sizeof number);
         sum += record_sum(record, (size_t)options->size);
-        int64_t due = scheduled(client, options, started, number - first);
+        int64_t sent_us = now_us();
         int32_t partition = (int32_t)(number % options->partitions);
         while (rd_kafka_produce(topic, partition, RD_KAFKA_MSG_F_COPY, record, (size_t)options->size, NULL, 0,
-                                (void *)(intptr_t)due) == -1) {
+                                (void *)(intptr_t)sent_us) == -1) {
             if (rd_kafka_last_error() != RD_KAFKA_RESP_ERR__QUEUE_FULL)
                 fail("produce", rd_kafka_err2str(rd_kafka_last_error()));
             rd_kafka_poll(client, 10);
@@ -162,14 +135,7 @@ static void produce(rd_kafka_conf_t *config, const struct options *options) {
         rd_kafka_metadata_destroy(metadata);
     double cpu = cpu_seconds();
     int64_t started = now_us();
-    int64_t primed = options->rate > 0 && options->partitions < options->records ? options->partitions : 0;
-    uint64_t sum = send_some(client, topic, options, 0, primed);
-    if (primed > 0) {
-        wait_for_all(client);
-        memset(&tally.latency, 0, sizeof tally.latency);
-        started = now_us();
-    }
-    sum += send_some(client, topic, options, primed, options->records);
+    uint64_t sum = send_all(client, topic, options);
     wait_for_all(client);
     int64_t took = now_us() - started;
     cpu = cpu_seconds() - cpu;
@@ -243,21 +209,12 @@ static void read_option(char *word, struct options *options, rd_kafka_conf_t *co
         options->size = atoll(value);
     else if (strcmp(word, "partitions") == 0)
         options->partitions = atoll(value);
-    else if (strcmp(word, "rate") == 0)
-        options->rate = atoll(value);
-    else if (strcmp(word, "seed") == 0)
-        options->seed = (uint64_t)atoll(value);
-    else if (strcmp(word, "random_percent") == 0)
-        options->random_percent = atoll(value);
-    else if (strcmp(word, "mock") == 0)
-        options->mock = atoll(value) != 0;
     else if (rd_kafka_conf_set(config, word, value, error, sizeof error) != RD_KAFKA_CONF_OK)
         fail("configuration", error);
 }
 
 int main(int count, char **words) {
-    struct options options = {
-        .topic = "load", .records = 1000, .size = 1000, .partitions = 1, .random_percent = 100};
+    struct options options = {.topic = "load", .records = 1000, .size = 1000, .partitions = 1};
     rd_kafka_conf_t *config = rd_kafka_conf_new();
     if (count < 2)
         fail("usage", "load produce|fetch key=value...");
@@ -265,9 +222,7 @@ int main(int count, char **words) {
         read_option(words[i], &options, config);
     if (options.size < 8 || options.size > (1 << 20) || options.partitions < 1)
         fail("size", "from 8 to 1048576 bytes, one partition or more");
-    if (options.mock)
-        rd_kafka_conf_set(config, "test.mock.num.brokers", "1", NULL, 0);
-    fill_pool(options.seed, options.random_percent);
+    fill_pool();
     if (strcmp(words[1], "produce") == 0)
         produce(config, &options);
     else if (strcmp(words[1], "fetch") == 0)

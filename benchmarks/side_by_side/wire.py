@@ -10,8 +10,7 @@ from typing import Any, NamedTuple, Self
 
 from benchmarks.side_by_side.load import Run, Target, measured, program
 
-ENTRY = struct.Struct("=6i")
-UNLIMITED = 1 << 30
+ENTRY = struct.Struct("=3i")
 
 
 class Request(NamedTuple):
@@ -19,30 +18,22 @@ class Request(NamedTuple):
 
     frame: bytes
     error_at: int
-    period_ms: int = 0
-    epoch_at: int = -1
-    is_timed: bool = True
 
 
 class WireLoad:
     """Connections to a broker, each with its request. They stay open between runs."""
 
-    def __init__(
-        self, target: Target, plan: Path, connections: Sequence[tuple[socket.socket, Request]], spread_ms: int = 0
-    ) -> None:
+    def __init__(self, target: Target, plan: Path, connections: Sequence[tuple[socket.socket, Request]]) -> None:
         self._target = target
         self._plan = plan
-        self._spread_ms = spread_ms
         self._sockets = [connection for connection, _ in connections]
         with plan.open("wb") as file:
             for connection, request in connections:
-                numbers = (connection.fileno(), request.period_ms, request.epoch_at, request.error_at)
-                file.write(ENTRY.pack(*numbers, request.is_timed, len(request.frame)))
+                file.write(ENTRY.pack(connection.fileno(), request.error_at, len(request.frame)))
                 file.write(request.frame + bytes(-len(request.frame) % 4))
 
-    def run(self, seconds: float, in_flight: int = UNLIMITED) -> Run:
-        numbers = (str(seconds), str(in_flight), str(self._spread_ms))
-        command = [str(program("wire")), str(self._plan), *numbers]
+    def run(self, seconds: float) -> Run:
+        command = [str(program("wire")), str(self._plan), str(seconds)]
         descriptors = [connection.fileno() for connection in self._sockets]
 
         def run() -> dict[str, Any]:

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -23,11 +22,9 @@ class Outcome(NamedTuple):
 class Shop:
     """The process. It is ready for orders inside a `with` block. Its methods raise JudgeError if it fails."""
 
-    def __init__(
-        self, version: str, bootstrap: str, guarantee: str, directory: Path, *, wrapper: Sequence[str] = ()
-    ) -> None:
+    def __init__(self, version: str, bootstrap: str, guarantee: str, directory: Path) -> None:
         java = java_command(version, heap="512m")
-        self._command = [*wrapper, *java, "Shop", bootstrap, guarantee, str(directory / "state")]
+        self._command = [*java, "Shop", bootstrap, guarantee, str(directory / "state")]
         self._log = directory / "shop.log"
 
     def __enter__(self) -> Self:

@@ -6,62 +6,83 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.Properties;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * Kafka's Java clients under one load. They have their default settings, except for linger.ms=5 and those of the load.
+ * Kafka's Java clients under one load: a producer that sends by a schedule, and the consumers of `Records`. They have
+ * their default settings, except for linger.ms=5 and those of the load. The latency is that from the schedule to the
+ * acknowledgement.
+ *
  * Each line of the standard input is a command, and gets one line as its response:
  *
  * <pre>
  * connect OPTIONS           key=value with tabs between them. A key with a dot is a setting of the clients
- * run SECONDS RATE WINDOW   records per second and unacknowledged records, 0 for no limit
+ * run SECONDS RATE          records per second, 0 for no limit
  * close
  * use NAME                  the next commands are for this set of clients; the other sets stay connected
  * </pre>
  *
  * The response to a run is JSON. A run ends when all its records are acknowledged and read.
  */
-public abstract class Clients {
+public class Clients {
     static final int LATENCY_SAMPLES = 1 << 21;
 
     final Properties options;
-    final String topic; // for the work `records` also several, with commas between them
-    final int partitions; // of each topic
+    final String topic;
+    final KafkaProducer<byte[], byte[]> producer;
+    final Records records;
 
     Clients(Properties options) {
         this.options = options;
         topic = options.getProperty("topic");
-        partitions = number("partitions");
+        Map<String, Object> settings = settings("linger.ms", "5");
+        producer = new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
+        producer.partitionsFor(topic);
+        records = new Records(this);
     }
-
-    /** Returns the number of operations, and fills `latenciesUs` as a ring. */
-    abstract long work(long endNanos, long rate, int window, int[] latenciesUs) throws InterruptedException;
-
-    abstract void close() throws InterruptedException;
 
     int number(String option) {
         return Integer.parseInt(options.getProperty(option));
     }
 
-    Map<String, Object> settings(Map<String, String> own) {
-        Map<String, Object> all = new HashMap<>(own);
+    Map<String, Object> settings(String ownKey, String ownValue) {
+        Map<String, Object> all = new HashMap<>(Map.of(ownKey, ownValue));
         for (String key : options.stringPropertyNames()) if (key.contains(".")) all.put(key, options.get(key));
         return all;
     }
 
-    KafkaProducer<byte[], byte[]> producer(Map<String, String> own) {
-        Map<String, Object> all = settings(own);
-        all.put("linger.ms", "5");
-        return new KafkaProducer<>(all, new ByteArraySerializer(), new ByteArraySerializer());
+    KafkaConsumer<byte[], byte[]> consumer() {
+        Map<String, Object> settings = settings("auto.offset.reset", "earliest");
+        return new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
-    KafkaConsumer<byte[], byte[]> consumer(Map<String, String> own) {
-        Map<String, Object> all = settings(own);
-        all.put("auto.offset.reset", "earliest");
-        return new KafkaConsumer<>(all, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+    /** Returns the number of records, and fills `latenciesUs` as a ring. */
+    long work(long endNanos, long rate, int[] latenciesUs) {
+        long started = System.nanoTime(), count = 0;
+        for (long due = started; due < endNanos; ) {
+            for (long wait; (wait = due - System.nanoTime()) > 0; ) LockSupport.parkNanos(wait);
+            send(due, latenciesUs, (int) (count++ % LATENCY_SAMPLES));
+            due = rate > 0 ? started + count * 1_000_000_000L / rate : System.nanoTime();
+        }
+        producer.flush();
+        records.waitUntilRead();
+        return count;
+    }
+
+    void send(long due, int[] latenciesUs, int sample) {
+        producer.send(records.next(), (metadata, error) -> {
+            if (error != null) fail(error);
+            latenciesUs[sample] = (int) ((System.nanoTime() - due) / 1000);
+        });
+    }
+
+    void close() throws InterruptedException {
+        producer.close();
+        records.close();
     }
 
     static long cpuNanos() {
@@ -73,10 +94,10 @@ public abstract class Clients {
         Runtime.getRuntime().halt(1);
     }
 
-    String run(double seconds, long rate, int window) throws InterruptedException {
+    String run(double seconds, long rate) {
         int[] latenciesUs = new int[LATENCY_SAMPLES];
         long cpu = cpuNanos(), started = System.nanoTime();
-        long count = work(started + (long) (seconds * 1e9), rate, window, latenciesUs);
+        long count = work(started + (long) (seconds * 1e9), rate, latenciesUs);
         double took = (System.nanoTime() - started) / 1e9, spent = (cpuNanos() - cpu) / 1e9;
         int[] sorted = Arrays.copyOf(latenciesUs, (int) Math.min(count, LATENCY_SAMPLES));
         Arrays.sort(sorted);
@@ -89,13 +110,7 @@ public abstract class Clients {
     static Clients connect(String listed) throws Exception {
         Properties options = new Properties();
         options.load(new StringReader(listed.replace('\t', '\n')));
-        return switch (options.getProperty("work")) {
-            case "records" -> new KeyedClients(options);
-            case "transactions" -> new LoopClients.Transactions(options);
-            case "commits" -> new LoopClients.Commits(options);
-            case "producers" -> new LoopClients.NewProducers(options);
-            default -> throw new IllegalArgumentException(listed);
-        };
+        return new Clients(options);
     }
 
     public static void main(String[] arguments) throws Exception {
@@ -111,7 +126,7 @@ public abstract class Clients {
             switch (words[0]) {
                 case "connect" -> sets.put(used, connect(line.substring("connect ".length())));
                 case "run" -> response = sets.get(used)
-                    .run(Double.parseDouble(words[1]), Long.parseLong(words[2]), Integer.parseInt(words[3]));
+                    .run(Double.parseDouble(words[1]), Long.parseLong(words[2]));
                 case "close" -> sets.remove(used).close();
                 case "use" -> used = words[1];
                 default -> throw new IllegalArgumentException(line);

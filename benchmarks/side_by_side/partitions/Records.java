@@ -3,7 +3,6 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
-import java.util.Map;
 import java.util.SplittableRandom;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
@@ -13,38 +12,24 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.WakeupException;
 
-/**
- * Makes records with random keys. Each of its consumers reads all topics, and compares count and sum with them.
- * The option `values` is `random` or `json`.
- */
+/** Makes records with random keys. Each of its consumers reads the topic, and compares count and sum with them. */
 class Records {
     static final int VALUE_BYTES = 500;
     static final int POOL_BYTES = 1 << 20;
     static final long PATIENCE_NS = 120_000_000_000L;
-    static final String[] STATES = {"created", "paid", "packed", "shipped", "delivered", "returned"};
 
     final SplittableRandom random = new SplittableRandom(1);
     final byte[] pool = new byte[POOL_BYTES + VALUE_BYTES];
     final List<Reader> readers = new ArrayList<>();
-    final String[] topics;
+    final String topic;
     long made;
     long madeSum;
 
-    Records(Clients clients, Map<String, String> consumerSettings) {
-        topics = clients.topic.split(",");
-        if (clients.options.getProperty("values").equals("json")) fillWithJson();
-        else random.nextBytes(pool);
+    Records(Clients clients) {
+        topic = clients.topic;
+        random.nextBytes(pool);
         for (int number = 0; number < clients.number("consumers"); number++)
-            readers.add(new Reader(clients.consumer(consumerSettings), topics, clients.partitions));
-    }
-
-    void fillWithJson() {
-        StringBuilder text = new StringBuilder();
-        while (text.length() < pool.length)
-            text.append("{\"order\":").append(random.nextInt(1 << 30)).append(",\"customer\":\"customer-")
-                .append(random.nextInt(10_000)).append("\",\"state\":\"").append(STATES[random.nextInt(STATES.length)])
-                .append("\",\"currency\":\"EUR\",\"cents\":").append(random.nextInt(100_000)).append("}");
-        System.arraycopy(text.toString().getBytes(), 0, pool, 0, pool.length);
+            readers.add(new Reader(clients.consumer(), topic, clients.number("partitions")));
     }
 
     /** The sum of this over all records does not depend on their order. */
@@ -58,7 +43,7 @@ class Records {
         byte[] value = Arrays.copyOfRange(pool, position, position + VALUE_BYTES);
         made++;
         madeSum += sumOf(key, value);
-        return new ProducerRecord<>(topics[(int) (made % topics.length)], key, value);
+        return new ProducerRecord<>(topic, key, value);
     }
 
     synchronized void waitUntilRead() {
@@ -75,11 +60,10 @@ class Records {
         final AtomicLong count = new AtomicLong();
         long sum; // published by the write to `count`
 
-        Reader(KafkaConsumer<byte[], byte[]> consumer, String[] topics, int partitions) {
+        Reader(KafkaConsumer<byte[], byte[]> consumer, String topic, int partitions) {
             this.consumer = consumer;
             List<TopicPartition> all = new ArrayList<>();
-            for (String topic : topics)
-                for (int index = 0; index < partitions; index++) all.add(new TopicPartition(topic, index));
+            for (int index = 0; index < partitions; index++) all.add(new TopicPartition(topic, index));
             consumer.assign(all);
             all.forEach(consumer::position);
             start();

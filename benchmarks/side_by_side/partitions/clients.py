@@ -16,7 +16,6 @@ from tests.judge.java import java_command
 CLIENT_VERSION = "3.9.1"
 CLIENT_FLAGS = ("-Xms512m", "-XX:+UseSerialGC")  # the collector that needs the least CPU time
 JAR = program("partitions.jar")
-DEFAULT_OPTIONS = {"work": "records", "values": "random", "consumers": 1}
 
 
 def build_jar() -> None:
@@ -52,14 +51,14 @@ class JavaClients:
     @contextmanager
     def connected(self, topic: str, partitions: int, options: Mapping[str, object]) -> Iterator[None]:
         """The topic must be empty, because the consumers compare all its records with the sent ones."""
-        chosen = {"topic": topic, "partitions": partitions, **DEFAULT_OPTIONS, **options}
+        chosen = {"topic": topic, "partitions": partitions, "consumers": 1, **options}
         self._ask("connect " + "\t".join(f"{key}={value}" for key, value in chosen.items()))
         yield
         self._ask("close")
 
     def run(self, target: Target | None, seconds: float, rate: int) -> Run:
         def run() -> dict[str, Any]:
-            found: dict[str, Any] = json.loads(self._ask(f"run {seconds} {rate} 0"))
+            found: dict[str, Any] = json.loads(self._ask(f"run {seconds} {rate}"))
             return found
 
         return measured(target, run)
