@@ -14,16 +14,23 @@ install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
 SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
 
 .DEFAULT_GOAL := build
-.PHONY: help build run test peers judges test-fast test-slow test-long stubs docs kill-test damage fail-calls interrupts cluster-test chaos year sim sim-story sim-mutants lint sanitize fuzz fuzz-python crowd bench bench-growth wheels bundle wheel-test lab lab-down lab-test lab-test-secured lab-test-kraft lab-figures clean
+# Only the stamps in $(VENV) are files.
+.PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile)
 
-DAILY := build run test-fast lint test
+# The help lists a target with the text after its "##", under the last heading that begins with "###".
+DAILY := build run test-fast lint test bench help-all
 
-help: ## this list
-	@echo "Every day"
-	@for target in $(DAILY); do awk -F ':.*## ' "/^$$target:/"'{printf "make %-20s %s\n", $$1, $$2}' Makefile; done
-	@echo; echo "Other"
-	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} \
-	    /^[a-z0-9-]+:.*## / && !index(" $(DAILY) ", " " $$1 " "){printf "make %-20s %s\n", $$1, $$2}' Makefile
+### General
+
+help: ## the targets for every day, and the names of all others
+	@for target in $(DAILY); do awk -F ':.*## ' "/^$$target:.*## /"'{printf "make %-11s %s\n", $$1, $$2}' Makefile; done
+	@echo
+	@awk -F ':.*## ' '/^### /{if (line) print line; line = sprintf("%-16s", substr($$0, 5))} \
+	    /^[a-z0-9-]+:.*## /{if (length(line $$1) >= 100) {print line; line = sprintf("%16s", "")} line = line " " $$1} \
+	    END{print line}' Makefile
+
+help-all: ## describes all targets
+	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "make %-20s %s\n", $$1, $$2}' Makefile
 
 $(VENV)/.created: pyproject.toml
 	@$(PYTHON) tests/setup/prepare.py compiler
@@ -109,7 +116,6 @@ copy_to = mkdir -p $(1) && git ls-files -z | xargs -0 cp -pRu --parents -t $(1) 
 # Each in a copy with its own environment. PYTHONS="/path/to/python ..." names other ones than those on the PATH.
 PYTHONS ?= python3.11 python3.12 python3.13 python3.14
 
-.PHONY: test-python test-portable test-preview
 test-python: ## the tests of the library, the fixtures and TLS on each Python from 3.11 to 3.14
 	@for python in $(PYTHONS); do $$python --version || exit; done
 	for python in $(PYTHONS); do \
@@ -130,7 +136,6 @@ test-preview: ## installs kstore as a user does, and tries each feature of the p
 	cp tests/portable/test_preview.py build/preview
 	cd build/preview && bin/pytest -c /dev/null --noconftest --rootdir . --timeout 120 test_preview.py
 
-.PHONY: roll-test
 roll-test: peers ## a cluster under load from an earlier release to this code and back: FROM=its built checkout
 	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
 	FROM=$(FROM) $(BIN)/pytest -q -s tests/promises/roll.py tests/promises/share.py
@@ -169,8 +174,6 @@ chaos: peers ## three brokers under random faults: MINUTES=n
 		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft) $(if $(ROLLING),--rolling-restarts) \
 		$(if $(MAPPED),--mapped-appends)
 
-.PHONY: chaos-version-2 transaction-test franz-go-test security-test
-
 # One broker at transaction version 2, with kills and late EndTxn requests, for MINUTES.
 chaos-version-2: peers ## the same for transaction version 2
 	KSTORE_CHAOS_MINUTES=$(or $(MINUTES),60) $(BIN)/pytest -q -s tests/chaos/test_transactions.py -k version_2
@@ -197,7 +200,6 @@ sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b
 year: $(VENV)/.test ## logs, brokers and clusters grow old in virtual time: SEEDS=a:b
 	KSTORE_YEAR_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 2 --dist worksteal tests/aging
 
-.PHONY: heal
 heal: $(VENV)/.test ## damages replicas, and kills them during the repair: SEEDS=a:b
 	KSTORE_HEAL_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 3 --dist worksteal tests/damage/test_seeds.py
 
@@ -207,7 +209,7 @@ sim-story: $(VENV)/.test ## prints one run of the simulator: SEED=n
 sim-mutants: $(VENV)/.test ## breaks the replication rules one by one
 	$(BIN)/python -m tests.sim.mutants $(RULES)
 
-### Generated files, linters and hostile input
+### Files and checks
 
 # Renews the stubs that tell type checkers the fields of messages.
 stubs: $(VENV)/.built ## renews the stubs of the messages
@@ -218,7 +220,6 @@ docs: $(VENV)/.test ## renews the generated tables and the reference of the manu
 	$(BIN)/python docs/generate.py
 	$(BIN)/python docs/reference.py
 
-.PHONY: pictures
 pictures: ## draws the pictures of the manual, with Graphviz
 	for picture in docs/images/*.dot; do dot -Tsvg $$picture -o $${picture%.dot}.svg || exit; done
 
@@ -297,12 +298,9 @@ endef
 bench: build $(VENV)/.bench ## measures the parts of kstore (ONLY=peers), or runs a benchmark (NAME=help)
 	$(if $(NAME),$(call run_benchmark,$(NAME)),$(run_pytest_benchmarks))
 
-.PHONY: bench-release
 bench-release: build $(VENV)/.bench ## the library beside an earlier release: FROM=its built checkout
 	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
 	$(call run_benchmark,release)
-
-.PHONY: bench-page
 
 # 40 minutes, as root, on a quiet machine. SHORT=1 only tries the loads, and ONLY="busy-max tls-none" selects rows.
 bench-page: build $(VENV)/.bench ## measures docs/performance.md; with FROM=a built release, its loads beside that
@@ -315,7 +313,6 @@ bench-growth: build $(VENV)/.bench ## fails if a cost grows faster than the work
 
 # About ten minutes. ONLY="metadata offset-fetch-wide" selects rows, and ONLY=loads runs the named loads instead.
 # SHORT=1 is a quick look with a cold Kafka, ALONE=1 leaves Kafka out, and KSTORE=../other runs another clone.
-.PHONY: bench-apis
 bench-apis: build $(VENV)/.bench ## fails if a regular request costs more CPU than on Kafka 4.4
 	$(call run_benchmark,apis)
 
@@ -331,8 +328,6 @@ bundle: ## builds wheels with all dependencies
 
 wheel-test: $(VENV)/.test ## installs and starts the wheels
 	$(BIN)/pytest -q tests/setup/test_wheels.py
-
-.PHONY: image image-test
 
 # As root, without a registry (docs/container.md). With Docker, `docker build -t kstore .` is enough.
 image: build ## builds the container image with podman
