@@ -31,27 +31,27 @@ def built_checkout(path: str) -> str:
 
 
 BENCHMARKS = {
-    "page": Benchmark("performance", "measures and writes the first table of docs/performance.md"),
+    "page": Benchmark("performance", "measures and writes the first table of docs/performance.md (40 minutes)"),
     "kafka": Benchmark("side_by_side.suite", "all figures of the loads of that table, and of Kafka Streams"),
     "profile": Benchmark("side_by_side.partitions.profiling", "a load of the cluster on kstore alone, for a profiler"),
-    "apis": Benchmark("apis.check", "each API beside Kafka; fails if a regular request costs more CPU"),
+    "apis": Benchmark("apis.check", "each API beside Kafka; fails if a regular request costs more CPU (10 minutes)"),
     "growth": Benchmark("growth.check", "fails if a cost grows faster than the work"),
-    "churn": Benchmark("growth.churn", "a broker's memory while 100,000 clients come and go"),
-    "idle-broker": Benchmark("idle_broker", "the CPU time of brokers without clients"),
+    "churn": Benchmark("growth.churn", "a broker's memory while 100,000 clients come and go (15 minutes)"),
+    "idle-broker": Benchmark("idle_broker", "the CPU time of brokers without clients (20 minutes)"),
     "console": Benchmark("console", "the console with 10,000 partitions, and with a million Avro records"),
     "release": Benchmark("library_releases", "the library beside an earlier release"),
     "idle-workers": Benchmark("idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
     "fixtures": Benchmark("fixtures", "the start of the test fixtures"),
     "volume": Benchmark("cloud_volume.small_producer", "a small producer beside a large client on a cloud volume"),
-    "volume-cluster": Benchmark(
-        "cloud_volume.cluster", "three brokers on cloud volumes, also while an empty one catches up"
-    ),
+    "volume-cluster": Benchmark("cloud_volume.cluster", "three brokers on cloud volumes, and a catch-up"),
     "compaction": Benchmark("cloud_volume.compaction", "compaction on a cloud volume"),
-    "repair": Benchmark("cloud_volume.repair", "the scrub and a repair on cloud volumes"),
-    "hung-disk": Benchmark("cloud_volume.hung_disk", "the pause of clients when the disk of one broker hangs"),
-    "consumers": Benchmark("consumer_protocol", "a member joins a large group of the consumer protocol"),
-    "shares": Benchmark("share_groups", "the CPU time for a share group"),
-    "kraft": Benchmark("kraft", "brokers under a KRaft controller"),
+    "repair": Benchmark("cloud_volume.repair", "the scrub and a repair on cloud volumes (5 minutes)"),
+    "hung-disk": Benchmark(
+        "cloud_volume.hung_disk", "the pause of clients when the disk of one broker hangs (40 minutes)"
+    ),
+    "consumers": Benchmark("consumer_protocol", "a member joins a large group of the consumer protocol (10 minutes)"),
+    "shares": Benchmark("share_groups", "the CPU time for a share group (10 minutes)"),
+    "kraft": Benchmark("kraft", "brokers under a KRaft controller (10 minutes)"),
 }
 # The options of all benchmarks, by the name of their parameter.
 OPTIONS: dict[str, dict[str, Any]] = {
