@@ -27,32 +27,35 @@ WORSE = 1.1
 
 PAGE = """![The ratios of the table below](images/ratios.svg)
 
-`make bench-page` measures this chart and its table in one run. The peer is Kafka 4.4 for one broker, and 3.9.1 for the
-cluster, which runs on ZooKeeper.
+`make bench-page` measures this chart and its table in one run. A single broker is compared with Kafka 4.4. The cluster
+runs on ZooKeeper, so it is compared with Kafka 3.9.1.
 
 {}
-- Values are medians of five interleaved pairs, and of three for compaction and the catch-up.
-- A ratio is the median of the pairs' ratios, with its 95 % interval. That interval covers one run on one host.
-  Other hosts differ more.
-- CPU is the user and system time of all brokers. Brokers and clients share the two vCPUs, so a Kafka that saturates
-  them gets larger batches, needs less CPU for each record, and has a long p99.
+- Kafka and kstore take turns, and one run of each makes a pair. The table shows the medians of five pairs, or of three
+  for compaction and for the follower that catches up.
+- The ratio is computed for each pair, and the table shows the median of these ratios. The brackets contain its 95 %
+  confidence interval, which covers only the noise of one host. Results on other hosts can differ by more than that.
+- CPU is the user and system time of all brokers. Brokers and clients share the two vCPUs. When Kafka saturates them,
+  the producers send larger batches, so Kafka needs less CPU for each record but takes longer to acknowledge it.
 - The cluster has three brokers, three replicas, acks=all, and Java clients with keyed records of 500 bytes in 120
   partitions. Memory is the resident memory of its largest broker. Kafka's heap is 512 MB there, and 1 GB for one
   broker.
-- In the monitored row each run of 6 s has a scrape of every broker, and the requests of kafka_exporter for 20 groups.
-- The p99 is that of the producer's acknowledgements. Without a rate limit it includes the wait in the producer's
-  buffer.
-- The highest rate comes from runs of 3 s. Kafka's is low because three JVMs saturate two vCPUs, so that ratio does not
-  hold for a machine per broker, and is not in the chart.
-- Kafka is warmed up first, except for the start and compaction. A row says if that did not suffice; it then favours
-  kstore.
+- In the row "monitored", a monitor reads the metrics of every broker once in each run of 6 s. It also sends the
+  requests that kafka_exporter sends for 20 consumer groups.
+- The column "p99" is the time within which the producer gets 99 % of its acknowledgements. At full speed this includes
+  the time that a record waits in the producer's buffer.
+- The column "limit" shows what the machine achieves with a program that does almost none of a broker's work.
+- The highest rate with a p99 below 50 ms comes from runs of 3 s. Kafka's rate is low because three JVMs saturate the
+  two vCPUs. A ratio would say nothing about a cluster with one machine for each broker, so the row has none.
+- Before a measurement, Kafka runs the load until its JIT compilers are idle, except in the rows for startup and for
+  compaction. "Kafka not warm" means that they were still busy during the measurement, which favours kstore.
 """
-SUMMARY = """**Beside Apache Kafka** (4.4; 3.9.1 for the cluster), on 2 vCPUs that brokers and clients share:
+SUMMARY = """**Compared with Apache Kafka** (4.4; 3.9.1 for the cluster), on 2 vCPUs that brokers and clients share:
 
 {}
 The cluster has three brokers, three replicas, and keyed records in 120 partitions. Kafka's brokers have a heap of
-512 MB there. These are medians of interleaved pairs of runs, from one commit. A ratio is the median of the pairs'
-ratios, so it can differ from the quotient of its row.
+512 MB there. Kafka and kstore ran alternately, and the table shows the medians of those runs. The ratio is computed for
+each pair of runs before its median is taken, so it can differ from the kstore column divided by the Kafka column.
 """
 
 
@@ -61,7 +64,8 @@ class Row(NamedTuple):
     title: str
     unit: str
     is_in_readme: bool = False
-    is_in_chart: bool = True
+    # False if the ratio to Kafka depends on all brokers sharing one machine. The page and the chart then leave it out.
+    is_comparable: bool = True
 
 
 ROWS = (
@@ -72,7 +76,7 @@ ROWS = (
     Row("busy-monitored", "cluster at 25,000 records/s, monitored: CPU per record", "us"),
     Row("busy-max", "cluster at full speed: CPU per record", "us"),
     Row("busy-max-rate", "cluster at full speed: records/s", "", is_in_readme=True),
-    Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", "", is_in_chart=False),
+    Row("busy-highest-rate", "cluster with a p99 below 50 ms: highest records/s", "", is_comparable=False),
     Row("cluster-catchup", "a follower catches up 2 GB: time, as a multiple of `sendfile`", ""),
     Row("single-requests", "one record for each request: CPU per request", "us"),
     Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
@@ -109,7 +113,8 @@ def table(rows: Iterable[Row], figures: Mapping[str, Figure], *, is_whole: bool,
     for row in rows:
         figure = figures[row.figure]
         values = (f"{number(median(side))} {row.unit}".strip() for side in (figure.peer, figure.kstore))
-        ratio, latency = ratio_text(figure, with_interval=is_whole), latency_text(figures.get(f"{row.figure}-p99"))
+        ratio = ratio_text(figure, with_interval=is_whole) if row.is_comparable or peer != "Kafka" else ""
+        latency = latency_text(figures.get(f"{row.figure}-p99"))
         lines.append([row.title, *values, ratio, latency, *([figure.limit] if is_whole else [])])
     return markdown(header, lines)
 
@@ -124,7 +129,7 @@ def write_pages(root: Path, figures: Mapping[str, Figure], whole: str) -> None:
     for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
         before, after = MEASURED.split((root / name).read_text())
         (root / name).write_text(f"{before}\n{text}\n{after}")
-    draw([Bar.of(row.title, figures[row.figure]) for row in ROWS if row.is_in_chart], root / "docs/images/ratios.svg")
+    draw([Bar.of(row.title, figures[row.figure]) for row in ROWS if row.is_comparable], root / "docs/images/ratios.svg")
 
 
 def main(only: Collection[str] = (), short: bool = False, against: str | None = None) -> None:

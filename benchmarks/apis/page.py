@@ -1,4 +1,4 @@
-"""The worst regular row in docs/performance.md. Each whole run renews it, with the version and the date."""
+"""The most expensive requests in docs/performance.md. Each whole run renews them, with the version and the date."""
 
 import re
 import textwrap
@@ -6,34 +6,53 @@ import time
 from collections.abc import Sequence
 
 from benchmarks.apis.contest import Result
-from benchmarks.apis.report import COLD_NOTE, costlier_rows, measured_rows, row_table
+from benchmarks.apis.report import COLD_NOTE, MAX_RATIO, cpu_cells, measured_rows
+from benchmarks.report import markdown
 from benchmarks.side_by_side.machine import describe
 from kstore import __version__
+from kstore.protocol.api_keys import api_name
 from tests.judge.home import REPOSITORY
 
 PAGE = REPOSITORY / "docs" / "performance.md"
 SECTION = re.compile(r"(?<=<!-- worst row -->\n).*?(?=<!-- end of worst row -->)", re.DOTALL)
+SHOWN_ROWS = 3
+FORMS = {False: "small", True: "large"}
 
 
 def with_worst_row(page: str, results: Sequence[Result]) -> str:
-    regular = [result for result in measured_rows(results) if result.case.form.is_regular]
+    rows = measured_rows(results)
+    regular = [result for result in rows if result.case.form.is_regular]
+    rare = [result for result in rows if not result.case.form.is_regular and result.ratio > MAX_RATIO]
     release, _, later = __version__.partition(".post")
     version = f"{release} with later changes" if later else release
     paragraphs = [
-        f"The worst of {len(regular)} regular rows:",
-        row_table(regular[:1]).rstrip(),
-        *([COLD_NOTE] if regular[0].is_kafka_cold else []),
-        costlier(results, "Regular", is_regular=True),
-        costlier(results, "Rare", is_regular=False),
-        f"kstore {version}, on {time.strftime('%Y-%m-%d')}. CPU: {describe()['CPU']}.",
+        f"These are the {SHOWN_ROWS} most expensive of {len(regular)} regular requests, relative to Kafka:",
+        markdown(
+            ("request", "form", "CPU: Kafka", "kstore", "kstore / Kafka"), map(line, regular[:SHOWN_ROWS])
+        ).rstrip(),
+        *([COLD_NOTE] if any(each.is_kafka_cold for each in regular[:SHOWN_ROWS]) else []),
+        textwrap.fill(f"These rare requests cost more than on Kafka, by the factor in brackets: {factors(rare)}.", 120),
+        f"Measured with kstore {version}, on {time.strftime('%Y-%m-%d')}. CPU: {describe()['CPU']}.",
     ]
     before, after = SECTION.split(page)
     return before + "".join(f"\n{paragraph}\n" for paragraph in paragraphs) + "\n" + after
 
 
-def costlier(results: Sequence[Result], kind: str, *, is_regular: bool) -> str:
-    names = ", ".join(f"`{name}`" for name in costlier_rows(results, is_regular=is_regular)) or "none"
-    return textwrap.fill(f"{kind} rows that cost more than on Kafka: {names}.", 120, break_on_hyphens=False)
+def name_of(result: Result) -> str:
+    """Kafka's name of the row's first API."""
+    return api_name(result.case.apis[0])
+
+
+def line(result: Result) -> list[str]:
+    return [name_of(result), FORMS[result.case.is_wide], *cpu_cells(result)]
+
+
+def factors(rows: Sequence[Result]) -> str:
+    """Each API once, with the ratio of its worse form. The worst row comes first in `rows`."""
+    ratios: dict[str, float] = {}
+    for result in rows:
+        ratios.setdefault(name_of(result), result.ratio)
+    return ", ".join(f"{name} ({ratio:.1f})" for name, ratio in ratios.items()) or "none"
 
 
 def renew_page(results: Sequence[Result]) -> None:
