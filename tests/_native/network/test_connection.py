@@ -693,6 +693,17 @@ def test_connection_lingers_after_its_last_response(connect):
     assert (client.closed, client.connection.requests) == (["expired"], 1)
 
 
+def test_callback_may_close_the_connection_while_a_reset_ends_its_input(connect):
+    parked = Parked(lambda request: request.correlation_id == 2)
+    client = connect(dispatch=parked)
+    client.send(frame(1) + frame(2))
+    client.turn(2)
+    parked.waiting[0].on_leaving = client.connection.close
+    client.sock.close()  # The unread response makes this a reset.
+    client.connection.on_readable()
+    assert (client.closed, client.connection.state_names()[0]) == ([None], "CLOSED")
+
+
 def test_each_reason_to_stop_ends_by_itself(connect):
     client = connect()
     connection = client.connection
