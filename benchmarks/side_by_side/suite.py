@@ -46,6 +46,8 @@ def main(
 ) -> None:
     with prepared(directory) as workplace:
         figures = measure(only, workplace, against, is_short=short, rounds=rounds)
+    if against:  # The goals are ratios to Kafka.
+        figures = [figure._replace(goal=None) for figure in figures]
     print(f"{report(figures, peer_title(against))}\n{description()}.")
     BENCH_DIRECTORY.mkdir(exist_ok=True)
     (BENCH_DIRECTORY / "figures.json").write_text(json.dumps([each._asdict() for each in figures], indent=1) + "\n")
