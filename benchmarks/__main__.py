@@ -83,7 +83,10 @@ def parse_options(name: str, arguments: Sequence[str]) -> dict[str, Any]:
     module = load(name)
     choices = getattr(module, "CHOICES", {})
     parser = argparse.ArgumentParser(
-        prog=f"python -m benchmarks {name}", description=module.__doc__, argument_default=argparse.SUPPRESS
+        prog=f"python -m benchmarks {name}",
+        description=module.__doc__,
+        argument_default=argparse.SUPPRESS,
+        allow_abbrev=False,  # `--on` would otherwise stand for `--only`.
     )
     for option, parameter in inspect.signature(module.main).parameters.items():
         is_required = parameter.default is parameter.empty
@@ -91,6 +94,8 @@ def parse_options(name: str, arguments: Sequence[str]) -> dict[str, Any]:
         if option in choices:
             action.help = f"{action.help}: {', '.join(choices[option])}"
     options = vars(parser.parse_args(arguments))
+    if "alone" in options and "against" in options:
+        parser.error("--alone runs no peer, so it cannot be combined with --against")
     for option in options.keys() & choices:
         options[option] = " ".join(options[option]).replace(",", " ").split()
         if unknown := [word for word in options[option] if word not in choices[option]]:
@@ -107,7 +112,8 @@ def main(arguments: Sequence[str]) -> int:
     name, *rest = arguments
     options = parse_options(name, rest)
     # An installation has bytecode. With PYTHONDONTWRITEBYTECODE, a checkout would compile its modules at each start.
-    compileall.compile_dir(REPOSITORY / "kstore", quiet=1)
+    for checkout in (REPOSITORY, *(options[key] for key in ("against", "checkout") if key in options)):
+        compileall.compile_dir(Path(checkout, "kstore"), quiet=1)
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # This also ends the brokers, and unmounts the volumes.
     return 1 if load(name).main(**options) else 0
 

@@ -13,8 +13,6 @@ from tests.judge.home import REPOSITORY
 @pytest.mark.full
 @pytest.mark.parametrize("name", BENCHMARKS)
 def test_each_benchmark_describes_its_options(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    if name == "page":
-        pytest.importorskip("matplotlib", reason="only `make bench` installs it")
     with pytest.raises(SystemExit, match="0"):
         parse_options(name, ["--help"])
     assert f"python -m benchmarks {name}" in capsys.readouterr().out
@@ -29,6 +27,12 @@ def test_words_may_have_spaces_or_commas_between_them() -> None:
 def test_unknown_word_option_or_checkout_is_refused(arguments: list[str]) -> None:
     with pytest.raises(SystemExit, match="2"):
         parse_options("growth", arguments)
+
+
+@pytest.mark.parametrize("arguments", [["--on", "burst"], ["--alone", "--against", str(REPOSITORY)]])
+def test_option_that_would_have_no_effect_is_refused(arguments: list[str]) -> None:
+    with pytest.raises(SystemExit, match="2"):
+        parse_options("volume", arguments)
 
 
 def test_pages_name_only_benchmarks_and_targets_that_exist() -> None:

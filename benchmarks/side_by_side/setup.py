@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.runner import PEER
-from benchmarks.side_by_side.brokers import CHECKOUT, Broker, Versions, running
+from benchmarks.side_by_side.brokers import Broker, Versions, running
 from benchmarks.side_by_side.load import build_programs
 from benchmarks.side_by_side.partitions.clients import build_jar
 from tests.judge import home
@@ -26,7 +26,7 @@ class Setup(NamedTuple):
 
     @property
     def is_peer_kafka(self) -> bool:
-        return not self.versions[PEER].startswith(CHECKOUT)
+        return self.versions[PEER].startswith("kafka-")
 
     def pairs(self, full: int, short: int = 2) -> int:
         return self.rounds or (short if self.is_short else full)
