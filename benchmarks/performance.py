@@ -13,7 +13,6 @@ from statistics import median
 from typing import NamedTuple
 
 from benchmarks.cloud_volume import compaction
-from benchmarks.ratio_chart import Bar, draw
 from benchmarks.report import Figure, markdown, number, ratio_text
 from benchmarks.side_by_side import suite
 from benchmarks.side_by_side.brokers import KAFKA, versions_of
@@ -33,18 +32,20 @@ runs on ZooKeeper, so it is compared with Kafka 3.9.1.
 {}
 - Kafka and kstore take turns, and one run of each makes a pair. The table shows the medians of five pairs, or of three
   for compaction and for the follower that catches up.
-- The ratio is computed for each pair, and the table shows the median of these ratios. The brackets contain its 95 %
-  confidence interval, which covers only the noise of one host. Results on other hosts can differ by more than that.
+- The ratio is computed for each pair, and the table shows the median of these ratios. The brackets contain the 95 %
+  confidence interval of that median. It covers only the noise of one host, so results on other hosts can differ more.
 - CPU is the user and system time of all brokers. Brokers and clients share the two vCPUs. When Kafka saturates them,
   the producers send larger batches, so Kafka needs less CPU for each record but takes longer to acknowledge it.
 - The cluster has three brokers, three replicas, acks=all, and Java clients with keyed records of 500 bytes in 120
-  partitions. Memory is the resident memory of its largest broker. Kafka's heap is 512 MB there, and 1 GB for one
-  broker.
+  partitions. The memory is the resident memory of the broker that uses most. Each Kafka broker has a heap of 512 MB in
+  the cluster, and of 1 GB in the rows with a single broker.
+- The time for a follower to catch up is divided by the time that a plain `sendfile` needs for the same 2 GB.
 - In the row "monitored", a monitor reads the metrics of every broker once in each run of 6 s. It also sends the
   requests that kafka_exporter sends for 20 consumer groups.
 - The column "p99" is the time within which the producer gets 99 % of its acknowledgements. At full speed this includes
   the time that a record waits in the producer's buffer.
-- The column "limit" shows what the machine achieves with a program that does almost none of a broker's work.
+- The column "limit" shows what the machine achieves with a program that does almost none of a broker's work. For
+  "the clients alone", that program acknowledges the records without storing them.
 - The highest rate with a p99 below 50 ms comes from runs of 3 s. Kafka's rate is low because three JVMs saturate the
   two vCPUs. A ratio would say nothing about a cluster with one machine for each broker, so the row has none.
 - Before a measurement, Kafka runs the load until its JIT compilers are idle, except in the rows for startup and for
@@ -125,6 +126,8 @@ def is_worse(figure: Figure) -> bool:
 
 
 def write_pages(root: Path, figures: Mapping[str, Figure], whole: str) -> None:
+    from benchmarks.ratio_chart import Bar, draw  # Only this step needs matplotlib.
+
     summary = SUMMARY.format(table([row for row in ROWS if row.is_in_readme], figures, is_whole=False))
     for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
         before, after = MEASURED.split((root / name).read_text())

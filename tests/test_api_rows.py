@@ -131,6 +131,6 @@ def test_page_gets_the_worst_regular_row() -> None:
     page = with_worst_row(
         earlier, [result("metadata-wide", 0.5), result("fetch-wide", 0.2), result("reassign-wide", 2)]
     )
-    assert page.count("| Fetch | large |") == 1
-    assert page.index("| Metadata | large |") < page.index("| Fetch | large |")
+    assert page.count("| Fetch | large: ") == 1
+    assert page.index("| Metadata | large: ") < page.index("| Fetch | large: ")
     assert "by the factor in brackets: AlterPartitionReassignments (2.0)." in page

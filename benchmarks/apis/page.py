@@ -39,16 +39,16 @@ def with_worst_row(page: str, results: Sequence[Result]) -> str:
 
 
 def name_of(result: Result) -> str:
-    """Kafka's name of the row's first API."""
-    return api_name(result.case.apis[0])
+    """Kafka's names of the row's APIs."""
+    return " + ".join(map(api_name, result.case.apis))
 
 
 def line(result: Result) -> list[str]:
-    return [name_of(result), FORMS[result.case.is_wide], *cpu_cells(result)]
+    return [name_of(result), f"{FORMS[result.case.is_wide]}: {result.case.form.title}", *cpu_cells(result)]
 
 
 def factors(rows: Sequence[Result]) -> str:
-    """Each API once, with the ratio of its worse form. The worst row comes first in `rows`."""
+    """Each name once, with the ratio of its worse form. The worst row comes first in `rows`."""
     ratios: dict[str, float] = {}
     for result in rows:
         ratios.setdefault(name_of(result), result.ratio)
