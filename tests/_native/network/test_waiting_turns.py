@@ -32,11 +32,18 @@ class Clients:
         return connect(self.polled, dispatch)
 
     def run_until(self, count):
+        """Handles all `count` requests that the clients have sent."""
+        handled = self.run_at_least(count)
+        assert len(handled) == count
+        return handled
+
+    def run_at_least(self, count):
+        """One iteration of the loop may serve the cheapest and the oldest connection, depending on the real clock."""
         for _ in range(10 * count):
             if len(self.handled) < count:
                 self.polled.run_once()
         handled, self.handled = self.handled, []
-        assert len(handled) == count
+        assert len(handled) >= count
         return handled
 
 
@@ -114,10 +121,10 @@ def test_place_in_the_queue_is_reached_after_one_round_although_the_queue_stays(
     turns.budget_ns = 0
     for client in [clients.connect(name, 0) for name in "abcde"]:
         client.send(b"".join(frame(number) for number in range(50)))
-    clients.run_until(10)
+    clients.run_at_least(10)
     place = turns.place_in_queue()
     assert not turns.has_reached(place)
-    clients.run_until(40)
+    clients.run_at_least(40)
     assert (turns.has_reached(place), turns.has_work) == (True, True)
 
 
