@@ -2,8 +2,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Iterator,
 from typing import Protocol, TypeAlias
 
 from kstore._native.groups.rows import CommitResult, FetchedTopic, FetchedTopicById
-from kstore.cluster.image import TopicImage
-from kstore.coordinator.group.topics import Topics
+from kstore.coordinator.group.topics import Topic, Topics
 from kstore.coordinator.writes import Write
 
 Entry: TypeAlias = tuple[str, int, OffsetAndMetadata]
@@ -62,7 +61,7 @@ def new_entries(
     expire_timestamp_ms: int,
     is_too_large: Callable[[str], bool],
 ) -> tuple[list[Entry], list[int]]: ...
-def with_topic_ids(found: list[FetchedTopic], topics: Mapping[str, TopicImage]) -> list[FetchedTopicById]: ...
+def with_topic_ids(found: list[FetchedTopic], topics: Mapping[str, Topic]) -> list[FetchedTopicById]: ...
 
 class GroupOffsetsCore:
     @property

@@ -54,10 +54,10 @@ _encoded: dict[int, tuple[Offer, bytes]] = {}
 def handle(context: Context, request: Request) -> object:
     _, lowest, highest = APIS[Api.API_VERSIONS]
     if not lowest <= request.api_version <= highest:
-        body = ApiVersionsResponse(
+        refusal = ApiVersionsResponse(
             error_code=UnsupportedVersionError.code, api_keys=[range_of(Api.API_VERSIONS, lowest, highest)]
         )
-        return respond(request, body, version=0)
+        return respond(request, refusal, version=0)
     asked = ApiVersionsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     if error_code := refusal_of(context, asked, request.api_version):
         return respond(request, ApiVersionsResponse(error_code=error_code))
