@@ -12,6 +12,7 @@ from kstore.cluster.zk.stores.acl_znodes import acls_json
 from kstore.errors import CorruptMetadataError
 from kstore.replica.partition import DEBUGGING_CONSUMER
 from kstore.replica.peer_questions import BEYOND_LOG_END
+from kstore.server.backends.zookeeper.stores.change_listener import ChangeListener
 from tests.fix_broker import batch
 from tests.judge.java import free_port
 from tests.server.access.requests import ask, error_codes
@@ -64,13 +65,18 @@ def test_acls_of_one_broker_reach_the_other(start):
     wait_for_acls(one, set())
 
 
-def test_all_acls_are_read_again_after_a_new_connection(start, znodes):
+def test_acl_changes_during_a_lost_connection_are_read_without_their_notification(start, znodes, monkeypatch):
+    monkeypatch.setattr(ChangeListener, "_interval_s", 3600)  # The periodic reread would find them too.
     broker = start(1)
     admin = broker.connect()
     create_acls(admin, [acl("alice", "Read Topic old")])
-    znodes.delete("/kafka-acl/Topic/old")
-    znodes.create("/kafka-acl/Topic/orders", acls_json([READ]))
     broker.app.context.backend.member.session._client._connection._socket.shutdown(2)
+    change = znodes.transaction()
+    change.delete("/kafka-acl/Topic/old")
+    change.create("/kafka-acl/Topic/orders", acls_json([READ]))
+    change.create("/kafka-acl-changes/acl_changes_deleted", b"TOPIC:orders")
+    change.delete("/kafka-acl-changes/acl_changes_deleted")
+    change.commit()
     wait_for_acls(admin, {READ})
 
 
