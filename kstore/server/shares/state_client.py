@@ -2,10 +2,14 @@
 
 A request is repeated while the coordinator moves or loads. Requests of one kind and group to another broker wait for
 the one under way, and then go together, because Kafka handles the requests of a connection one by one.
+
+A request to this broker is usually served at once. But one acknowledgement, or the end of one session, may write the
+states of thousands of partitions. Such a burst is served in slices, so that other clients do not wait for all of it.
 """
 
 import asyncio
 from asyncio.tasks import sleep
+from collections import deque
 from collections.abc import Callable, Mapping
 from functools import lru_cache
 from itertools import islice
@@ -30,6 +34,7 @@ from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
 from kstore.server.coordinators.coordinator import Completable, Coordinator, Reply
 from kstore.server.shares.state_runner import StateRunner
+from kstore.server.time_slices import TimeSlices
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -112,6 +117,9 @@ class StateClient:
         self.others = others
         self._queues: dict[Route, list[Call]] = {}
         self._turn = asyncio.Lock()
+        # Calls to this broker: those that wait for a slice, and the number that were served since any had to wait.
+        self._burst: deque[Call] = deque()
+        self._served_at_once = 0
 
     @property
     def is_stopping(self) -> bool:
@@ -151,13 +159,32 @@ class StateClient:
             index = coordinator.partition_for(_text_of(call.key))
             broker_id = self.others.leader_of(TopicPartition(coordinator.topic.name, index))
         if broker_id in (NO_LEADER, self.context.node_id):
-            self.serve_here(call.api, call.key, call.given, call)
+            self._send_here(call)
             return
         route = Route(broker_id, call.api, call.key.group_id)
         if route not in self._queues:
             self._queues[route] = []
             self.context.start_task(self._send_queue(route))
         self._queues[route].append(call)
+
+    def _send_here(self, call: Call) -> None:
+        if self._served_at_once < KEYS_AT_ONCE or self.is_stopping:
+            self._served_at_once += 1
+            self.serve_here(call.api, call.key, call.given, call)
+            return
+        self._burst.append(call)
+        if len(self._burst) == 1:
+            self.context.start_task(self._serve_burst())
+
+    async def _serve_burst(self) -> None:
+        slices = TimeSlices()
+        while self._burst:
+            await slices.give_way()
+            call = self._burst[0]  # It stays in the queue, so that the calls it causes start no second task.
+            with isolated("the share state of %s", call.key):
+                self.serve_here(call.api, call.key, call.given, call)
+            self._burst.popleft()
+        self._served_at_once = 0
 
     async def _send_queue(self, route: Route) -> None:
         try:

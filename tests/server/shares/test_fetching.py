@@ -9,7 +9,9 @@ from confluent_kafka import Producer
 from kstore._native.batches.builder import BatchBuilder
 from kstore.clock import ManualClock
 from kstore.error_names import error_name
+from kstore.server import time_slices
 from kstore.server.metrics.share_metrics import share_metrics
+from kstore.server.shares import state_client
 from kstore.server.shares.letter_batches import OMISSION, TOO_LARGE
 from tests.fix_broker import records_in
 from tests.fix_metrics import families
@@ -283,6 +285,24 @@ def test_records_that_have_failed_together_get_a_last_delivery_after_the_limit_w
     assert (member.take(), member.fetch((0, 1, RELEASE))) == ([(0, 1, 1)], [(0, 1, 2)])
     queue.configure(share_delivery_count_limit=2)
     assert (member.fetch((0, 1, RELEASE)), member.fetch((0, 0, RELEASE))) == ([(0, 0, 3)], [(1, 1, 3)])
+
+
+def test_burst_of_acknowledgements_is_stored_after_its_client_has_left(broker, new_queue, monkeypatch):
+    monkeypatch.setattr(state_client, "KEYS_AT_ONCE", 2)
+    monkeypatch.setattr(time_slices, "SLICE_S", 0)
+    partitions = range(8)
+    queue = new_queue(broker.port, partitions=len(partitions))
+    member = queue.member(partitions=partitions)
+    for offset in (0, 1):
+        for index in partitions:
+            queue.produce(1, partition=index)
+        assert member.take() == [(offset, offset, 1)] * len(partitions)
+        if offset == 0:
+            assert member.acknowledge((0, 0, ACCEPT)) == "NONE"
+            assert queue.offsets() == dict.fromkeys(partitions, (1, 0))
+    member.send("ShareAcknowledge", (1, 1, ACCEPT))
+    member.client.close()
+    wait(lambda: queue.offsets() == dict.fromkeys(partitions, (2, 0)), "the acknowledgements")
 
 
 def test_streams_groups_are_refused(client):
