@@ -8,6 +8,7 @@ import asyncio
 import selectors
 import signal
 import socket
+from collections import deque
 from collections.abc import Callable
 from contextvars import Context
 from functools import partial
@@ -41,13 +42,18 @@ class BrokerLoop(asyncio.SelectorEventLoop):
     # asyncio's socket, through which other threads wake the loop.
     _csock: socket.socket
     _ssock: socket.socket
+    _write_to_self: Callable[[], None]
+    # asyncio's queue of callbacks.
+    _ready: deque[asyncio.Handle]
 
     def __init__(self) -> None:
         self._waits = PollerSelector()
         # A slow name server and a hung disk must not take each other's threads.
         self._name_threads = LazyThreads("host-name", NAME_THREADS)
         self._handlers: dict[int, object] = {}
+        self._completions: deque[Callable[[], object]] = deque()
         super().__init__(self._waits)
+        self.add_reader(self._ssock, self._drain_wakeups)
 
     def sleep_in(self, poller: Poller | None) -> None:
         """None ends that, before the poller is closed."""
@@ -61,9 +67,18 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             self.add_reader(self._ssock, self._drain_wakeups)
         self._waits.poller = poller
 
+    def complete_threadsafe(self, completion: Callable[[], object]) -> None:
+        """Like `call_soon_threadsafe`, but the poller calls `completion` itself, as it calls the handler of a request.
+
+        So a response that has waited for a thread needs no turn of the loop. `completion` must not raise.
+        """
+        self._completions.append(completion)
+        self._write_to_self()
+
     def _on_wakeup(self, poller: Poller) -> None:
-        poller.has_woken_loop = True
-        self._drain_wakeups()
+        poller.call_in_turn(self._drain_wakeups)
+        if self._ready:
+            poller.has_woken_loop = True
 
     def _drain_wakeups(self) -> None:
         """The bytes mean nothing, because the callbacks are already queued. Any rest causes another call."""
@@ -71,6 +86,8 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             self._ssock.recv(4096)
         except (BlockingIOError, InterruptedError):
             return
+        for _ in range(len(self._completions)):
+            self._completions.popleft()()
 
     def call_soon(
         self, callback: Callable[[*Arguments], object], *arguments: *Arguments, context: Context | None = None

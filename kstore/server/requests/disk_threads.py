@@ -74,6 +74,8 @@ class DiskThreads:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
+        # The broker's own loop has a cheaper way back from a thread (`network/event_loop.py`).
+        self._hand_back = getattr(loop, "complete_threadsafe", loop.call_soon_threadsafe)
         self._threads = LazyThreads("disk", THREADS)
         self._urgent: deque[ThreadWork] = deque()
         self._background: deque[ThreadWork] = deque()
@@ -167,7 +169,7 @@ class DiskThreads:
             failure = error
         cpu_s = time.thread_time() - began_s if is_background else 0
         try:
-            self._loop.call_soon_threadsafe(self._on_done, work, is_background, failure, cpu_s)
+            self._hand_back(partial(self._on_done, work, is_background, failure, cpu_s))
         except RuntimeError:
             return  # The loop is closed, because the broker was stopped without waiting for its work.
 

@@ -48,13 +48,25 @@ def write_to_descriptor_of(loop, polled):
         lambda loop, _: threading.Thread(target=loop.call_soon_threadsafe, args=(loop.stop,)).start(),
         lambda loop, _: loop.create_task(asyncio.sleep(0)).add_done_callback(lambda _: loop.stop()),
         write_to_descriptor_of,
+        lambda loop, _: loop.complete_threadsafe(loop.stop),
+        lambda loop, _: loop.complete_threadsafe(lambda: loop.call_soon(loop.stop)),
     ],
-    ids=["stop", "callback", "timer", "thread", "task", "descriptor"],
+    ids=["stop", "callback", "timer", "thread", "task", "descriptor", "completion", "callback of a completion"],
 )
 def test_work_from_a_request_wakes_the_loop(polled, stop):
     call_in_poller(polled, lambda: stop(polled.loop, polled))
     polled.loop.run_forever()
     assert "overslept" not in polled.events
+
+
+def test_loop_without_a_poller_calls_completions():
+    loop, done = BrokerLoop(), []
+    for number in range(3):
+        loop.complete_threadsafe(lambda number=number: done.append(number))
+    threading.Thread(target=loop.complete_threadsafe, args=(loop.stop,)).start()
+    loop.run_forever()
+    loop.close()
+    assert done == [0, 1, 2]
 
 
 def test_error_at_the_end_of_a_turn_is_logged_and_the_loop_goes_on(polled):
