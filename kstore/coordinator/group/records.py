@@ -118,13 +118,9 @@ def _read_newer_key(key: bytes, record_type: int) -> NewerKey:
 
 
 def newer_key(key: NewerKey) -> bytes:
-    return encode_newer_key(*key)
-
-
-def encode_newer_key(record_type: int, group_id: str, rest: bytes) -> bytes:
     """| record type int16 | length of the group id int16 | group id | rest |"""
-    encoded = group_id.encode()
-    return _NEWER_KEY_HEAD.pack(record_type, len(encoded)) + encoded + rest
+    group_id = key.group_id.encode()
+    return _NEWER_KEY_HEAD.pack(key.record_type, len(group_id)) + group_id + key.rest
 
 
 def read_offset_value(value: bytes, log_offset: int) -> OffsetAndMetadata:

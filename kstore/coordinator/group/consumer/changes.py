@@ -65,9 +65,7 @@ class Changes:
 
     def put(self, table: Table[Value], name: str, value: Value | None) -> None:
         """Changes a value, or removes it with None."""
-        self.records.append(table.kind.record(self.group.group_id, name, value))
-        self._undos.append(partial(table.put, name, table.get(name)))
-        table.put(name, value)
+        table.change(self.group.group_id, name, value, self.records, self._undos)
 
     def take_group_id(self, successor: Group) -> None:
         """Makes `successor` the group with this id. It inherits the offsets, and the former group ends."""

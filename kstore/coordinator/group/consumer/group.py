@@ -7,10 +7,11 @@ This module keeps the indexes of the tables consistent. `changes` makes all chan
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable
+from collections.abc import Collection, Hashable
 from typing import NamedTuple, TypeVar
 
 from kstore._native.groups.rows import DescribedMember
+from kstore._native.groups.tables import TableCore
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE
 from kstore.coordinator.group.consumer import records
 from kstore.coordinator.group.consumer.member import NO_ASSIGNMENT, NO_SUBSCRIPTION, Assignment, Subscription
@@ -30,25 +31,11 @@ FIRST_GROUP_EPOCH = GroupEpoch()
 FIRST_TARGET_EPOCH = TargetEpoch()
 
 
-class Table(dict[str, Value]):
-    """The values of the records of one kind, by name. `index` gets each value that enters (1) or leaves (-1)."""
+class Table(TableCore[Value]):
+    """The values of the records of one kind, by name."""
 
-    __slots__ = ("_index", "kind")
-
-    def __init__(self, kind: RecordKind[Value], index: Callable[[str, Value, int], None] | None = None) -> None:
-        self.kind = kind
-        self._index = index
-
-    def put(self, name: str, value: Value | None) -> None:
-        """Applies a record. None is a tombstone."""
-        if self._index is not None and name in self:
-            self._index(name, self[name], -1)
-        if value is None:
-            self.pop(name, None)
-            return
-        self[name] = value
-        if self._index is not None:
-            self._index(name, value, 1)
+    __slots__ = ()
+    kind: RecordKind[Value]
 
     def records(self, group_id: str) -> list[Record]:
         return [self.kind.record(group_id, name, value) for name, value in self.items()]

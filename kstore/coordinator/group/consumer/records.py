@@ -8,8 +8,9 @@ Each kind of record has one Python type for its value.
 from collections.abc import Callable, Mapping, Sequence
 from typing import Generic, NamedTuple, TypeVar
 
+from kstore._native.groups.tables import encode_record
 from kstore.coordinator.group.consumer.member import Assignment, ClassicSettings, MemberState, Subscription, Target
-from kstore.coordinator.group.records import NewerKey, decode_part, encode_newer_key, encode_part, version_of
+from kstore.coordinator.group.records import NewerKey, decode_part, version_of
 from kstore.coordinator.group.topics import PartitionId, by_topic
 from kstore.coordinator.writes import Record
 from kstore.errors import CorruptRecordError
@@ -25,7 +26,6 @@ from kstore.protocol.schema import Message, MessageKind
 
 Value = TypeVar("Value")
 
-VALUE_VERSION = 0
 LENGTH_BYTES = 2
 # The name of a record that a group has only once.
 WHOLE_GROUP = ""
@@ -55,12 +55,7 @@ class RecordKind(NamedTuple, Generic[Value]):
     read_value: Callable[[bytes], Value]  # raises CorruptRecordError
 
     def record(self, group_id: str, name: str, value: Value | None) -> Record:
-        rest = b""
-        if self.is_named:
-            encoded = name.encode()
-            rest = len(encoded).to_bytes(LENGTH_BYTES) + encoded
-        key = encode_newer_key(self.type, group_id, rest)
-        return key, None if value is None else encode_part(self.to_message(value), VALUE_VERSION)
+        return encode_record(self, group_id, name, value)
 
     def read_name(self, key: NewerKey) -> str:
         """Raises CorruptRecordError."""
