@@ -81,8 +81,9 @@ class Authorizer:
 
     def denial(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> KafkaError | None:
         """The error for the response, or None if the action is allowed. A denial is logged."""
-        if self._store is None or self.allows(request, action, name):
-            return None
+        return None if self._store is None or self.allows(request, action, name) else self._deny(request, action, name)
+
+    def _deny(self, request: Request, action: Action, name: str) -> KafkaError:
         self._log_denial(request, action, name)
         # The message has no name, because a client that asked by topic id must not learn it.
         operation, resource_type = action
@@ -106,8 +107,8 @@ class Authorizer:
 
     def require(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> None:
         """Raises the error of `denial`."""
-        if error := self.denial(request, action, name):
-            raise error
+        if not self.allows(request, action, name):
+            raise self._deny(request, action, name)
 
     def require_all(self, request: Request, action: Action, names: Sequence[str]) -> None:
         """Raises the error of `denial` for the first name that has one."""
@@ -117,7 +118,11 @@ class Authorizer:
 
     def operations(self, request: Request, actions: Iterable[Action], name: str) -> int:
         """The field `authorizedOperations`: one bit for each allowed operation (KIP-430)."""
-        return sum(1 << action.operation for action in actions if self.allows(request, action, name))
+        if self._store is not None:
+            connection, allows = request.connection, self._store.rules.allows
+            principal, host = connection.principal, java_address(connection.peer[0])
+            actions = [action for action in actions if allows(principal, host, action, name)]
+        return sum([1 << action.operation for action in actions])
 
     def cluster_operations(self, request: Request, *, is_asked: bool) -> int:
         if not is_asked:

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack
+from functools import lru_cache
 
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import (
@@ -30,6 +31,7 @@ from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.quota_store import MetadataQuotas
 from kstore.server.backends.standalone.snapshot_offsets import SnapshotService
 from kstore.server.backends.standalone.topics import Topics
+from kstore.server.config.endpoints import Endpoint
 from kstore.server.context import Context
 from kstore.server.metadata.backend import (
     Features,
@@ -155,8 +157,7 @@ class StandaloneBackend(MetadataBackend):
     @property
     def live_brokers(self) -> Mapping[int, BrokerImage]:
         context = self._context
-        endpoints = tuple(BrokerEndpoint(each.listener, each.host, each.port) for each in context.advertised.values())
-        return {context.node_id: BrokerImage(context.node_id, endpoints, context.config.broker_rack)}
+        return _only_broker(context.node_id, tuple(context.advertised.values()), context.config.broker_rack)
 
     @property
     def is_controller(self) -> bool:
@@ -215,3 +216,10 @@ def metadata_of(context: Context) -> MetadataLog:
     """For the handlers of this back end."""
     assert isinstance(context.backend, StandaloneBackend)
     return context.backend.metadata
+
+
+@lru_cache(maxsize=16)
+def _only_broker(node_id: int, advertised: tuple[Endpoint, ...], rack: str | None) -> Mapping[int, BrokerImage]:
+    """Cached, because each Metadata and FindCoordinator request needs it."""
+    endpoints = tuple(BrokerEndpoint(each.listener, each.host, each.port) for each in advertised)
+    return {node_id: BrokerImage(node_id, endpoints, rack)}
