@@ -45,13 +45,6 @@ class LineHandler(logging.Handler):
         self._second = -1
         self._second_text = ""
 
-    def handle(self, record: logging.LogRecord) -> bool:
-        """As the usual one, without its calls for filters, which this handler does not have."""
-        assert self.lock is not None
-        with self.lock:
-            self.emit(record)
-        return True
-
     def emit(self, record: logging.LogRecord) -> None:
         try:
             second, millisecond = divmod(int(1000 * record.created), 1000)

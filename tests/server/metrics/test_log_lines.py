@@ -54,3 +54,12 @@ def test_process_with_its_own_handlers_keeps_its_records(monkeypatch: pytest.Mon
     monkeypatch.setattr(logging.getLogger(), "handlers", [logging.NullHandler()])
     configure_logging()
     assert logging.getLogRecordFactory() is logging.LogRecord
+
+
+def test_filters_can_hold_back_a_line() -> None:
+    """The watchdog of hung disks adds one, because a line may block the thread that writes it."""
+    stream = io.StringIO()
+    handler = LineHandler(stream)
+    handler.addFilter(lambda _record: False)
+    handler.handle(ShortRecord("kstore.x", logging.INFO, "", 0, "held back", (), None))
+    assert stream.getvalue() == ""
