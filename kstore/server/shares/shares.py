@@ -77,6 +77,8 @@ class Shares(Coordinator["StateRunner"]):
             self.started_sessions.on_connection_closed(connection)
 
     def stop(self) -> None:
+        if self.started_sessions is not None:
+            self.client.finish_burst()
         super().stop()
         if self.started_sessions is not None:
             self.started_sessions.stop()

@@ -24,10 +24,11 @@ from kstore.errors import (
     CoordinatorNotAvailableError,
     KafkaError,
     NotCoordinatorError,
+    UnknownServerError,
     UnknownTopicOrPartitionError,
     error_of,
 )
-from kstore.isolation import isolated
+from kstore.isolation import isolated, log_failure
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages import schema
@@ -44,6 +45,9 @@ if TYPE_CHECKING:
 RETRY_FOR_MS = 20_000
 FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 0.01, 0.5
 KEYS_AT_ONCE = 250
+# After so many calls to this broker, the next ones wait for a task. Outside a burst that is only one call. Counting the
+# calls of each turn instead would need a callback of the event loop in each turn.
+CALLS_AT_ONCE = 250
 # The coordinator may also learn of a new topic later than this broker.
 TRANSIENT = (
     CoordinatorLoadInProgressError,
@@ -168,7 +172,7 @@ class StateClient:
         self._queues[route].append(call)
 
     def _send_here(self, call: Call) -> None:
-        if self._served_at_once < KEYS_AT_ONCE or self.is_stopping:
+        if self._served_at_once < CALLS_AT_ONCE or self.is_stopping:
             self._served_at_once += 1
             self.serve_here(call.api, call.key, call.given, call)
             return
@@ -179,12 +183,25 @@ class StateClient:
     async def _serve_burst(self) -> None:
         slices = TimeSlices()
         while self._burst:
-            await slices.give_way()
-            call = self._burst[0]  # It stays in the queue, so that the calls it causes start no second task.
-            with isolated("the share state of %s", call.key):
-                self.serve_here(call.api, call.key, call.given, call)
-            self._burst.popleft()
+            self._serve_next()
+            if self._burst:
+                await slices.give_way()
         self._served_at_once = 0
+
+    def finish_burst(self) -> None:
+        """Serves all waiting calls now, so that a stop of the broker drops no acknowledgement."""
+        while self._burst:
+            self._serve_next()
+
+    def _serve_next(self) -> None:
+        call = self._burst[0]  # It stays in the queue meanwhile, so that the calls it causes start no second task.
+        try:
+            self.serve_here(call.api, call.key, call.given, call)
+        except Exception as error:
+            log_failure(error, "the share state of %s", call.key)
+            self.context.loop.call_soon(call.complete, UnknownServerError(f"internal error: {error}"))
+        finally:
+            self._burst.popleft()
 
     async def _send_queue(self, route: Route) -> None:
         try:

@@ -1,5 +1,6 @@
 """The leader of a partition hands out records. `test_beside_kafka.py` has the rules that Kafka can judge."""
 
+import asyncio
 import os
 from time import time
 
@@ -288,7 +289,7 @@ def test_records_that_have_failed_together_get_a_last_delivery_after_the_limit_w
 
 
 def test_burst_of_acknowledgements_is_stored_after_its_client_has_left(broker, new_queue, monkeypatch):
-    monkeypatch.setattr(state_client, "KEYS_AT_ONCE", 2)
+    monkeypatch.setattr(state_client, "CALLS_AT_ONCE", 2)
     monkeypatch.setattr(time_slices, "SLICE_S", 0)
     partitions = range(8)
     queue = new_queue(broker.port, partitions=len(partitions))
@@ -303,6 +304,23 @@ def test_burst_of_acknowledgements_is_stored_after_its_client_has_left(broker, n
     member.send("ShareAcknowledge", (1, 1, ACCEPT))
     member.client.close()
     wait(lambda: queue.offsets() == dict.fromkeys(partitions, (2, 0)), "the acknowledgements")
+
+
+def test_stop_stores_the_acknowledgements_that_wait_in_a_burst(start_broker, new_queue, monkeypatch, tmp_path):
+    broker = start_broker(tmp_path, overrides=SMALL)
+    queue = new_queue(broker.port, partitions=3)
+    for index in range(3):
+        queue.produce(1, partition=index)
+    member = queue.member(partitions=range(3))
+    assert member.take() == [(0, 0, 1)] * 3
+    monkeypatch.setattr(state_client, "CALLS_AT_ONCE", 0)
+    monkeypatch.setattr(state_client.StateClient, "_serve_burst", lambda _client: asyncio.sleep(0))
+    member.send("ShareAcknowledge", (0, 0, ACCEPT))
+    broker.wait_for(lambda app: len(app.context.shares.client._burst) == 3)
+    broker.stop()
+    monkeypatch.undo()
+    queue.move_to(start_broker(tmp_path, overrides=SMALL).port)
+    wait(lambda: queue.offsets() == dict.fromkeys(range(3), (1, 0)), "the acknowledgements")
 
 
 def test_streams_groups_are_refused(client):
