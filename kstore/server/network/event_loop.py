@@ -53,7 +53,7 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         self._handlers: dict[int, object] = {}
         self._completions: deque[Callable[[], object]] = deque()
         super().__init__(self._waits)
-        self.add_reader(self._ssock, self._drain_wakeups)
+        self.add_reader(self._ssock, self._handle_wakeups)
 
     def sleep_in(self, poller: Poller | None) -> None:
         """None ends that, before the poller is closed."""
@@ -64,30 +64,36 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             poller.add_reader(self._ssock.fileno(), partial(self._on_wakeup, poller))
         elif self._waits.poller is not None:
             self._waits.poller.remove_reader(self._ssock.fileno())
-            self.add_reader(self._ssock, self._drain_wakeups)
+            self.add_reader(self._ssock, self._handle_wakeups)
         self._waits.poller = poller
 
     def complete_threadsafe(self, completion: Callable[[], object]) -> None:
         """Like `call_soon_threadsafe`, but the poller calls `completion` itself, as it calls the handler of a request.
 
-        So a response that has waited for a thread needs no turn of the loop. `completion` must not raise.
+        So a response that has waited for a thread needs no turn of the loop.
         """
         self._completions.append(completion)
         self._write_to_self()
 
     def _on_wakeup(self, poller: Poller) -> None:
-        poller.call_in_turn(self._drain_wakeups)
+        poller.call_in_turn(self._handle_wakeups)
         if self._ready:
             poller.has_woken_loop = True
 
-    def _drain_wakeups(self) -> None:
-        """The bytes mean nothing, because the callbacks are already queued. Any rest causes another call."""
+    def _handle_wakeups(self) -> None:
+        """Empties the socket, and calls the completions.
+
+        The bytes mean nothing, because the work is already queued. Any rest causes another call.
+        """
         try:
             self._ssock.recv(4096)
         except (BlockingIOError, InterruptedError):
             return
         for _ in range(len(self._completions)):
-            self._completions.popleft()()
+            try:
+                self._completions.popleft()()
+            except Exception as error:
+                self.call_exception_handler({"message": "a completion failed", "exception": error})
 
     def call_soon(
         self, callback: Callable[[*Arguments], object], *arguments: *Arguments, context: Context | None = None

@@ -74,8 +74,8 @@ class DiskThreads:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        # The broker's own loop has a cheaper way back from a thread (`network/event_loop.py`).
-        self._hand_back = getattr(loop, "complete_threadsafe", loop.call_soon_threadsafe)
+        # The broker's own loop has a shorter way back for urgent work (`network/event_loop.py`).
+        self._hand_back_urgent = getattr(loop, "complete_threadsafe", loop.call_soon_threadsafe)
         self._threads = LazyThreads("disk", THREADS)
         self._urgent: deque[ThreadWork] = deque()
         self._background: deque[ThreadWork] = deque()
@@ -168,8 +168,9 @@ class DiskThreads:
         except BaseException as error:
             failure = error
         cpu_s = time.thread_time() - began_s if is_background else 0
+        hand_back = self._loop.call_soon_threadsafe if is_background else self._hand_back_urgent
         try:
-            self._hand_back(partial(self._on_done, work, is_background, failure, cpu_s))
+            hand_back(partial(self._on_done, work, is_background, failure, cpu_s))
         except RuntimeError:
             return  # The loop is closed, because the broker was stopped without waiting for its work.
 

@@ -59,14 +59,25 @@ def test_work_from_a_request_wakes_the_loop(polled, stop):
     assert "overslept" not in polled.events
 
 
-def test_loop_without_a_poller_calls_completions():
+def test_loop_without_a_poller_calls_completions_also_after_one_has_failed():
     loop, done = BrokerLoop(), []
+    loop.set_exception_handler(lambda _loop, context: done.append(str(context["exception"])))
+    loop.complete_threadsafe(lambda: 1 / 0)
     for number in range(3):
         loop.complete_threadsafe(lambda number=number: done.append(number))
     threading.Thread(target=loop.complete_threadsafe, args=(loop.stop,)).start()
     loop.run_forever()
     loop.close()
-    assert done == [0, 1, 2]
+    assert done == ["division by zero", 0, 1, 2]
+
+
+@pytest.mark.parametrize("has_other_event", [False, True])
+def test_completion_runs_within_one_turn(polled, has_other_event):
+    if has_other_event:
+        call_in_poller(polled, int)
+    polled.loop.complete_threadsafe(lambda: (polled.events.append("completion"), polled.loop.stop()))
+    polled.loop.run_forever()
+    assert polled.events == ["completion", "end"]
 
 
 def test_error_at_the_end_of_a_turn_is_logged_and_the_loop_goes_on(polled):
