@@ -3,6 +3,7 @@ from typing import Any, TypeVar
 
 _Value = TypeVar("_Value")
 
+def encode_key(record_type: int, group_id: bytes, name: bytes | None) -> bytes: ...
 def encode_record(kind: Any, group_id: str, name: str, value: object) -> tuple[bytes, bytes | None]: ...
 
 class TableCore(dict[str, _Value]):

@@ -4,7 +4,7 @@
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
-from libc.stdint cimport INT16_MAX, uint16_t
+from libc.stdint cimport INT16_MAX, int16_t, uint16_t
 from libc.string cimport memcpy
 
 from kstore._native.buffer cimport store_u16
@@ -26,12 +26,12 @@ cpdef tuple encode_record(object kind, str group_id, str name, object value):
     return key, encode_versioned(<Program?>message.program(VALUE_VERSION), message)
 
 
-cdef bytes encode_key(uint16_t record_type, bytes group_id, bytes name):
+cpdef bytes encode_key(int16_t record_type, bytes group_id, bytes name):
     """| record type int16 | group id string | name string, unless it is None |"""
     cdef Py_ssize_t name_position = 2 * INT16_SIZE + len(group_id)
     cdef bytes key = PyBytes_FromStringAndSize(NULL, name_position + (0 if name is None else INT16_SIZE + len(name)))
     cdef unsigned char* data = <unsigned char*>PyBytes_AS_STRING(key)
-    store_u16(data, record_type)
+    store_u16(data, <uint16_t>record_type)
     store_string(data + INT16_SIZE, group_id)
     if name is not None:
         store_string(data + name_position, name)

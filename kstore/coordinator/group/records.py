@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from kstore._native.codec.wire import Program, encode_versioned
 from kstore._native.groups.offset_records import encode_offsets
+from kstore._native.groups.tables import encode_key
 from kstore._native.groups.offsets import Entry
 from kstore._native.groups.offsets import OffsetAndMetadata as OffsetAndMetadata
 from kstore.coordinator.writes import Record
@@ -118,9 +119,7 @@ def _read_newer_key(key: bytes, record_type: int) -> NewerKey:
 
 
 def newer_key(key: NewerKey) -> bytes:
-    """| record type int16 | length of the group id int16 | group id | rest |"""
-    group_id = key.group_id.encode()
-    return _NEWER_KEY_HEAD.pack(key.record_type, len(group_id)) + group_id + key.rest
+    return encode_key(key.record_type, key.group_id.encode(), None) + key.rest
 
 
 def read_offset_value(value: bytes, log_offset: int) -> OffsetAndMetadata:
