@@ -11,7 +11,8 @@ real ones.
 # Why a key has no effect in kstore. Each one that is set is logged at the start. "refused" stops the start instead.
 REASONS = {
     "cluster": "it applies only in a cluster (zookeeper.connect)",
-    "cores": "kstore recovers partitions on all cores, and each background task first waits for its own interval",
+    "cores": "kstore always uses all cores to recover partitions",
+    "delay": "each background task of kstore first runs when its own interval has passed",
     "formats": "kstore detects from a store's first bytes whether it is PEM or PKCS12",
     "kraft": "it applies only under KRaft controllers (process.roles=broker)",
     "later": "kstore does not do this yet",
@@ -273,8 +274,10 @@ security.providers string - ro
 ssl.engine.factory.class class - broker
 """,
     "cores": """
-log.initial.task.delay.ms long 30000 ro,i 0..
 num.recovery.threads.per.data.dir int 1 cluster 1..
+""",
+    "delay": """
+log.initial.task.delay.ms long 30000 ro,i 0..
 """,
     "later": """
 cordoned.log.dirs list '' broker,4
