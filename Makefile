@@ -88,17 +88,20 @@ judges: peers
 # Four workers keep two cores busy, because many tests wait for other processes. Without bytecode each of them would
 # compile all tests. The faulthandler ends a worker that hangs within a client library, where pytest-timeout cannot.
 PARALLEL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n 4 --dist worksteal
-QUICK_TESTS := -m "not slow" -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
+END_HANGS := -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
 
-test: judges ## all tests but the slow ones
-	$(PARALLEL_PYTEST) $(QUICK_TESTS)
+test: judges ## the tests for every change, in about ten minutes
+	$(PARALLEL_PYTEST) $(END_HANGS) -m "not slow and not extended"
 
-test-long: judges ## the tests of `make test`, with many more random cases
-	KSTORE_LONG=1 $(PARALLEL_PYTEST) $(QUICK_TESTS)
+test-extended: judges ## tests of many seconds each, which CI runs after `make test`
+	$(PARALLEL_PYTEST) $(END_HANGS) -m "extended and not slow"
+
+test-long: judges ## the tests of `make test` and `make test-extended`, with many more random cases
+	KSTORE_LONG=1 $(PARALLEL_PYTEST) $(END_HANGS) -m "not slow"
 
 # Kafka 4.3 judges here, and 4.4 in `make test`. KSTORE_KAFKA_4 chooses the other one for either.
 test-slow: export KSTORE_KAFKA_4 ?= 4.3.0
-test-slow: judges ## the tests that `make test` leaves out, except those of `make wheel-test`
+test-slow: judges ## the tests that CI leaves out, except those of `make wheel-test`
 	$(PARALLEL_PYTEST) -m slow --ignore tests/setup/test_wheels.py
 
 QUICK_OF_UPPER_LAYERS := tests/server/config tests/server/test_dispatch.py tests/security/test_sasl.py \
@@ -106,7 +109,7 @@ QUICK_OF_UPPER_LAYERS := tests/server/config tests/server/test_dispatch.py tests
 
 # The loop while you write code: under a minute, without Kafka or ZooKeeper.
 test-fast: $(VENV)/.test ## quick tests of each package, in under a minute
-	$(BIN)/pytest -q -n 2 --dist worksteal -m "not (full or slow or kafka or kcat or fuse)" \
+	$(BIN)/pytest -q -n 2 --dist worksteal -m "not (full or extended or slow or kafka or kcat or fuse)" \
 	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
 	    tests/replica tests/test_*.py $(QUICK_OF_UPPER_LAYERS)
 

@@ -9,6 +9,7 @@ from tests.marks import amount
 from tests.sim.year.months import live
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", seeds(amount(3, long=16)))
 def test_cluster_grows_a_year_old(seed: int) -> None:
     outcome = live(seed)

@@ -1,5 +1,7 @@
 """The commands read batches that decompress to more than clients accept by default, here 130 MB from 6 KB."""
 
+import pytest
+
 import kstore as library
 from kstore._native.batches.builder import BatchBuilder
 from tests.cli.run import Kstore
@@ -9,6 +11,7 @@ from tests.judge.kstore import KstoreServer
 COUNT, SIZE = 130, 1_000_000
 
 
+@pytest.mark.extended
 def test_commands_and_library_read_a_very_large_batch(kstore: Kstore, kstore_server: KstoreServer, topic: str) -> None:
     records = [(number, b"%d" % number, bytes(SIZE)) for number in range(COUNT)]
     with Client(kstore_server.port) as client:

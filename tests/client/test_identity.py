@@ -41,6 +41,7 @@ def test_broker_is_refused_for_another_id_or_cluster(request, kind):
             ask(port, partial(check_broker, *meant))
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 def test_controller_is_refused_for_another_cluster(tmp_path):
     with Quorum(KAFKA_4, tmp_path) as quorum:

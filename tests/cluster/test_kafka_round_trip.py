@@ -130,6 +130,7 @@ def test_kafka_and_kstore_alternate_on_one_directory(
     assert read(tools, last, "late", 1) == ["l"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", ["3.9.1", slow(KAFKA_4)])
 def test_kafka_skips_the_damaged_end_that_kstore_set_aside(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str
@@ -218,6 +219,7 @@ def written(image: ClusterImage, directory: Path) -> list[int]:
     return [index for index in partitions if (directory / f"letters-{index}" / f"{0:020}.log").stat().st_size]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 def test_kafka_starts_on_a_snapshot_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str

@@ -125,6 +125,7 @@ def take_snapshot(directory: Path) -> None:
     metadata.close(now_ms=NOW)
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 @pytest.mark.parametrize(("version", "has_snapshot"), [slow("3.9.1", False), slow(KAFKA_4, False), (KAFKA_4, True)])
 def test_kafka_starts_with_extreme_values_of_each_key(

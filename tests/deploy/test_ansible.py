@@ -68,6 +68,7 @@ def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
         assert expected.items() <= javaproperties.loads(text).items()
 
 
+@pytest.mark.extended
 def test_brokers_get_the_controllers_in_place_of_zookeeper(playbooks: Path) -> None:
     text = render(playbooks, kstore_kraft=True)[0]
     (playbooks / "server.properties").write_bytes(text)
@@ -77,6 +78,7 @@ def test_brokers_get_the_controllers_in_place_of_zookeeper(playbooks: Path) -> N
     assert "zookeeper.connect" not in found
 
 
+@pytest.mark.extended
 def test_secured_cluster_gets_certificates_and_a_valid_configuration(playbooks: Path) -> None:
     def make_secrets(address: str) -> str:
         return run(playbooks, "sh", "roles/secrets/files/make_secrets.sh", "secrets", "kafka1", "kstore", address)
@@ -100,6 +102,7 @@ def test_secured_cluster_gets_certificates_and_a_valid_configuration(playbooks: 
     assert (client.mechanism, client.login.password) == ("SCRAM-SHA-512", password)
 
 
+@pytest.mark.extended
 def test_faults_of_the_inventory_are_named_before_any_connection(playbooks: Path) -> None:
     inventory = playbooks / "inventory.yml"
     text = inventory.read_text().replace("kstore_broker_id: 3", "kstore_broker_id: '1', kstore_secured: true")

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from kstore.cli.logs.checks import findings
 from tests.docs.test_readme import commands
 from tests.fix_kstore import StartKstore
@@ -21,6 +23,7 @@ def masked(text: str) -> str:
     return CLUSTER.sub("ANY", TIME.sub("TIME", text))
 
 
+@pytest.mark.extended
 def test_the_examples_do_what_they_show(start_kstore: StartKstore, tmp_path: Path) -> None:
     overrides = {"offsets.topic.num.partitions": "2", "group.initial.rebalance.delay.ms": "0"}
     server = start_kstore(tmp_path / "data", overrides=overrides)

@@ -48,6 +48,7 @@ def ended_in_the_end(directory: Path) -> Iterator[None]:
                 os.kill(int(file.read_text()), signal.SIGKILL)
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 def test_the_walk_on_one_machine_shows_what_it_says(tmp_path: Path) -> None:
     with ZooKeeper(tmp_path / "zookeeper") as zookeeper, ended_in_the_end(tmp_path):

@@ -59,6 +59,22 @@ def test_every_promise_has_tests() -> None:
     assert [number for number, tests in rows if not references(tests)] == []
 
 
+def is_in_make_test(file: str, name: str) -> bool:
+    """False if the test or its file is marked for a longer target. The checkers run in `make test`."""
+    for node in ast.parse((TESTS / file).read_text()).body:
+        marks = node.decorator_list if isinstance(node, ast.FunctionDef) and node.name == name else []
+        if isinstance(node, ast.Assign) and ast.unparse(node.targets[0]) == "pytestmark":
+            marks = node.value.elts if isinstance(node.value, ast.List) else [node.value]
+        if {"pytest.mark.slow", "pytest.mark.extended"} & set(map(ast.unparse, marks)):
+            return False
+    return True
+
+
+def test_make_test_checks_every_promise() -> None:
+    rows = re.findall(r"^\| (\d\.\d+) \| (.+) \|$", TEXT, re.MULTILINE)
+    assert [number for number, tests in rows if not any(is_in_make_test(*each) for each in references(tests))] == []
+
+
 def test_promises_are_numbered_without_gaps() -> None:
     sections: dict[str, list[int]] = {}
     for section, place in re.findall(r"^\| (\d)\.(\d+) \|", PROMISES, re.MULTILINE):

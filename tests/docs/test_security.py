@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.docs.test_readme import commands
 from tests.judge.java import free_port, wait_until
 from tests.judge.kstore import KstoreServer
@@ -24,6 +26,7 @@ def run(block):
         assert ran.stdout + ran.stderr == shown, command
 
 
+@pytest.mark.extended
 def test_closed_broker_does_what_the_page_shows(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     page = PAGE.replace(":9093", f":{free_port()}")

@@ -67,6 +67,7 @@ class Site(ExitStack):
         return text in self.messages.read_text()
 
 
+@pytest.mark.extended
 @needs_root
 @pytest.mark.timeout(300)
 def test_no_job_is_lost(home, capfd):  # noqa: F811

@@ -142,6 +142,7 @@ def test_signal_at_any_line_beside_appenders_and_the_background_thread(
 
 
 # An exception at the end of a `with` block skips its exit. No signal does that, but this test does.
+@pytest.mark.extended
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("handler", HANDLERS)
 @pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)

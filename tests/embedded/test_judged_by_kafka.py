@@ -43,6 +43,7 @@ def appended(log: kstore.Log) -> list[tuple[int, int, bytes | None, bytes | None
     return [(each.offset, each.timestamp, each.key, each.value) for each in log.read()]
 
 
+@pytest.mark.extended
 @VERSIONS
 def test_kafka_and_a_store_continue_each_others_logs(version: str, tmp_path: Path, start_kafka: StartKafka) -> None:
     data = tmp_path / "data"
@@ -69,6 +70,7 @@ def test_kafka_and_a_store_continue_each_others_logs(version: str, tmp_path: Pat
         assert store._host.replicas.get("orders", 0).log.config.max_message_bytes == 123_456
 
 
+@pytest.mark.extended
 @VERSIONS
 def test_kafka_serves_a_killed_store_with_zeros(version: str, tmp_path: Path, start_kafka: StartKafka) -> None:
     with kstore.LogStore.open(tmp_path / "data", clock=kstore.ManualClock(time.time_ns() // 10**6)) as store:
@@ -85,6 +87,7 @@ def test_kafka_serves_a_killed_store_with_zeros(version: str, tmp_path: Path, st
         assert [served(client, "orders", partition) for partition in range(2)] == expected
 
 
+@pytest.mark.extended
 @VERSIONS
 def test_kafka_serves_a_log_that_a_store_took_in(version: str, tmp_path: Path, start_kafka: StartKafka) -> None:
     data = tmp_path / "events"

@@ -19,6 +19,7 @@ def core(tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
     return sorted(directory.iterdir())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("target", TARGETS)
 def test_the_corpus_keeps_every_promise(target: str, core: list[Path], tmp_path: Path) -> None:
     inputs = sorted((NATIVE / "corpus" / target).iterdir())

@@ -94,6 +94,7 @@ def test_api_keys_that_are_not_spoken_close_the_connection(target):
                 assert ask(target, struct.pack(">i", len(body)) + body) is None
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "api_key",
     [key if schema(key)[0].__name__ in CROWDED else slow(key) for key in sorted(APIS)],

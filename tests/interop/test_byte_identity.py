@@ -149,6 +149,7 @@ def assert_same_partition(kafka: Path, kstore: Path) -> None:
     assert (kstore / epochs).read_text() == (kafka / epochs).read_text()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [1, slow(2)])
 def test_same_requests_give_the_same_bytes(start_kafka: StartKafka, start_kstore: StartKstore, seed: int) -> None:
     kafka = start_kafka("3.9.1")

@@ -133,6 +133,7 @@ def wait_until_clean(broker: KafkaBroker | KstoreServer, offset: int) -> None:
     )
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 def test_kafka_and_kstore_leave_the_same_of_a_log_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, tmp_path: Path, version: str

@@ -95,6 +95,7 @@ def compact(broker):
         wait_until(is_compacted, timeout=90, interval=0.2, what="the offsets topic is compacted")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("compacts", [True, pytest.param(False, marks=pytest.mark.slow)])
 def test_members_keep_their_partitions_from_kstore_to_kafka_and_back(start_kstore, start_kafka, tmp_path, compacts):
     server = start_kstore(overrides=LIVE)

@@ -20,6 +20,7 @@ def group_type(brokers):
     return group.type.name.lower()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "clients", [("java", "librdkafka"), pytest.param(("franz-go", "java"), marks=pytest.mark.slow)], ids="+".join
 )

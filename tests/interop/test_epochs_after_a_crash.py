@@ -13,6 +13,7 @@ pytestmark = pytest.mark.kafka
 EPOCHS = "leader-epoch-checkpoint"
 
 
+@pytest.mark.extended
 def test_kafka_finds_the_epochs_that_the_file_lacks(
     start_kstore: StartKstore, start_kafka: StartKafka, tmp_path: Path
 ) -> None:

@@ -124,6 +124,7 @@ def assert_dump_is_sound(tools: KafkaTools, broker: Broker) -> None:
     assert "Error" not in printed
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("version", "how"), [("3.9.1", "stop"), slow(KAFKA_4, "stop"), slow(KAFKA_4, "kill")])
 def test_kafka_goes_on_with_kstores_groups_and_kstore_with_kafkas(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str

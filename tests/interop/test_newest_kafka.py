@@ -136,6 +136,7 @@ def stopped_kafka(tmp_path_factory):
     return directory, features, answers
 
 
+@pytest.mark.extended
 def test_each_schema_key_and_feature_level_is_served_or_named_as_missing(stopped_kafka):
     _, features, _ = stopped_kafka
     known = {"broker": set(broker_key_names()), "topic": TOPIC_KEYS}

@@ -100,6 +100,7 @@ def committed_values(broker: Broker) -> list[str]:
     return values
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("before", "after", "decision"),
     [

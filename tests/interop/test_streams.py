@@ -65,6 +65,7 @@ def send_lines(producer: Producer) -> Counter[str]:
     return sent
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("version", "level"), [slow("3.9.1", 0), (KAFKA_4, 2)])
 def test_words_are_counted_exactly_once(
     start_kstore: StartKstore, start_word_count: Callable[[str, str], WordCount], version: str, level: int

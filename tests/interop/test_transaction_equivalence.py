@@ -389,12 +389,14 @@ def pair(start_kafka: StartKafka, start_kstore: StartKstore) -> Iterator[Callabl
         side.client.close()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", SEEDS)
 def test_same_requests_get_same_answers(pair: Callable[[str], tuple[Side, Side]], seed: int) -> None:
     steps = Steps(*pair("3.9.1"), seed)
     steps.run()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", SEEDS)
 def test_same_answers_in_transaction_version_2(pair: Callable[[str], tuple[Side, Side]], seed: int) -> None:
     kafka, kstore = pair(KAFKA_4)

@@ -96,6 +96,7 @@ def test_cluster_of_the_fixtures_survives_a_broker(kstore_cluster):
     kstore_cluster.assert_topic("words", ["a", "b", "c"])
 
 
+@pytest.mark.extended
 def test_standalone_broker_with_tls_keeps_its_records(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     run("certs", "localhost,127.0.0.1")

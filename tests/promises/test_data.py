@@ -112,6 +112,7 @@ def test_library_and_commands_read_it(directory: Path, capsys: pytest.CaptureFix
         assert store.log("codec-none").append(b"new") == 40
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 @pytest.mark.parametrize("version", ["3.9.1", slow(KAFKA_4)])
 def test_kafka_starts_on_it_after_todays_broker(

@@ -47,6 +47,7 @@ def test_cursor_goes_on_at_its_place(tmp_path):
     assert found == VALUES[content.CURSOR_OFFSET :]
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 def test_brokers_under_controllers_serve_everything_and_stay_eligible(tmp_path, capsys):
     copy_of("101", tmp_path)

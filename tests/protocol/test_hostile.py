@@ -125,6 +125,7 @@ def memory_of_refusal(message: type[Message], data: bytes, version: int) -> int:
     return tracemalloc.get_traced_memory()[1] - before
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "message",
     [slow(each) if each.__name__.endswith("Response") else each for each in MESSAGES],

@@ -116,6 +116,7 @@ def filtered(side):
     }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("in_cluster", "is_open"),
     [

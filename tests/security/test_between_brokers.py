@@ -84,6 +84,7 @@ def test_broker_client_verifies_host_and_logs_in(
     assert "ALERT_UNKNOWN_CA" in caplog.text
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 @pytest.mark.full
 @pytest.mark.parametrize(

@@ -65,6 +65,7 @@ def table(client: Client) -> tuple[dict[bytes, int], int]:
         offset = batches[-1].next_offset
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", [1])
 def test_the_last_value_of_each_key_survives_kill_9(start_kstore: StartKstore, seed: int) -> None:
     chance = random.Random(seed)

@@ -65,6 +65,7 @@ def refusal(error: type[Exception] | tuple[type[Exception], ...], do: Callable[.
     return ""
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("quarter", [0, slow(1), slow(2), slow(3)])
 def test_mistakes_are_refused_by_the_keys_name_or_do_no_harm(directory: Path, quarter: int) -> None:
     refused = started = 0

@@ -79,6 +79,7 @@ def test_open_descriptors_are_counted(monkeypatch):
     assert descriptors.calls.count_descriptors() == before
 
 
+@pytest.mark.extended
 def test_clients_are_refused_before_files_run_out_of_descriptors(start_kstore):
     """Many connections must not take the descriptors that a flush needs, or take a directory offline."""
     server = start_kstore(overrides={"log.segment.bytes": "1048576"})

@@ -42,6 +42,7 @@ def test_topics_exist_when_the_broker_is_ready_and_keep_their_size(tmp_path):
         assert "keeps its 3 partitions" in log
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 def test_a_cluster_waits_for_enough_brokers(tmp_path):
     with ZooKeeper(tmp_path / "zookeeper") as zookeeper, ExitStack() as stack:

@@ -7,6 +7,8 @@ must not lead otherwise.
 import shutil
 import socket
 
+import pytest
+
 from tests.slips.cases import ALL, CLUSTERS, cases
 from tests.slips.site import ALONE, KRAFT, ZOOKEEPER
 from tests.slips.slips import DOUBTFUL, HARMLESS, LOSSES, damage_last_batch
@@ -125,6 +127,7 @@ def assert_others_repair_it(site):
     site.assert_all_replicas_have_all_records()
 
 
+@pytest.mark.extended
 @cases(ALL, KEEPING, short=[(ZOOKEEPER, "failed start and reboot")])
 def test_complete_replica_leads_again(site, name):
     site.stop_at_the_worst_moment()
@@ -155,6 +158,7 @@ def test_start_that_is_killed_at_each_step_keeps_the_proof(site, name):
     assert_leads_at_once(site)
 
 
+@pytest.mark.extended
 @cases(CLUSTERS, LOSING, short=[(KRAFT, "last segment cut")])
 def test_replica_that_has_lost_records_does_not_lead(site, name):
     site.stop_at_the_worst_moment()

@@ -49,6 +49,7 @@ def test_fixtures_work_without_a_conftest(tmp_path):
     assert "disconnect(api='Heartbeat') happened" not in output
 
 
+@pytest.mark.extended
 def test_each_xdist_worker_has_a_broker(tmp_path):
     source = "def test_address(kstore_broker):\n    open(kstore_broker.bootstrap_servers, 'x').close()\n"
     output = run_pytest(tmp_path, source, "-n2", "--dist=each")

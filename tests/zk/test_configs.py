@@ -68,6 +68,7 @@ def test_concurrent_config_changes_are_all_kept(empty_zookeeper: ZooKeeper, tmp_
         assert found == {key.replace("_", "."): "9000" for key in keys}
 
 
+@pytest.mark.extended
 def test_kafka_and_kstore_apply_config_changes_of_each_other(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     kstore = kstore_member(tmp_path, 1, empty_zookeeper)
     kafka = kafka_member(tmp_path, 2, empty_zookeeper)

@@ -44,6 +44,7 @@ def with_control_plane(member: Member, name: str = "CONTROL") -> int:
     return port
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("controller", ["kstore", slow("kafka")])
 def test_controller_uses_its_own_listener(empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str) -> None:
     kstore = kstore_member(tmp_path, 1, empty_zookeeper)

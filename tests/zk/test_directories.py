@@ -23,6 +23,7 @@ pytestmark = pytest.mark.kafka
 PREFERRED_NOT_AVAILABLE = 80
 
 
+@pytest.mark.extended
 def test_failed_directory_loses_its_leaders(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     """kstore is the controller, and the failed directory belongs to Kafka."""
     kstore = kstore_member(tmp_path, 1, empty_zookeeper, STILL)

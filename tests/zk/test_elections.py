@@ -101,6 +101,7 @@ def test_unclean_election_ends_the_move_from_a_lost_broker(pair: tuple[KstoreSer
     eventually(lambda: partition_of([one], "orders"), wanted=lambda found: (found.leader, found.replicas) == (1, [1]))
 
 
+@pytest.mark.extended
 def test_unclean_election_needs_the_topic_config(
     pair: tuple[KstoreServer, KstoreServer], empty_zookeeper: ZooKeeper
 ) -> None:

@@ -156,6 +156,7 @@ def test_auto_creation_through_a_non_controller(empty_zookeeper: ZooKeeper, tmp_
         assert not ledger.failed
 
 
+@pytest.mark.extended
 def test_new_leader_of_the_offsets_partition_coordinates_the_group(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     replicated = {"offsets.topic.replication.factor": "2", "offsets.topic.num.partitions": "1"}
     one, two = (kstore_member(tmp_path, number, empty_zookeeper, replicated) for number in (1, 2))

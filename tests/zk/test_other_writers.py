@@ -138,6 +138,7 @@ def test_replicas_are_spread_over_racks(empty_zookeeper: ZooKeeper, tmp_path: Pa
             assert {racks[replica] for replica in partition.replicas} == {"a", "b"}, partition.replicas
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("configured", "complaint"),
     [

@@ -36,6 +36,7 @@ RECORDS = 9_000
 REPLICATED = {"offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3"}
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("third", ["kstore", slow("kafka")])
 def test_every_record_is_copied_exactly_once_while_brokers_are_killed(
     empty_zookeeper: ZooKeeper, tmp_path: Path, third: str

@@ -29,6 +29,7 @@ def test_brokers_start_with_silent_zookeeper_machines(site, has_one_name):
         each.wait_for("/readyz")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("delay_s", [None, slow(5)])
 def test_zookeeper_session_outlives_a_restart_while_the_name_server_is_slow_or_down(site, delay_s):
     zookeeper = site.zookeeper()
@@ -41,6 +42,7 @@ def test_zookeeper_session_outlives_a_restart_while_the_name_server_is_slow_or_d
     assert not broker.has_logged("session: lost")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("fault", ["silent first address", slow("slow name server")])
 def test_broker_reaches_its_controller(site, fault):
     quorum = site.quorum()
@@ -54,6 +56,7 @@ def test_broker_reaches_its_controller(site, fault):
     site.create(broker, "orders", [[1]])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("voters", ["stay", slow("stop too"), slow("are a dead controller")])
 def test_whole_cluster_stops_within_the_grace_of_docker(site, voters):
     server = site.quorum() if voters == "are a dead controller" else site.zookeeper()
@@ -69,6 +72,7 @@ def test_whole_cluster_stops_within_the_grace_of_docker(site, voters):
     assert time.monotonic() - began_s < DOCKER_GRACE_S
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("kind", ["zookeeper", slow("quorum")])
 def test_syncedz_waits_for_the_isr_but_for_no_other_broker(site, kind):
     one, two = site.start(2, getattr(site, kind)())

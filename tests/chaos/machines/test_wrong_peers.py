@@ -42,6 +42,7 @@ def wait_for_retention(site, broker):
     site.wait(lambda: broker.log_text().count("canary-0: deleting") > checks, "a run of retention")
 
 
+@pytest.mark.extended
 def test_broker_keeps_its_records_beside_an_emptied_zookeeper_and_returns_to_its_own(site):
     zookeeper = site.zookeeper()
     [broker] = site.start(1, zookeeper, **QUICK_RETENTION)
@@ -85,6 +86,7 @@ def test_start_keeps_the_records_of_a_topic_whose_settings_are_gone_and_writes_i
     assert (broker.wait_for_end() != 0, visit(empty)) == (True, ["zookeeper"])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("controller", "order"),
     [("kstore", (2, 3)), slow("kstore", (3, 2)), slow("kafka", (2, 3)), slow("kafka", (3, 2)), slow("kraft", (3, 2))],

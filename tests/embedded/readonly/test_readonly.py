@@ -348,6 +348,7 @@ def test_a_store_is_read_while_a_broker_writes_it(tmp_path: Path, start_broker: 
         store.topics  # noqa: B018
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 def test_a_store_is_read_while_kafka_writes_it(start_kafka: StartKafka) -> None:
     broker = start_kafka("3.9.1", overrides={"log.preallocate": "true", "log.segment.bytes": "1048576"})

@@ -110,6 +110,7 @@ def test_cleaning_without_failures_keeps_the_latest_records() -> None:
     assert log.size_in_bytes < size
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     ("code", "and_all_after"),
     [(errno.EIO, False), slow(errno.EIO, True), slow(errno.ENOSPC, False), (errno.ENOSPC, True)],
@@ -250,6 +251,7 @@ def test_kill_at_any_moment_of_a_cleaning_keeps_the_latest_records() -> None:
         is_sound(again, before, f"moment {number}")
 
 
+@pytest.mark.extended
 def test_two_power_losses_during_a_trim_show_no_aborted_record() -> None:
     """The copy keeps aborted records, so it must never be without its transaction index."""
     log = MemoryLog.create(TP, CONFIG._replace(segment_ms=1), now_ms=NOW)

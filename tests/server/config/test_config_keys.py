@@ -49,6 +49,7 @@ def real_keys(version: str) -> dict[tuple[str, str], RealKey]:
     return keys
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 @pytest.mark.parametrize("version", VERSIONS)
 def test_every_key_of_kafka_is_in_the_tables_and_no_other(version: str) -> None:

@@ -114,6 +114,7 @@ def change(client, chance):
             requests.ask(client, "ShareGroupHeartbeat", 1, group_id="workers", **member)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", range(2))
 def test_kept_descriptions_are_never_stale(start_broker, monkeypatch, seed):
     monkeypatch.setattr(time_slices, "SLICE_S", 3600)

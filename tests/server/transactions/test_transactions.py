@@ -312,6 +312,7 @@ def test_transactions_survive_a_restart(start_broker):
     assert committed_values(producer.client) == [b"kept"]
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("count", [2000, pytest.param(10_000, marks=pytest.mark.slow)])
 def test_transaction_with_thousands_of_partitions(monkeypatch, start_broker, count):
     monkeypatch.setattr(os, "fsync", lambda _: None)  # the first record of each partition is synced

@@ -242,6 +242,7 @@ class History:
         raise AssertionError(f"not stable: {self.coordinator.shard.describe_group('g')}")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("part", range(PARTS))
 def test_no_partition_has_two_owners_and_the_group_becomes_stable(part, caplog):
     for seed in range(part, HISTORIES, PARTS):
