@@ -40,8 +40,9 @@ runs on ZooKeeper, so it is compared with Kafka 3.9.1.
   partitions. The memory is the resident memory of the broker that uses most. Each Kafka broker has a heap of 512 MB in
   the cluster, and of 1 GB in the rows with a single broker.
 - The time for a follower to catch up is divided by the time that a plain `sendfile` needs for the same 2 GB.
-- In the row "monitored", a monitor reads the metrics of every broker once in each run of 6 s. It also sends the
-  requests that kafka_exporter sends for 20 consumer groups.
+- In the row "monitored", each measurement lasts 6 s. In that time a monitor reads the metrics of every broker once, and
+  sends the requests that kafka_exporter sends for 20 consumer groups.
+- In the rows about one record for each request and about batches, producers write to a single broker.
 - The column "p99" is the time within which the producer gets 99 % of its acknowledgements. At full speed this includes
   the time that a record waits in the producer's buffer.
 - The column "limit" shows what the machine achieves with a program that does almost none of a broker's work. For
