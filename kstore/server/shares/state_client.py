@@ -121,7 +121,7 @@ class StateClient:
         self.others = others
         self._queues: dict[Route, list[Call]] = {}
         self._turn = asyncio.Lock()
-        # Calls to this broker: those that wait for a slice, and the number that were served since any had to wait.
+        # Calls to this broker: the waiting ones, and the number that were served since the last one had to wait.
         self._burst: deque[Call] = deque()
         self._served_at_once = 0
 
