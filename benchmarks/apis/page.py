@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from benchmarks.apis.contest import Result
 from benchmarks.apis.report import COLD_NOTE, MAX_RATIO, cpu_cells, measured_rows
+from benchmarks.apis.rows.catalog import ROWS
 from benchmarks.report import markdown
 from benchmarks.side_by_side.machine import describe
 from kstore import __version__
@@ -44,7 +45,11 @@ def name_of(result: Result) -> str:
 
 
 def line(result: Result) -> list[str]:
-    return [name_of(result), f"{FORMS[result.case.is_wide]}: {result.case.form.title}", *cpu_cells(result)]
+    """The title of a large form may refer to that of the small one, which the page does not show."""
+    row = result.case
+    small = next((each for each in ROWS if each.family == row.family and not each.is_wide), row)
+    title = row.form.title.replace("the same", small.form.title, 1)
+    return [name_of(result), f"{FORMS[row.is_wide]}: {title}", *cpu_cells(result)]
 
 
 def factors(rows: Sequence[Result]) -> str:
