@@ -159,8 +159,8 @@ def api_note(key: int) -> str:
     if "DelegationToken" in name:
         return "always refused"
     if name.startswith("StreamsGroup"):
-        return "always refused; not listed with ZooKeeper"
-    return "not with ZooKeeper" if key in KRAFT_APIS else ""
+        return "always refused; with ZooKeeper, ApiVersions does not list it"
+    return "with ZooKeeper, the broker does not offer it" if key in KRAFT_APIS else ""
 
 
 def client_apis() -> str:

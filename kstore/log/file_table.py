@@ -182,7 +182,7 @@ FILES = {
         ),
         KnownFile(
             GAP_FILE,
-            "the offset of a segment that was removed by hand, until the log has been fetched again",
+            "the offset of a segment that was removed by hand, until the replica becomes a follower or the leader",
             "the scrub finds the gap, unless the log is compacted",
         ),
         KnownFile(
