@@ -24,7 +24,7 @@ REASONS = {
     "openssl": "kstore uses OpenSSL instead of Java's providers",
     "plugins": "kstore cannot load Java classes",
     "purgatory": "kstore removes a waiting request as soon as it is answered, so there is nothing to purge",
-    "quorum": "it is a setting of Kafka's controllers, or of a Kafka broker's copy of their log",
+    "quorum": "it configures Kafka's controllers, or a Kafka broker's copy of their log, and kstore has neither",
     "quotas": "kstore supports only quotas on byte rates",
     "replication": "kstore uses its own timeouts for connections to other brokers",
     "shares": (
