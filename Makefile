@@ -93,7 +93,7 @@ END_HANGS := -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
 test: judges ## the tests for every change, in about ten minutes
 	$(PARALLEL_PYTEST) $(END_HANGS) -m "not slow and not extended"
 
-test-extended: judges ## tests of many seconds each, which CI runs after `make test`
+test-extended: judges ## longer tests, which CI runs after `make test`
 	$(PARALLEL_PYTEST) $(END_HANGS) -m "extended and not slow"
 
 test-long: judges ## the tests of `make test` and `make test-extended`, with many more random cases

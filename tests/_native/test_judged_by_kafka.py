@@ -101,6 +101,7 @@ def write_everything(directory: Path) -> list[RecordBatch]:
     return list(FileRecords(writer.log.path, writable=False).scan())
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("version", [slow("3.9.1"), KAFKA_4])
 def test_dump_log_segments_reads_every_kind_of_batch(
     version: str, tools_39: KafkaTools, tools_4: KafkaTools, tmp_path: Path

@@ -106,6 +106,7 @@ def check_history_at_version_2(start_kstore: StartKstore, rounds: int) -> None:
     print(f"{rounds} kills, {dict(outcomes)}, {refused} late requests refused", flush=True)
 
 
+@pytest.mark.extended
 def test_late_requests_end_the_next_transaction_at_version_0(start_kstore: StartKstore) -> None:
     """This shows that the test for version 2 can detect the harm of a late request."""
     with Network(pids=dict) as network:

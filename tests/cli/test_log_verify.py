@@ -184,6 +184,7 @@ def while_filling(bootstrap: str, count: int, *, keys: int = 1 << 30) -> Iterato
         writing.result()
 
 
+@pytest.mark.extended
 def test_no_damage_is_reported_while_writing(kstore: Kstore, start_kstore: StartKstore, tmp_path: Path) -> None:
     server = start_kstore(tmp_path / "server", overrides={"log.segment.bytes": "200000"})
     fill(server.bootstrap, 10)

@@ -44,6 +44,7 @@ def render(playbooks: Path, **variables: object) -> list[bytes]:
     return sorted(base64.b64decode(each) for each in re.findall(r"RENDERED (\S+)", output))
 
 
+@pytest.mark.extended
 def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
     own = {"auto.create.topics.enable": False, "log.cleanup.policy": ["compact", "delete"], "num.partitions": 2}
     rack = 'Zürich "서울" \\ \U0001f3e0 a'

@@ -142,6 +142,7 @@ def test_tail_of_nothing_says_so_in_a_line(tmp_path: Path) -> None:
 # --- the broker in a test ---
 
 
+@pytest.mark.extended
 def test_the_pytest_example_passes() -> None:
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "examples/test_broker.py"],
@@ -157,6 +158,7 @@ def test_the_pytest_example_passes() -> None:
 # --- the work queue and DuckDB ---
 
 
+@pytest.mark.extended
 def test_work_queue_does_each_job_once(tmp_path: Path) -> None:
     jobs = tmp_path / "jobs"
     run("work_queue", "add", jobs, "ann@a", "bob")

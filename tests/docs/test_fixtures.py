@@ -17,6 +17,7 @@ def blocks(language):
     return "\n\n".join(re.findall(rf"(?ms)^```{language}\n(.*?)^```$", PAGE))
 
 
+@pytest.mark.extended
 def test_python_examples_pass(tmp_path):
     source = blocks("python")
     output = run_pytest(tmp_path, source)

@@ -19,6 +19,7 @@ from tests.judge.gunicorn import ROOT, gunicorn
 from tests.marks import slow
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize(("options", "kills"), [(["--preload"], 1), slow(["--preload"], 20), slow([], 8)])
 def test_each_confirmed_request_gets_its_mail(tmp_path, options, kills):

@@ -92,6 +92,7 @@ class Dawdlers(threading.Thread):
         self.join()
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(900)
 def test_a_crowd_that_idles_dawdles_and_never_reads(crowded: Target) -> None:
     target = crowded

@@ -254,6 +254,7 @@ def test_a_thousand_idle_clients_do_not_slow_the_others(target):
             each.close()
 
 
+@pytest.mark.extended
 def test_attackers_at_once(target):
     """Garbage, half frames and unread answers together, while others work."""
     stop = threading.Event()

@@ -50,6 +50,7 @@ def last_flight(sock: socket.socket, context: ssl.SSLContext, rng: random.Random
         return outgoing.read()
 
 
+@pytest.mark.extended
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("listener", ["SASL_PLAINTEXT", "SASL_SSL"])
 def test_mutated_handshakes_admit_no_client(

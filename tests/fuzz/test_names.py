@@ -148,6 +148,7 @@ def test_a_dot_and_an_underscore_clash(client):
     assert create(client, ["clash_a"]) == {"clash_a": INVALID_TOPIC}
 
 
+@pytest.mark.extended
 def test_names_like_directories_come_back_after_a_restart(tmp_path):
     """A topic may be called as a directory of another partition, or of a deleted one, would be."""
     names = ["a", "a-0", "a-1-0", "x-delete", "x.abc-delete", "y-stray", "z-future", f"q-{0:020d}"]

@@ -93,6 +93,7 @@ def test_bootstrap_servers_of_a_producer_may_begin_with_one_that_is_dead(produce
     produce("bootstrap", nobody())
 
 
+@pytest.mark.extended
 def test_client_dns_lookup_tries_the_other_addresses_of_a_name(
     tools: KafkaTools, relayed: Relayed, tmp_path: Path
 ) -> None:

@@ -50,6 +50,7 @@ def test_members_join_leave_and_are_killed_while_the_coordinator_moves(kstore_cl
         members.settle()
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("client", ["librdkafka", pytest.param("java", marks=pytest.mark.slow)])
 def test_application_changes_its_protocol_in_rolling_restarts(new_kstore_broker, tmp_path, client):
     broker = new_kstore_broker()

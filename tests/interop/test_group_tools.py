@@ -94,6 +94,7 @@ def test_lag_is_described_and_offsets_reset_in_every_way(
     assert consume(tools, bootstrap, topic, group, 2) == ["8", "9"]
 
 
+@pytest.mark.extended
 def test_members_and_states_are_described(
     tools: KafkaTools, other_tools: KafkaTools, bootstrap: str, new_topic: NewTopic, new_group: NewGroup
 ) -> None:

@@ -266,6 +266,7 @@ def test_a_hundred_thousand_topics_are_no_crowd() -> None:
     assert len(request.decode(data, 0, len(data), 9).topics) == 100_000
 
 
+@pytest.mark.extended
 def test_unknown_tagged_fields_are_kept_only_within_the_allowance() -> None:
     request = messages.schema(18)[0]
     body = request().encode(3)[:-1]

@@ -88,6 +88,7 @@ def test_mistakes_are_refused_by_the_keys_name_or_do_no_harm(directory: Path, qu
     assert started > 50
 
 
+@pytest.mark.extended
 def test_mistakes_at_run_time_are_refused() -> None:
     config = ServerConfig.from_arguments("/data", 0)
     refused = 0

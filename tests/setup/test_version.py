@@ -66,6 +66,7 @@ def test_playbooks_list_bundles_in_the_order_of_pip(tmp_path: Path) -> None:
     assert subprocess.check_output(["ls", "-v", tmp_path], text=True).split() == names
 
 
+@pytest.mark.extended
 def test_changed_source_is_newer_than_its_commit(clone: Path) -> None:
     first = version(clone)
     new = clone / "kstore/new.py"
@@ -89,6 +90,7 @@ def test_version_is_the_same_without_history(clone: Path, tmp_path: Path, subjec
     assert {version(tmp_path / name) for name in ("shallow", "archive", unpacked)} == {version(clone)}
 
 
+@pytest.mark.extended
 def test_unreadable_repository_gives_no_earlier_commit(clone: Path) -> None:
     version(clone)
     (clone / ".git/HEAD").unlink()

@@ -84,6 +84,7 @@ def broken(rule: str, seeds: range) -> str | None:
         return process.submit(first_violation, seeds).result()
 
 
+@pytest.mark.extended
 def test_a_broken_rule_is_found() -> None:
     """The mutant is a new leader that treats its whole log as committed (rule new-leader-watermark)."""
     found = broken("new-leader-watermark/1", range(12))

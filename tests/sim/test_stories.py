@@ -117,6 +117,7 @@ def test_records_flushed_before_acknowledgement_survive_power_loss_of_all_broker
     assert "was committed" in unflushed.violation
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "seed",
     [

@@ -231,6 +231,7 @@ def test_broker_on_its_own_serves_what_it_has(site, name):
     site.assert_all_replicas_have_all_records()
 
 
+@pytest.mark.extended
 @cases([ALONE], LOSING, short=[(ALONE, "taken out of log.dirs"), (ALONE, "last segment emptied")])
 def test_broker_on_its_own_logs_a_loss(site, name):
     site.stop_at_the_worst_moment()

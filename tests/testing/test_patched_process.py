@@ -25,6 +25,7 @@ for start in (kstore.Broker, kstore.testing.EphemeralBroker, kstore.testing.Ephe
 """
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("thread", [True, False])
 def test_start_under_gevent_fails_at_once_and_names_the_way_out(thread: bool) -> None:
     output = subprocess.check_output([sys.executable, "-c", UNDER_GEVENT.format(thread=thread)], text=True, timeout=60)

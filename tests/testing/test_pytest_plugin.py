@@ -1,3 +1,5 @@
+import pytest
+
 from tests.testing.helpers import run_pytest
 
 SUITE = """
@@ -41,6 +43,7 @@ class TestMarkers:
 """
 
 
+@pytest.mark.extended
 def test_fixtures_work_without_a_conftest(tmp_path):
     output = run_pytest(tmp_path, SUITE)
     assert output.splitlines()[-1].startswith("4 failed, 3 passed in"), output

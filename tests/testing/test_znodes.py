@@ -94,6 +94,7 @@ class Run:
         self.writer = await self.open()
 
 
+@pytest.mark.extended
 @pytest.mark.kafka
 @pytest.mark.parametrize("seed", [0, slow(1)])
 def test_memory_behaves_like_zookeeper(zookeeper, seed):

@@ -95,6 +95,7 @@ def test_config_of_a_missing_topic_is_refused(empty_zookeeper: ZooKeeper, tmp_pa
         assert not zk.exists("/config/topics/none")
 
 
+@pytest.mark.extended
 def test_config_of_one_broker_and_defaults_of_all(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two, znodes(empty_zookeeper) as zk:

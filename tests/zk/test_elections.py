@@ -60,6 +60,7 @@ def test_preferred_election_by_request(pair: tuple[KstoreServer, KstoreServer]) 
     assert "preferred election of an administrator" in one.log_text()
 
 
+@pytest.mark.extended
 def test_preferred_election_by_znode(pair: tuple[KstoreServer, KstoreServer], empty_zookeeper: ZooKeeper) -> None:
     one, two = pair
     move_leader_to_first(one, two)

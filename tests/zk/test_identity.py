@@ -114,6 +114,7 @@ def cluster_id(client: KazooClient) -> str:
 # --- addresses ---
 
 
+@pytest.mark.extended
 def test_second_zookeeper_server_is_used_and_chroot_is_created(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
     connect = f"127.0.0.1:{free_port()},{zookeeper_of_its_own.connect}/clusters/one"
     broker = kstore_member(tmp_path, 1, zookeeper_of_its_own, {"zookeeper.connect": connect})

@@ -74,6 +74,7 @@ def test_start_fails_without_zookeeper(zookeeper_of_its_own: ZooKeeper, tmp_path
         broker.start()
 
 
+@pytest.mark.extended
 def test_controlled_shutdown_moves_leaders(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two:

@@ -69,6 +69,7 @@ def wait_for(broker: Watched, name: str, wanted: Callable[[float], bool]) -> flo
     return found
 
 
+@pytest.mark.extended
 def test_leader_counts_and_one_active_controller(pair: Pair) -> None:
     one, two = pair
     create_topic(pair, "orders", [[1, 2], [2, 1], [2, 1]])

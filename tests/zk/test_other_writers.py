@@ -105,6 +105,7 @@ def test_creating_an_existing_topic_keeps_its_config(empty_zookeeper: ZooKeeper,
         assert json_at(zk, "/config/topics/orders")["config"] == {"retention.ms": "7000"}
 
 
+@pytest.mark.extended
 def test_topic_deletion_waits_for_an_offline_broker(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
     with one, two, znodes(empty_zookeeper) as zk:
@@ -124,6 +125,7 @@ def test_topic_deletion_waits_for_an_offline_broker(empty_zookeeper: ZooKeeper, 
         assert not two.partition_directory("orders").exists()
 
 
+@pytest.mark.extended
 def test_replicas_are_spread_over_racks(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
     racks = {1: "a", 2: "a", 3: "b"}
     members = [kstore_member(tmp_path, id, empty_zookeeper, {"broker.rack": rack}) for id, rack in racks.items()]

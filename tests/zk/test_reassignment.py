@@ -78,6 +78,7 @@ def test_reassignment_under_load(three: list[KstoreServer], empty_zookeeper: Zoo
         assert (found["partitions"], found["adding_replicas"], found["removing_replicas"]) == ({"0": [3, 2]}, {}, {})
 
 
+@pytest.mark.extended
 def test_pending_reassignment_is_listed_and_cancelled(three: list[KstoreServer], empty_zookeeper: ZooKeeper) -> None:
     one, _, three_ = three
     create_topic(three, "orders", [[1, 2]])
@@ -161,6 +162,7 @@ def test_topic_under_reassignment_is_deleted_after_all_brokers_return(
         eventually(directory.exists, wanted=lambda found: not found)
 
 
+@pytest.mark.extended
 def test_reassignment_tool_with_throttle(
     three: list[KstoreServer], empty_zookeeper: ZooKeeper, tools_39: KafkaTools, tmp_path: Path
 ) -> None:

@@ -57,6 +57,7 @@ def checkpoint_of(broker: KstoreServer, topic: str) -> int:
     return next((int(line.split()[2]) for line in lines if line.split()[:2] == [topic, "0"]), -1)
 
 
+@pytest.mark.extended
 def test_killed_follower_with_an_old_high_watermark_truncates_nothing(pair: Pair) -> None:
     """With leader epochs, a follower truncates only records that the leader does not have (KIP-101)."""
     one, two = pair
@@ -236,6 +237,7 @@ def test_throttled_replica_does_not_delay_others(pair: Pair, side: str, throttle
     assert not any(ledger.failed for ledger in ledgers)
 
 
+@pytest.mark.extended
 def test_controller_is_notified_of_a_failed_directory(zookeeper_of_its_own: ZooKeeper, tmp_path: Path) -> None:
     directories = tmp_path / "one" / "a", tmp_path / "one" / "b"
     small = {"log.segment.bytes": "16384"}

@@ -220,6 +220,7 @@ def test_batch_that_becomes_larger_has_room() -> None:
     assert [(r.offset, r.timestamp) for r in kept.records()] == [(n, 1) for n in range(5000)]
 
 
+@pytest.mark.extended
 @pytest.mark.full
 @pytest.mark.parametrize("codec", [slow(1), slow(2), 3, 4])
 def test_records_of_a_large_batch_are_never_all_in_memory(codec: int) -> None:

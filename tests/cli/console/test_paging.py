@@ -92,6 +92,7 @@ def test_stopped_step_loses_and_doubles_nothing(browser: Browser, console: Conso
     assert listed(browser, "Complete") == list(range(250))
 
 
+@pytest.mark.extended
 def test_download_spans_partitions_and_steps(
     browser: Browser, console: Console, broker: EphemeralBroker, tmp_path: Path
 ) -> None:

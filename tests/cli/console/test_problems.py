@@ -11,6 +11,7 @@ from tests.marks import slow
 pytestmark = pytest.mark.browser
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "trouble", [each if each is lose_records else slow(each) for each in TROUBLES], ids=lambda each: each.__name__
 )

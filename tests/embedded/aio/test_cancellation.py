@@ -100,6 +100,7 @@ async def next_of(iterator):
         return await anext(iterator)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_pool_full", [pytest.param(False, marks=pytest.mark.slow), True])
 @pytest.mark.parametrize("use", [Program.log, Program.shared_log, Program.store])
 def test_cancellation_at_any_suspension_leaves_nothing_behind(use, is_pool_full, request):

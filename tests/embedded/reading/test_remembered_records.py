@@ -239,6 +239,7 @@ def test_look_ups_in_order_read_each_batch_about_once(tmp_path, kind, compressio
         assert bytes_read(lambda: [scene.reader[offset] for offset in range(200)]) < 8 * size
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("message", [kstore.Message(bytes(100)), kstore.Message(b"v", headers=[("a", b"bc")] * 20)])
 def test_records_that_were_read_ahead_take_at_most_8_mib(tmp_path, message):
     with open_log(tmp_path, compression="zstd") as log:

@@ -148,6 +148,7 @@ def test_failure_of_any_operation_keeps_the_latest_records(code: int, and_all_af
     assert went_on == 1 if code == errno.EIO else went_on > counted.seen // 4  # the notes may fail
 
 
+@pytest.mark.extended
 def test_a_cleaning_that_finds_no_descriptor_takes_nothing_offline() -> None:
     counted = FailNth(0, 0)
     log = dirty_log()

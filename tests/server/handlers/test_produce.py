@@ -675,6 +675,7 @@ def test_a_request_may_hold_slow_and_other_batches_and_refused_ones(client):
     }
 
 
+@pytest.mark.extended
 def test_others_are_served_while_a_batch_is_decompressed(broker, client):
     """The batch decompresses to 2 GB; a loop that did this itself would not answer for a second."""
     client.create_topic("slow.others")

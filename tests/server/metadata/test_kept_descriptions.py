@@ -130,6 +130,7 @@ class Operator:
             assert visible_topics(context, user) == allowed
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("size", "seed"), [(1, 1), (3, 2), (3, 3)])
 def test_kept_response_equals_a_fresh_one(size, seed, monkeypatch):
     monkeypatch.setattr("kstore.server.time_slices.SLICE_S", 60)

@@ -29,6 +29,7 @@ def test_only_changed_values_are_written(start_broker: StartBroker) -> None:
     assert broker.app.context.topics.image.offset == offset
 
 
+@pytest.mark.extended
 def test_request_with_too_many_records_changes_nothing(start_broker: StartBroker) -> None:
     client = start_broker().connect()
     entries = [entry(f"user={number}", producer_byte_rate=1) for number in range(MAX_RECORDS_PER_REQUEST + 1)]

@@ -126,6 +126,7 @@ def test_start_beyond_the_log_moves_to_its_end(broker, new_queue):
     assert member.take() == [(3, 4, 1)]
 
 
+@pytest.mark.extended
 def test_group_goes_on_after_a_restore_of_the_metadata_log(server, new_queue, tmp_path):
     queue, metadata = new_queue(server.port), server.partition_directory("__cluster_metadata")
     accept_all(queue, 3)
@@ -141,6 +142,7 @@ def test_group_goes_on_after_a_restore_of_the_metadata_log(server, new_queue, tm
     assert queue.member().take() == [(3, 4, 1)]
 
 
+@pytest.mark.extended
 def test_new_records_are_delivered_after_a_restore_of_one_log_directory(start_kstore, new_queue, tmp_path):
     server = start_kstore(
         overrides=SMALL | {"log.dirs": f"{tmp_path}/a,{tmp_path}/b", "metadata.log.dir": f"{tmp_path}/m"}
@@ -218,6 +220,7 @@ def test_new_bounds_of_the_broker_limit_a_stored_value(server, new_queue):
     assert accept_all(queue, 1).response.acquisition_lock_timeout_ms == 40_000
 
 
+@pytest.mark.extended
 def test_reset_that_no_leader_has_read_holds_in_a_later_epoch(server, new_queue):
     queue = new_queue(server.port)
     for _ in range(2):

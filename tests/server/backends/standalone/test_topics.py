@@ -49,6 +49,7 @@ def count_fsyncs(broker, ask):
     return len(counted)
 
 
+@pytest.mark.extended
 def test_thousand_topics_need_one_write_of_the_metadata_log(start_broker):
     broker = start_broker()
     client = broker.connect()
@@ -72,6 +73,7 @@ def test_thousand_topics_need_one_write_of_the_metadata_log(start_broker):
     assert all(name.endswith("-delete") for name in left)
 
 
+@pytest.mark.extended
 def test_others_are_served_while_many_topics_are_made(start_broker):
     broker = start_broker()
     client, other = broker.connect(), broker.connect()
