@@ -114,7 +114,9 @@ cdef class Index:
         cdef size_t entries
         if self._loaded:
             return 0
-        self._file_size = os.fstat(self.opened(wait).fd).st_size
+        # The reference keeps the file open, even if another thread calls `release_descriptor` during the fstat.
+        cdef FileHandle handle = self.opened(wait)
+        self._file_size = os.fstat(handle.fd).st_size
         entries = self.without_trailing_zeros(<size_t> (self._file_size // <int64_t> self._entry_size), wait)
         self.load_tail(entries, wait)
         self._written = entries

@@ -344,3 +344,17 @@ def test_an_index_is_opened_once(offset_path: Path) -> None:
         index.__init__(offset_path, 0, 1)  # type: ignore[misc]
     with pytest.raises(ValueError, match="is closed"):
         OffsetIndex.__new__(OffsetIndex).lookup(1)
+
+
+def test_load_keeps_its_file_open_while_another_thread_releases_it(offset_path: Path, monkeypatch) -> None:
+    """The readers of a shared log share an index, and each releases the descriptor after its look-up."""
+    offset_path.write_bytes(struct.pack(">ii", 5, 100))
+    index, fstat = OffsetIndex(offset_path, BASE, 0, False), os.fstat
+
+    def after_release(descriptor: int) -> os.stat_result:
+        index.release_descriptor()
+        return fstat(descriptor)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fstat", after_release)
+        assert index.lookup(BASE + 5) == (BASE + 5, 100)
