@@ -15,7 +15,7 @@ from kstore._native.groups.tables import TableCore
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE
 from kstore.coordinator.group.consumer import records
 from kstore.coordinator.group.consumer.member import NO_ASSIGNMENT, NO_SUBSCRIPTION, Assignment, Subscription
-from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, RecordKind, TargetEpoch, Value
+from kstore.coordinator.group.consumer.records import WHOLE_GROUP, GroupEpoch, TargetEpoch, Value
 from kstore.coordinator.group.group import Group, check_instance
 from kstore.coordinator.group.offsets import PartitionKey, commit_timestamp_ms
 from kstore.coordinator.group.records import NewerKey, newer_key
@@ -35,7 +35,6 @@ class Table(TableCore[Value]):
     """The values of the records of one kind, by name."""
 
     __slots__ = ()
-    kind: RecordKind[Value]
 
     def records(self, group_id: str) -> list[Record]:
         return [self.kind.record(group_id, name, value) for name, value in self.items()]
