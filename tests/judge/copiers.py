@@ -5,7 +5,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Self
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.judge.java import java_command
@@ -91,13 +91,14 @@ def read_copies(
 ) -> dict[int, list[int]]:
     """Reads committed copies until all records are there. The disturbances happen one after the other meanwhile."""
     # It joins no group, so that the check does not depend on a coordinator that the test kills.
-    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False})
+    settings = {"group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error"}
+    consumer = Consumer({"bootstrap.servers": bootstrap} | settings)
     consumer.assign([TopicPartition("output", partition, 0) for partition in range(PARTITIONS)])
     copied: dict[int, list[int]] = {partition: [] for partition in range(PARTITIONS)}
     happened = 0
     deadline = time.monotonic() + timeout
     while (count := sum(map(len, copied.values()))) < records:
-        assert time.monotonic() < deadline, f"{count} records are copied after {happened} disturbances"
+        assert time.monotonic() < deadline, f"after {happened} disturbances: {progress(consumer, copied)}"
         keep_copying()
         read(consumer, copied, 0.5)
         if happened < len(disturbances) and count > records * (happened + 1) // (len(disturbances) + 2):
@@ -109,7 +110,18 @@ def read_copies(
     return copied
 
 
+def progress(consumer: Consumer, copied: dict[int, list[int]]) -> str:
+    """Tells a reader that is stuck from one that has missed records, and from copiers that are stuck."""
+    return "; ".join(
+        f"partition {each.partition} has {len(copied[each.partition])} copies, position {each.offset}, "
+        f"offsets {consumer.get_watermark_offsets(each, timeout=10)}"
+        for each in consumer.position(consumer.assignment())
+    )
+
+
 def read(consumer: Consumer, copied: dict[int, list[int]], timeout: float) -> None:
     for message in consumer.consume(1000, timeout):
-        if message.error() is None:
+        if (error := message.error()) is None:
             copied[message.partition()].append(int(message.value()))
+        else:
+            assert error.code() != KafkaError._AUTO_OFFSET_RESET, f"the reader has lost its position: {error}"

@@ -56,7 +56,7 @@ def test_every_record_is_copied_exactly_once_while_brokers_are_killed(
         for member in members:
             running.enter_context(member)
         disturbances = [killing(member) for member in members]
-        copied = copy_during(disturbances, bootstrap(members), records=RECORDS, replication_factor=3, timeout=360)
+        copied = copy_during(disturbances, bootstrap(members), records=RECORDS, replication_factor=3)
     assert copied == expected_copies(RECORDS)
 
 
