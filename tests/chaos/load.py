@@ -26,6 +26,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 
 from tests.chaos.history import ACKED, UNKNOWN, Commit, EndOffset, History, Poll, Read, Send
 from tests.judge.java import java_command
+from tests.judge.librdkafka_settings import NO_REBOOTSTRAP
 
 # aiokafka logs errors about unreachable brokers, which are expected here.
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
@@ -331,7 +332,8 @@ class AssignReader(Worker):
         consumer.close()
 
     def open(self) -> Consumer:
-        consumer = Consumer({"bootstrap.servers": self.where.bootstrap, "group.id": self.name, **READER, **self.config})
+        identity = {"bootstrap.servers": self.where.bootstrap, "group.id": self.name}
+        consumer = Consumer({**identity, **READER, **NO_REBOOTSTRAP, **self.config})
         begin = self.history.begin
         consumer.assign([TopicPartition(self.where.topic, index, begin) for index in range(self.where.partitions)])
         return consumer
@@ -369,6 +371,7 @@ class GroupReader(Worker):
                 "bootstrap.servers": self.where.bootstrap,
                 "group.id": self.group,
                 **READER,
+                **NO_REBOOTSTRAP,
                 "auto.offset.reset": "earliest",
                 "session.timeout.ms": 6000,
                 "heartbeat.interval.ms": 500,

@@ -16,6 +16,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from tests.fix_kstore import StartKstore
 from tests.judge.copiers import PARTITIONS, expected_copies, fill_input, read_copies
+from tests.judge.librdkafka_settings import NO_REBOOTSTRAP
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -27,6 +28,7 @@ def copy_with_librdkafka(bootstrap: str, partition: int, is_stopped: Callable[[]
     """Copies until an error or `is_stopped`. The caller begins again with a new copier, as a restarted program."""
     consumer = Consumer(
         {"bootstrap.servers": bootstrap, "group.id": "copiers", "enable.auto.commit": False, "session.timeout.ms": 6000}
+        | NO_REBOOTSTRAP
     )
     producer = Producer(
         {

@@ -9,6 +9,7 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from tests.judge.java import java_command
+from tests.judge.librdkafka_settings import NO_REBOOTSTRAP
 
 PARTITIONS = 3
 
@@ -92,7 +93,7 @@ def read_copies(
     """Reads committed copies until all records are there. The disturbances happen one after the other meanwhile."""
     # It joins no group, so that the check does not depend on a coordinator that the test kills.
     settings = {"group.id": "unused", "enable.auto.commit": False, "auto.offset.reset": "error"}
-    consumer = Consumer({"bootstrap.servers": bootstrap} | settings)
+    consumer = Consumer({"bootstrap.servers": bootstrap} | settings | NO_REBOOTSTRAP)
     consumer.assign([TopicPartition("output", partition, 0) for partition in range(PARTITIONS)])
     copied: dict[int, list[int]] = {partition: [] for partition in range(PARTITIONS)}
     happened = 0

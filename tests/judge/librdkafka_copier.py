@@ -21,6 +21,7 @@ def main(bootstrap: str, number: str) -> None:
             "enable.auto.commit": False,
             "auto.offset.reset": "earliest",
             "session.timeout.ms": 6000,
+            "metadata.recovery.strategy": "none",  # see tests/judge/librdkafka_settings.py
         }
     )
     messages = []

@@ -22,6 +22,7 @@ def reporting(event):
 
 config = {"bootstrap.servers": bootstrap, "client.id": name, "group.id": "g", "group.protocol": protocol}
 config |= {"auto.offset.reset": "earliest", "fetch.wait.max.ms": 50, "reconnect.backoff.max.ms": 200, "log_level": 0}
+config |= {"metadata.recovery.strategy": "none"}  # see tests/judge/librdkafka_settings.py
 if protocol == "classic":
     config |= {"heartbeat.interval.ms": 100, "partition.assignment.strategy": "range"}
 consumer = Consumer(config)

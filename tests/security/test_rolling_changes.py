@@ -17,6 +17,7 @@ from tests.docs.test_security import PAGE, blocks
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
+from tests.judge.librdkafka_settings import NO_REBOOTSTRAP
 from tests.zk.zk_brokers import QUICK, eventually
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -135,7 +136,7 @@ def traffic(cluster, user):
     """Produces and consumes all the time. Yields a function that waits until records flow. Checks that none is lost."""
     name = user or "anonymous"
     producer = Producer(cluster.config(user) | {"enable.idempotence": True})
-    consumer = Consumer(cluster.config(user) | {"group.id": name, "auto.offset.reset": "earliest"})
+    consumer = Consumer(cluster.config(user) | {"group.id": name, "auto.offset.reset": "earliest"} | NO_REBOOTSTRAP)
     consumer.subscribe(["orders"])
     results, received, is_over = [], {}, threading.Event()
 
