@@ -33,7 +33,7 @@ from kstore.embedded.process.late_logging import log_after_steps
 from kstore.embedded.process.long_wait import LongWait
 from kstore.embedded.process.waiting_line import RETRY_S
 from kstore.embedded.shared.appender import Appender
-from kstore.embedded.shared.maintainer import KeptLogs, Maintainer
+from kstore.embedded.shared.maintainer import MaintainedLogs, Maintainer
 from kstore.embedded.shared.member_options import MemberOptions, Subject
 from kstore.embedded.shared.membership import MAINTAINER, MEMBER, TURN, Membership
 from kstore.embedded.single import check_is_single, lead_single
@@ -53,9 +53,9 @@ from kstore.rate_limited_logger import RateLimitedLogger
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
 
 # A maintainer is due after a roll, after so long, and after so many bytes without an index.
-KEEPING_MS = 60_000
-COMPACTED_KEEPING_MS = 15_000
-IDLE_KEEPING_MS = 300_000
+MAINTENANCE_MS = 60_000
+COMPACTED_MAINTENANCE_MS = 15_000
+IDLE_MAINTENANCE_MS = 300_000
 UNINDEXED_BYTES = 16 * 1024 * 1024
 
 Work = Callable[[Maintainer], object]
@@ -80,7 +80,7 @@ class SharedHost(Appender):
     def _reset(self) -> None:
         # Its steps use the bytes TURN and MAINTAINER, which do not exclude the threads of one process.
         self._duty = Guard(self.name)
-        self._kept_logs: KeptLogs | None = None
+        self._maintained_logs: MaintainedLogs | None = None
         self._maintenance: MaintenanceThread | None = None
         self._waits = {byte: LongWait(self.name) for byte in (TURN, MAINTAINER)}
         self._takes = dict.fromkeys(self._waits, 0)
@@ -157,7 +157,7 @@ class SharedHost(Appender):
             page[LEADER_EPOCH], page[FLUSHED_OFFSET] = log.latest_epoch, log.recovery_point
             page.publish(active.base_offset, active.size, log.log_end_offset)
             # A compaction may be overdue, and this process may be short-lived.
-            _note_keeping(page, page.end, 0 if self.config.compact else now_ms)
+            _note_maintenance(page, page.end, 0 if self.config.compact else now_ms)
         finally:
             logs.close_handles()
         return page
@@ -233,24 +233,26 @@ class SharedHost(Appender):
 
     def tend(self, *, is_background: bool = False) -> None:
         if not is_background:
-            self.keep(Maintainer.tend)
+            self.maintain(Maintainer.tend)
         elif self._page is not None and not self._page[HAS_FAILED]:
             self._check_in_place()
             self.before_background_work()
             self._release_sealed()
             if not 0 <= self.clock.now_ms() - self._synced_ms < self.config.flush_ms:
                 self.flush()
-            self._duty.run_step(lambda: None if self.refusal else self._keep_if_due())
+            self._duty.run_step(lambda: None if self.refusal else self._maintain_if_due())
         if self._page is not None and self._page[HAS_SEVERAL_OPTIONS]:
             self._duty.run_step(self._end_several_options)
 
     def on_exit(self) -> None:
-        if self._kept_logs is not None:
-            self._kept_logs.cleaner.stop()
+        if self._maintained_logs is not None:
+            self._maintained_logs.cleaner.stop()
 
     def compact(self) -> None:
         check_policy(self.topic_partition, self.config)
-        self.keep(lambda maintainer: maintainer.compact_now() if self.may_do(Subject.COMPACTION) else None, rolls=True)
+        self.maintain(
+            lambda maintainer: maintainer.compact_now() if self.may_do(Subject.COMPACTION) else None, rolls=True
+        )
 
     def delete_before(self, offset: int, *, wait: bool = True) -> None:
         """Without `wait` the files and the checkpoint are left to the next maintainer."""
@@ -258,14 +260,14 @@ class SharedHost(Appender):
             raise OffsetOutOfRangeError(f"{self.topic_partition}: offset {offset} is above the end, {end_offset}")
         self.page.raise_to(START_OFFSET, max(0, offset))
         if wait:
-            self.keep(Maintainer.retain)
+            self.maintain(Maintainer.retain)
 
-    def keep(self, work: Work, *, rolls: bool = False) -> None:
+    def maintain(self, work: Work, *, rolls: bool = False) -> None:
         """Waits for the maintainer of another process, and then does the work."""
 
         def attempt() -> bool:
             self.check()
-            return self._try_to_keep(work, rolls=rolls, is_awaited=True)
+            return self._try_to_maintain(work, rolls=rolls, is_awaited=True)
 
         self.join()
         self._repeat(attempt)
@@ -273,40 +275,42 @@ class SharedHost(Appender):
     def _is_overdue(self) -> bool:
         page, end = self.page, self.page.end
         is_idle = (end.base_offset, end.size) == (page[MAINTAINED_BASE_OFFSET], page[MAINTAINED_SIZE])
-        interval_ms = COMPACTED_KEEPING_MS if self.config.compact else IDLE_KEEPING_MS if is_idle else KEEPING_MS
+        interval_ms = (
+            COMPACTED_MAINTENANCE_MS if self.config.compact else IDLE_MAINTENANCE_MS if is_idle else MAINTENANCE_MS
+        )
         return abs(self.clock.now_ms() - page[MAINTAINED_MS]) >= interval_ms
 
-    def _keep_if_due(self) -> None:
+    def _maintain_if_due(self) -> None:
         page, end = self.page, self.page.end
         has_grown = (
             end.base_offset != page[MAINTAINED_BASE_OFFSET] or end.size - page[MAINTAINED_SIZE] >= UNINDEXED_BYTES
         )
         if has_grown or page[START_OFFSET] > page[MAINTAINED_START_OFFSET] or self._is_overdue():
-            self._try_to_keep(Maintainer.tend)
+            self._try_to_maintain(Maintainer.tend)
 
-    def _try_to_keep(self, work: Work, *, rolls: bool = False, is_awaited: bool = False) -> bool:
+    def _try_to_maintain(self, work: Work, *, rolls: bool = False, is_awaited: bool = False) -> bool:
         try:
             if not self._take(MAINTAINER, is_awaited=is_awaited):
                 return False
-            if self._keep_once(work, rolls=rolls):
-                self._keep_once(work, rolls=True)
+            if self._maintain_once(work, rolls=rolls):
+                self._maintain_once(work, rolls=True)
         finally:
             self._membership.release(MAINTAINER)
         return True
 
-    def _keep_once(self, work: Work, *, rolls: bool, is_last: bool = False) -> bool:
+    def _maintain_once(self, work: Work, *, rolls: bool, is_last: bool = False) -> bool:
         """True if more work is possible after a roll."""
         page, now_ms = self.page, self.clock.now_ms()
         start_offset = page[START_OFFSET]  # It is read first, so that it is not above the end.
         end = self.run_exclusive(self._roll if rolls else self._remove_zeros if is_last else self._settle)
-        _note_keeping(page, end, now_ms)
+        _note_maintenance(page, end, now_ms)
         page[MAINTAINED_START_OFFSET] = start_offset
         self._release_sealed()
         self.sync(end.offset)
         config = (
             self.config if self.may_do(Subject.RETENTION) else self.config._replace(retention_ms=-1, retention_bytes=-1)
         )
-        logs = self._kept_logs = KeptLogs(self.root, config, is_last=is_last)
+        logs = self._maintained_logs = MaintainedLogs(self.root, config, is_last=is_last)
         if not self.may_do(Subject.COMPACTION):
             logs.cleaner.stop()
         with ExitStack() as undo, self._reporting("keeping", self._log_dir.io_error):
@@ -351,14 +355,14 @@ class SharedHost(Appender):
     def _do_last_work(self) -> None:
         with suppress(KafkaStorageError):  # It is logged, and the records are durable without this work.
             if self._background and self._is_overdue():
-                self._try_to_keep(Maintainer.tend)
+                self._try_to_maintain(Maintainer.tend)
             while not self._take(TURN):
                 sleep(RETRY_S)
             self._membership.release(MEMBER)
             if self._membership.is_alone:
                 work = Maintainer.retain if self._background else Maintainer.index
-                if self._keep_once(work, rolls=False, is_last=True):
-                    self._keep_once(work, rolls=True, is_last=True)
+                if self._maintain_once(work, rolls=False, is_last=True):
+                    self._maintain_once(work, rolls=True, is_last=True)
 
     def _drop_files(self) -> None:
         def drop() -> None:
@@ -370,5 +374,5 @@ class SharedHost(Appender):
         self._syncing.run_locked(lambda: self._close_segments(before=LONG_MAX, among=self._written.copy()))
 
 
-def _note_keeping(page: SharedPage, end: LogEnd, now_ms: int) -> None:
+def _note_maintenance(page: SharedPage, end: LogEnd, now_ms: int) -> None:
     page[MAINTAINED_MS], page[MAINTAINED_BASE_OFFSET], page[MAINTAINED_SIZE] = now_ms, end.base_offset, end.size

@@ -66,7 +66,7 @@ class PublishedDirectory(DiskDirectory):
         return records
 
 
-class KeptLog(PartitionLog):
+class MaintainedLog(PartitionLog):
     """It leaves each roll to an appender."""
 
     wants_roll = False
@@ -81,7 +81,7 @@ class KeptLog(PartitionLog):
         return self.segments.active
 
 
-class KeptLogs(LogManager):
+class MaintainedLogs(LogManager):
     """Only the last member of a shared log marks the directory as closed cleanly."""
 
     def __init__(self, root: str, config: LogConfig, *, is_last: bool) -> None:
@@ -89,11 +89,11 @@ class KeptLogs(LogManager):
         self.dirs[:] = [UncutLogDir(root)]
         self._is_last = is_last
 
-    def load_up_to(self, name: TopicPartition, end: LogEnd, start_offset: int, now_ms: int) -> KeptLog:
+    def load_up_to(self, name: TopicPartition, end: LogEnd, start_offset: int, now_ms: int) -> MaintainedLog:
         [log_dir] = self.dirs
         stored = {each: self._checkpoints.read(log_dir, each) for each in CHECKPOINTS}
         directory = PublishedDirectory(os.path.join(log_dir.path, str(name)), end)
-        log = self.logs[name] = KeptLog.open(
+        log = self.logs[name] = MaintainedLog.open(
             directory,
             name,
             self.default_config,
@@ -109,7 +109,7 @@ class KeptLogs(LogManager):
         directory.is_loading = False
         log.first_dirty_offset = stored[CLEANER_OFFSET_CHECKPOINT].get(name, -1)
         deleted_head.note(log, now_ms)
-        return cast("KeptLog", log)
+        return cast("MaintainedLog", log)
 
     def close(self, now_ms: int, *, unlinks: bool = False) -> list[str]:
         logs = list(self.logs.values())
@@ -121,14 +121,14 @@ class KeptLogs(LogManager):
                     segment.drop_handles()
 
     def _close_dir(self, log_dir: LogDir, *, is_clean: bool) -> None:
-        is_done = self._is_last and not any(cast("KeptLog", log).wants_roll for log in self.logs.values())
+        is_done = self._is_last and not any(cast("MaintainedLog", log).wants_roll for log in self.logs.values())
         super()._close_dir(log_dir, is_clean=is_clean and is_done)
 
 
 class Maintainer(LocalHost):
     """The records of its log are durable already, so a full disk may refuse their indexes."""
 
-    def __init__(self, name: str, logs: KeptLogs, log: KeptLog, leader_epoch: int, clock: Clock) -> None:
+    def __init__(self, name: str, logs: MaintainedLogs, log: MaintainedLog, leader_epoch: int, clock: Clock) -> None:
         super().__init__(name, logs, clock, background=False)
         self.partition = self.partitions[log.topic_partition] = lead(log, leader_epoch)
         log.update_high_watermark(log.log_end_offset)
