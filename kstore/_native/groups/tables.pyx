@@ -46,7 +46,7 @@ cdef int store_string(unsigned char* data, bytes text) except -1:
     return 0
 
 
-cdef class TableCore(dict):
+cdef class RecordTableCore(dict):
     """Values by name. `index` is called with each value that enters (1) or leaves (-1)."""
 
     cdef readonly object kind
@@ -71,4 +71,4 @@ cdef class TableCore(dict):
         """As `put`. Adds the record of the change to `records`, and a function that takes it back to `undos`."""
         records.append(encode_record(self.kind, group_id, name, value))
         undos.append(partial(self.put, name, dict.get(self, name)))
-        TableCore.put(self, name, value)
+        RecordTableCore.put(self, name, value)

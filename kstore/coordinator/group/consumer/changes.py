@@ -15,7 +15,7 @@ from typing import Self
 
 from kstore.coordinator.group.classic import rebalance
 from kstore.coordinator.group.classic.group import ClassicGroup
-from kstore.coordinator.group.consumer.group import ConsumerGroup, Table
+from kstore.coordinator.group.consumer.group import ConsumerGroup, RecordTable
 from kstore.coordinator.group.consumer.member import MemberState
 from kstore.coordinator.group.consumer.records import Value
 from kstore.coordinator.group.decision_context import (
@@ -63,7 +63,7 @@ class Changes:
         elif self.result is not None:
             self.context.respond(self.ticket, self.result)
 
-    def put(self, table: Table[Value], name: str, value: Value | None) -> None:
+    def put(self, table: RecordTable[Value], name: str, value: Value | None) -> None:
         """Changes a value, or removes it with None."""
         table.change(self.group.group_id, name, value, self.records, self._undos)
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Hashable
 from typing import NamedTuple, TypeVar
 
 from kstore._native.groups.rows import DescribedMember
-from kstore._native.groups.tables import TableCore
+from kstore._native.groups.tables import RecordTableCore
 from kstore.coordinator.group.classic.subscription import CONSUMER_PROTOCOL_TYPE
 from kstore.coordinator.group.consumer import records
 from kstore.coordinator.group.consumer.member import NO_ASSIGNMENT, NO_SUBSCRIPTION, Assignment, Subscription
@@ -31,7 +31,7 @@ FIRST_GROUP_EPOCH = GroupEpoch()
 FIRST_TARGET_EPOCH = TargetEpoch()
 
 
-class Table(TableCore[Value]):
+class RecordTable(RecordTableCore[Value]):
     """The values of the records of one kind, by name."""
 
     __slots__ = ()
@@ -75,12 +75,12 @@ class ConsumerGroup(Group):
         self.is_stored = True
         self._is_dead = False
 
-        self.group_epochs = Table(records.GROUP_EPOCH)
-        self.target_epochs = Table(records.TARGET_EPOCH)
-        self.subscriptions = Table(records.SUBSCRIPTION, self._index_subscription)
-        self.targets = Table(records.TARGET)
-        self.assignments = Table(records.ASSIGNMENT, self._index_assignment)
-        self.matches = Table(records.MATCHES)  # by pattern
+        self.group_epochs = RecordTable(records.GROUP_EPOCH)
+        self.target_epochs = RecordTable(records.TARGET_EPOCH)
+        self.subscriptions = RecordTable(records.SUBSCRIPTION, self._index_subscription)
+        self.targets = RecordTable(records.TARGET)
+        self.assignments = RecordTable(records.ASSIGNMENT, self._index_assignment)
+        self.matches = RecordTable(records.MATCHES)  # by pattern
 
         self.owners: dict[PartitionId, str] = {}
         self.static_members: dict[str, str] = {}  # instance id -> member id

@@ -5,7 +5,7 @@ owner, the group has no committed offsets, and it never expires or changes its t
 """
 
 from kstore.coordinator.group.consumer.changes import Changes
-from kstore.coordinator.group.consumer.group import ConsumerGroup, Table
+from kstore.coordinator.group.consumer.group import ConsumerGroup, RecordTable
 from kstore.coordinator.group.consumer.records import WHOLE_GROUP
 from kstore.coordinator.group.consumer.subscriptions import begin_epoch
 from kstore.coordinator.group.decision_context import DecisionContext, ShardState
@@ -26,12 +26,12 @@ class ShareGroup(ConsumerGroup):
 
     def __init__(self, group_id: str) -> None:
         super().__init__(group_id)
-        self.group_epochs = Table(records.GROUP_EPOCH)
-        self.target_epochs = Table(records.TARGET_EPOCH)
-        self.subscriptions = Table(records.SUBSCRIPTION, self._index_subscription)
-        self.targets = Table(records.TARGET)
-        self.assignments = Table(records.ASSIGNMENT)
-        self.state_lists = Table(records.STATES)
+        self.group_epochs = RecordTable(records.GROUP_EPOCH)
+        self.target_epochs = RecordTable(records.TARGET_EPOCH)
+        self.subscriptions = RecordTable(records.SUBSCRIPTION, self._index_subscription)
+        self.targets = RecordTable(records.TARGET)
+        self.assignments = RecordTable(records.ASSIGNMENT)
+        self.state_lists = RecordTable(records.STATES)
         # The states were found complete for these topics and subscriptions. They are checked again at this time.
         self.checked_topics: Topics | None = None
         self.checked_names: frozenset[str] = frozenset()
