@@ -38,7 +38,7 @@ def test_cursor_warns_of_the_removed_tombstone(directory, caplog):
 
 
 @pytest.mark.kafka
-@pytest.mark.parametrize("name", ["format-5", "format-6"])
+@pytest.mark.parametrize("name", ["format-5", "format-6", "format-7"])
 def test_compacted_replica_keeps_its_records_with_zookeeper(zookeeper, tmp_path, name):
     restore_znodes(zookeeper, FORMAT_5.with_name(name), f"/{name}")
     member = shutil.copytree(FORMAT_5.with_name(name) / "member-1", tmp_path / "member-1")
