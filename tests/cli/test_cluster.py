@@ -47,7 +47,9 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     directory = tmp_path_factory.mktemp(f"{request.param}-cluster")
     with ExitStack() as stack:
         zookeeper = stack.enter_context(ZooKeeper(directory / "zookeeper"))
-        members = {number: MAKERS[request.param](directory, number, zookeeper, STILL) for number in IDS}
+        # A test pauses a broker during a command, and its session has to outlast that on a busy machine too.
+        overrides = STILL | {"zookeeper.session.timeout.ms": "6000"}
+        members = {number: MAKERS[request.param](directory, number, zookeeper, overrides) for number in IDS}
         for member in members.values():
             stack.enter_context(member)
         yield Cluster(members, zookeeper)
@@ -108,7 +110,7 @@ def test_broker_epochs_are_read_from_zookeeper(ask: Callable[..., Ran], cluster:
     # A missing chroot is not created.
     nobody = brokers_of(ask("cluster", "status", "--json", "--zookeeper", f"{connect}/nowhere"))
     assert {row["epoch"] for row in nobody} == {None}
-    gone = ask("cluster", "status", "--zookeeper", f"127.0.0.1:{free_port()}", "--timeout", 1)
+    gone = ask("cluster", "status", "--zookeeper", f"127.0.0.1:{free_port()}", "--timeout", 4)
     assert (gone.status, "--zookeeper: 127.0.0.1:" in gone.err) == (1, True)
 
 

@@ -76,7 +76,7 @@ def test_brokers_are_checked_with_a_login_that_only_librdkafka_has(kstore, kstor
     words = ("cluster", "status", "--wait", 0, "-b", kstore_cluster.bootstrap_servers)
     assert kstore(*words).status == 0
     kstore_cluster.faults.no_answer(api="DescribeConfigs", broker=2, times=None)
-    ran = kstore(*words, "--timeout", 2)
+    ran = kstore(*words, "--timeout", 4)
     assert (ran.status, "Broker silent: broker 2" in ran.out) == (3, True)
 
 

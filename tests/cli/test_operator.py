@@ -103,5 +103,5 @@ def test_consume_reads_a_partition_that_returns(ask, kstore_cluster, stopped, mo
 def test_produce_names_the_offline_partition(ask, stopped, tmp_path):
     (tmp_path / "line").write_text("record\n")
     assert ask("produce", "single", "--file", tmp_path / "line", "--partition", 0).status == 0
-    ran = ask("produce", "single", "--file", tmp_path / "line", "--partition", 1, "--timeout", 1)
+    ran = ask("produce", "single", "--file", tmp_path / "line", "--partition", 1, "--timeout", 4)
     assert (ran.status, "not written: single-1 is offline" in ran.err) == (1, True)

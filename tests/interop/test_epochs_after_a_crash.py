@@ -29,7 +29,7 @@ def test_kafka_finds_the_epochs_that_the_file_lacks(
     server.kill()
     (directory / "t-0" / EPOCHS).write_text("0\n1\n1 0\n")
     (directory / "t-1" / EPOCHS).unlink()
-    kafka = start_kafka("3.9.1", directory)
+    kafka = start_kafka("3.9.1", directory, overrides={"log.retention.ms": "-1"})  # The records are from 1970.
     kafka.stop()
     for name in ("t-0", "t-1"):
         assert (directory / name / EPOCHS).read_text().splitlines()[2:4] == ["1 0", "2 1"]

@@ -46,13 +46,13 @@ def start(start_kafka: StartKafka, start_kstore: StartKstore) -> Start:
     return started
 
 
-def leave_open(broker: Broker) -> None:
+def leave_open(broker: Broker, timeout_ms: int) -> None:
     """One transaction is committed, and a second one is left open."""
     admin = AdminClient({"bootstrap.servers": broker.bootstrap})
     admin.create_topics([NewTopic("orders", 1, 1)])["orders"].result(30)
     consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "g"})
     producer = Producer(
-        {"bootstrap.servers": broker.bootstrap, "transactional.id": "t", "transaction.timeout.ms": 5000}
+        {"bootstrap.servers": broker.bootstrap, "transactional.id": "t", "transaction.timeout.ms": timeout_ms}
     )
     producer.init_transactions(60)
     for value, offset in (("committed", 7), ("open", 9)):
@@ -122,7 +122,7 @@ def committed_values(broker: Broker) -> list[str]:
 def test_open_transaction_ends(start: Start, tmp_path: Path, before: str, after: str, decision: bool | None) -> None:
     directory = tmp_path / "data"
     broker = start(before, directory)
-    leave_open(broker)
+    leave_open(broker, 10_000 if decision is None else 120_000)  # Only an undecided transaction has to time out.
     broker.kill()
     if decision is not None:
         decide(directory, commit=decision)
@@ -140,7 +140,7 @@ def test_kafka_starts_after_transactions_of_version_2(start: Start, tmp_path: Pa
     directory = tmp_path / "data"
     broker = start("kstore", directory)
     set_transaction_version(broker.port, 2)
-    leave_open(broker)
+    leave_open(broker, 10_000)
     if level == 0:
         set_transaction_version(broker.port, level)
     broker.stop()

@@ -299,7 +299,7 @@ public final class ConsumerOptions {
     private static void session() throws Exception {
         String topic = scene.topic(2);
         String group = Scene.group();
-        String[] timing = {"session.timeout.ms", "1500", "heartbeat.interval.ms", "300", "client.id"};
+        String[] timing = {"session.timeout.ms", "3000", "heartbeat.interval.ms", "300", "client.id"};
         KafkaConsumer<String, String> silent = member(group, List.of(topic), with(timing, "tested-silent"));
         try (KafkaConsumer<String, String> living = member(group, List.of(topic), with(timing, "tested-living"))) {
             Scene.until(() -> {
@@ -314,8 +314,8 @@ public final class ConsumerOptions {
                 return living.assignment().size() == 2;
             }, "the other takes over");
             long after = System.nanoTime() / 1_000_000 - start;
-            // Its last heartbeat was up to 300 ms earlier.
-            Scene.check(after >= 1000 && after < 20_000, "it took over after " + after + " ms");
+            // Its last heartbeat was up to 300 ms earlier, or more on a busy machine.
+            Scene.check(after >= 1500 && after < 20_000, "it took over after " + after + " ms");
         } finally {
             silent.close(Duration.ZERO);
         }

@@ -122,6 +122,15 @@ public final class ProducerOptions {
         Scene.same(List.of("0", "1", "all"), scene.read(topic), "the log");
     }
 
+    /** A short max.block.ms also limits the wait for metadata, which a busy machine can exceed. */
+    private static boolean hasMetadata(KafkaProducer<String, String> producer, String topic) {
+        try {
+            return !producer.partitionsFor(topic).isEmpty();
+        } catch (TimeoutException notYet) {
+            return false;
+        }
+    }
+
     /** While no answer comes, a producer takes what its memory holds and then no more; afterwards it goes on. */
     private static void memory() throws Exception {
         String value = "v".repeat(1000);
@@ -130,7 +139,7 @@ public final class ProducerOptions {
             relay.hold(Relay.PRODUCE);
             try (KafkaProducer<String, String> producer = scene.producer("buffer.memory", Integer.toString(memory),
                 "batch.size", "4000", "max.block.ms", "400", "linger.ms", "0")) {
-                producer.partitionsFor(topic);
+                Scene.until(() -> hasMetadata(producer, topic), "the metadata of " + topic);
                 List<Future<RecordMetadata>> taken = new ArrayList<>();
                 Throwable refused = null;
                 while (refused == null) {

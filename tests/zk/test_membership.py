@@ -76,14 +76,16 @@ def test_start_fails_without_zookeeper(zookeeper_of_its_own: ZooKeeper, tmp_path
 
 @pytest.mark.extended
 def test_controlled_shutdown_moves_leaders(empty_zookeeper: ZooKeeper, tmp_path: Path) -> None:
-    one, two = (kstore_member(tmp_path, number, empty_zookeeper) for number in (1, 2))
+    # The leader has to move long before this session would expire.
+    long_session = {"zookeeper.session.timeout.ms": "18000"}
+    one, two = (kstore_member(tmp_path, number, empty_zookeeper, long_session) for number in (1, 2))
     with one, two:
         create_topic([one, two], "orders", [[1, 2]])
         ledger = Ledger([one, two], "orders")
         ledger.produce(100)
         ledger.flush()
         one.stop()
-        found = wait_for_leader([two], "orders", 2, timeout=3)
+        found = wait_for_leader([two], "orders", 2, timeout=12)
         assert set(found.isrs) == {2}
         ledger.produce(100)
         ledger.flush()

@@ -61,13 +61,15 @@ def checkpoint_of(broker: KstoreServer, topic: str) -> int:
 def test_killed_follower_with_an_old_high_watermark_truncates_nothing(pair: Pair) -> None:
     """With leader epochs, a follower truncates only records that the leader does not have (KIP-101)."""
     one, two = pair
+    two.stop()
+    two.overrides["replica.high.watermark.checkpoint.interval.ms"] = "3600000"
+    two.start()
     create_topic(pair, "orders", [[1, 2]])
     ledger = Ledger(pair, "orders")
     ledger.produce(200)
     ledger.flush()
     before = len(log_bytes(two, "orders"))
     two.kill()
-    # The checkpoint is written every five seconds, so it misses the latest high watermark.
     assert checkpoint_of(two, "orders") < 200
     said = len(two.log_text())
     two.start()

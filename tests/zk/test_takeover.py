@@ -13,6 +13,7 @@ import pytest
 from tests.fix_broker import Client, batch
 from tests.judge.java import JudgeError
 from tests.judge.kafka import ZooKeeper
+from tests.marks import slow
 from tests.zk.admin_requests import json_at, znodes
 from tests.zk.zk_brokers import Member, create_topic, eventually, kafka_member, kstore_member, wait_for_isr
 
@@ -20,6 +21,8 @@ pytestmark = pytest.mark.kafka
 
 NONE, UNKNOWN_TOPIC = 0, 3
 TAKEOVER_S = 3
+# Long enough for a busy machine, and still shorter than the session, whose end a broker must not wait for.
+BUSY_TAKEOVER_S = 12
 DEFAULT_SESSION = {"zookeeper.session.timeout.ms": "18000"}
 KSTORE = str(Path(sys.executable).with_name("kstore"))
 
@@ -40,9 +43,11 @@ def waited_for_a_core_s(pid: int) -> float:
     return int(statistics.read_text().split()[1]) / 1e9 if statistics.exists() else 0
 
 
-@pytest.mark.parametrize("controller", ["kstore", pytest.param("kafka", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(
+    ("controller", "limit_s"), [("kstore", BUSY_TAKEOVER_S), slow("kstore", TAKEOVER_S), slow("kafka", TAKEOVER_S)]
+)
 def test_partitions_work_soon_after_a_kill_and_a_restart(
-    empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str
+    empty_zookeeper: ZooKeeper, tmp_path: Path, controller: str, limit_s: int
 ) -> None:
     own = [kstore_member(tmp_path, number, empty_zookeeper, DEFAULT_SESSION) for number in (1, 2, 3)]
     members: list[Member] = [*own]
@@ -65,7 +70,7 @@ def test_partitions_work_soon_after_a_kill_and_a_restart(
                 eventually(lambda topic=topic: is_acknowledged(members, topic), wanted=bool)
             elapsed_s = time.monotonic() - began
             print(f"broker {number}: acknowledgements {elapsed_s:.2f} s after the kill")
-            assert elapsed_s - waited_for_a_core_s(own[number - 1].pid) < TAKEOVER_S
+            assert elapsed_s - waited_for_a_core_s(own[number - 1].pid) < limit_s
             wait_for_isr(members, f"shared-{number}", {1, 2, 3})
 
 

@@ -17,6 +17,7 @@ Member = KstoreServer | KafkaBroker
 # Timeouts of a few seconds, so that failures are detected quickly.
 QUICK = {
     "zookeeper.session.timeout.ms": "2000",
+    "zookeeper.connection.timeout.ms": "30000",  # By default it is as short as the session.
     "controlled.shutdown.retry.backoff.ms": "500",
     "replica.lag.time.max.ms": "5000",
     "replica.fetch.backoff.ms": "100",

@@ -10,6 +10,7 @@ import pytest
 
 import kstore
 from kstore.cluster.metadata_log.metadata_log import MetadataWrite
+from tests.embedded.logs import wait_for
 
 
 def open_log(path: Path) -> tuple[kstore.Log, Callable[[], None]]:
@@ -228,10 +229,10 @@ def test_calls_that_began_before_the_broker_was_closed_end_as_they_would(
 
     monkeypatch.setattr(MetadataWrite, "run", slow)
     threads = [threading.Thread(target=create, args=(topic,)) for topic in ("first", "second")]
-    for thread in threads:
-        thread.start()
+    threads[0].start()
     assert entered.wait(30)
-    threading.Event().wait(0.05)  # so that the second waits for the first
+    threads[1].start()
+    wait_for(lambda: len(broker._host._calls) == 2)
     threading.Timer(0.1, release.set).start()
     broker.close()
     for thread in threads:

@@ -351,7 +351,8 @@ def test_a_store_is_read_while_a_broker_writes_it(tmp_path: Path, start_broker: 
 @pytest.mark.extended
 @pytest.mark.kafka
 def test_a_store_is_read_while_kafka_writes_it(start_kafka: StartKafka) -> None:
-    broker = start_kafka("3.9.1", overrides={"log.preallocate": "true", "log.segment.bytes": "1048576"})
+    overrides = {"log.preallocate": "true", "log.segment.bytes": "1048576", "log.retention.ms": "-1"}
+    broker = start_kafka("3.9.1", overrides=overrides)
     with Client(broker.port) as client, kstore.LogStore.open(broker.log_directory, readonly=True) as store:
         client.create_topic("orders")
         produce(client, b"a", b"b")

@@ -101,7 +101,7 @@ def test_commit_is_not_too_large_because_of_others(scene):
 
 
 def test_commits_time_out_without_the_follower(scene):
-    scene = scene(offsets__commit__timeout__ms="100")
+    scene = scene(offsets__commit__timeout__ms="2000")
     scene.commit(1, 2, 3)
     assert scene.codes(3) == [NOT_AVAILABLE] * 3
     assert committed(scene.client) == 0

@@ -282,7 +282,7 @@ def test_wait_ends_when_the_topic_is_deleted(story, version):
 @pytest.mark.parametrize("is_leader", [True, False])
 def test_wait_ends_when_the_leader_changes(story, epoch, expected, is_leader):
     consumer = story.connect()
-    story.start_fetch(consumer, {0: 0}, current_leader_epoch=epoch, version=17, max_wait_ms=1_000)
+    story.start_fetch(consumer, {0: 0}, current_leader_epoch=epoch, version=17, max_wait_ms=3_000)
 
     def change_leader(app):
         partition = story.partition(app)

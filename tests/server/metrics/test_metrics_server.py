@@ -122,6 +122,7 @@ def test_a_loop_that_hangs_is_not_alive(
         assert get(server.port, "/metrics")[0] == 503
     finally:
         release.set()
+    monkeypatch.setattr(metrics_server, "PATIENCE_S", 30)
     assert get(server.port, "/healthz")[0] == 200
 
 
