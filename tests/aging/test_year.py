@@ -19,7 +19,7 @@ from tests.aging.model import DAY, HOUR, MINUTE
 from tests.aging.owners import BrokerOwner, Owner, SingleOwner
 from tests.aging.seeds import seeds
 from tests.aging.topic import Topic, random_options
-from tests.marks import amount
+from tests.marks import amount, first_cases
 
 # Rounds of background work in which a value must go: roll, flush, clean, unlink.
 ROUNDS = 4
@@ -185,7 +185,7 @@ def path(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     discard(directory)
 
 
-@pytest.mark.parametrize("seed", seeds(amount(2, long=10)))
+@pytest.mark.parametrize("seed", first_cases(1, seeds(amount(2, long=10))))
 @pytest.mark.parametrize("kind", [SingleOwner, Owner, BrokerOwner], ids=["log", "store", "broker"])
 def test_year(kind: type[Owner], seed: int, path: Path, caplog: pytest.LogCaptureFixture) -> None:
     Year(kind, seed, path, caplog.records).run()

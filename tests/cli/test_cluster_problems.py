@@ -14,6 +14,7 @@ def status(kstore, cluster, *arguments):
     return kstore("cluster", "status", "-b", cluster.brokers.bootstrap_servers, *arguments)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("trouble", TROUBLES, ids=lambda each: each.__name__)
 def test_status_shows_the_problem(kstore, tmp_path, monkeypatch, trouble):
     expected, _, words = TROUBLES[trouble]

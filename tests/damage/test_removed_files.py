@@ -25,6 +25,7 @@ def remove(cluster, node, segment, pattern="*"):
         path.unlink(missing_ok=True)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_compacted", [False, True])
 @pytest.mark.parametrize(("number", "pattern"), [(0, "*"), (1, "log"), (1, "*index")])
 def test_removed_sealed_segment_is_fetched_again(tmp_path, is_compacted, number, pattern):

@@ -29,7 +29,7 @@ from tests.embedded.host_program import (
     open_store,
 )
 from tests.embedded.logs import quick_directory, zeros_at_once
-from tests.marks import slow
+from tests.marks import first_cases, slow
 
 EXHAUSTIVE = os.environ.get("KSTORE_INTERRUPTS") == "all"
 # In place of a number of samples: each line at which a signal is not deferred, once.
@@ -115,7 +115,7 @@ def check_signals(directory: str, open_it: Open, samples: int | None, handler: s
 
 
 @pytest.mark.usefixtures("keep_handler")
-@pytest.mark.parametrize("handler", HANDLERS)
+@pytest.mark.parametrize("handler", first_cases(2, HANDLERS))
 @pytest.mark.parametrize(("open_it", "samples"), PROGRAMS)
 def test_signal_at_any_line_leaves_the_log_usable(
     directory: str, open_it: Open, samples: int | None, handler: str

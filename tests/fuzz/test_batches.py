@@ -73,6 +73,7 @@ def client(target):
         yield connected
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("codec", MAKERS)
 @pytest.mark.parametrize("compression_type", ["producer", "uncompressed"])
 def test_a_decompression_bomb_is_refused_and_does_not_go_off(target, client, bombs, codec, compression_type):

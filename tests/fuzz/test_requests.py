@@ -41,6 +41,7 @@ def a_request(api_key, version, rng):
     return random_message(schema(api_key)[0], version, rng)
 
 
+@pytest.mark.extended
 @every_api
 def test_a_forged_count_closes_the_connection(target, api_key):
     with target.bounded(8):

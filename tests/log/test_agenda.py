@@ -15,6 +15,7 @@ from kstore.model import LONG_MAX, TopicPartition
 from tests.embedded.logs import quick_directory
 from tests.log.build import NOW, append, batch, batches_of, checkpoint, create, fill, marker
 from tests.log.held_files import held
+from tests.marks import first_cases
 
 SECOND, MINUTE, HOUR = 1000, 60_000, 3_600_000
 COMPACT = {"cleanup_policy": ("compact",)}
@@ -201,7 +202,7 @@ class Twin:
         return logs, files, self.manager.cleaner.max_dirty_ratio
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", first_cases(3, range(12)))
 def test_work_is_the_same_as_with_a_visit_to_every_log(managers, seed):
     intervals = {
         "retention_check_ms": 4 * SECOND,

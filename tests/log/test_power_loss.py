@@ -15,6 +15,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from tests.log.build import NOW, TP, append, batch, batches_of, epoch_at, fill, marker, offsets_of
 from tests.log.memory_directory import MemoryDirectory, MemoryFile
 from tests.log.memory_log import MemoryLog
+from tests.marks import first_cases
 
 SIZE = len(batch())
 
@@ -257,7 +258,7 @@ class Life:
             self.look()
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", first_cases(8, range(20)))
 def test_power_loss_at_any_moment_keeps_all_confirmed_records(seed: int) -> None:
     life = Life(seed)
     life.run(30)
@@ -366,7 +367,7 @@ class Deletions:
         self.log.maybe_increment_high_watermark(self.log.log_end_offset)
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", first_cases(20, range(60)))
 def test_power_loss_after_segment_deletion_keeps_confirmed_records_without_a_hole(seed: int) -> None:
     """A deleted segment may never have been flushed, although the recovery point has passed it."""
     life = Deletions(seed)

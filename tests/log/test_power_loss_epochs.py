@@ -14,6 +14,7 @@ from kstore.log.partition.leader_epoch import LeaderEpochCache
 from tests.log.build import NOW, TP, append, batch, batches_of, epoch_at
 from tests.log.memory_log import MemoryLog
 from tests.log.test_power_loss import SIZE, Moment, opened
+from tests.marks import first_cases
 
 CONFIG = LogConfig(segment_bytes=5 * SIZE, retention_ms=-1)
 
@@ -79,7 +80,7 @@ def test_repeated_append_of_several_epochs_is_no_conflict(caplog: pytest.LogCapt
     assert "conflicting" not in caplog.text
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", first_cases(8, range(20)))
 def test_epochs_match_the_records_after_a_power_loss_at_any_moment(seed: int) -> None:
     replica = Replica(seed)
     for _ in range(80):

@@ -222,6 +222,7 @@ def build(
 TYPICAL_REQUESTS = ("MetadataRequest", "DeleteGroupsRequest", "DescribeProducersRequest")
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(
     "message",
     [pytest.param(each, marks=() if each.__name__ in TYPICAL_REQUESTS else pytest.mark.slow) for each in REQUESTS],

@@ -57,6 +57,7 @@ def is_same_name(ours: str, theirs: str) -> bool:
     return theirs in (ours, ours.removeprefix("cluster_").removeprefix("topic_"))
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize(("api_key", "version"), CASES)
 @pytest.mark.parametrize("direction", ["Request", "Response"])
 @pytest.mark.full

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.marks import amount
+from tests.marks import amount, first_cases
 from tests.sim import __main__ as command
 from tests.sim.mutants.checks import first_violation
 from tests.sim.mutants.rules import MUTANTS
@@ -24,7 +24,7 @@ GROUP = 2
 HERE = Path(__file__).resolve().parents[2]
 
 
-@pytest.mark.parametrize("first", range(0, SEEDS, GROUP))
+@pytest.mark.parametrize("first", first_cases(1, range(0, SEEDS, GROUP)))
 def test_nothing_is_violated_whatever_goes_wrong(first: int) -> None:
     for seed in range(first, first + GROUP):
         outcome = simulate(plan_of(seed))

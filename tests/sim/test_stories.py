@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from kstore.log.dirs.manager import LogManager
-from tests.marks import slow
+from tests.marks import first_cases, slow
 from tests.sim.faults import Faults
 from tests.sim.plan import Event, Plan, plan_of
 from tests.sim.world import Outcome, simulate
@@ -40,7 +40,7 @@ def test_a_new_controller_notices_a_leader_that_came_back_while_there_was_none(s
     told(Event(20.0, "power", "leader", 1.0), Event(23.0, "kill", "controller", 9.0), seed=seed)
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+@pytest.mark.parametrize("seed", first_cases(1, [1, 2, 3, 4]))
 def test_restarted_broker_refuses_requests_for_its_earlier_registration(seed: int) -> None:
     """The old session has not expired, so a newly elected controller does not know that the broker has restarted.
 

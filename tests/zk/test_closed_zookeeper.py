@@ -160,6 +160,7 @@ def test_each_refusal_names_the_key_and_the_cure(
     assert cure in capsys.readouterr().err
 
 
+@pytest.mark.extended
 def test_trust_store_is_the_only_source_of_trust(
     start: Start, with_tls: dict[str, str], authority: Authority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

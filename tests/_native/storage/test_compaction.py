@@ -27,7 +27,7 @@ from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.model import LONG_MAX
 from tests._native.sample_batches import damaged_batches, make_batch
 from tests.log.memory_directory import MemoryDirectory
-from tests.marks import amount, slow
+from tests.marks import amount, first_cases, slow
 from tests.oracle import compaction as oracle
 from tests.oracle.record_batch import OracleBatch, OracleRecord, read_batch, write_records
 
@@ -162,7 +162,7 @@ def result_of(steps):
             return stop.value
 
 
-@pytest.mark.parametrize("has_scratch", [True, False])
+@pytest.mark.parametrize("has_scratch", first_cases(1, [True, False]))
 @pytest.mark.parametrize("slots", [2, 9, 1000])
 def test_compacted_log_equals_the_oracles(slots: int, has_scratch: bool) -> None:
     for seed in range(EXAMPLES):

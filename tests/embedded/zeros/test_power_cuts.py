@@ -81,6 +81,7 @@ def test_missing_sectors_are_no_damage_and_no_later_batch_returns(top, opened, c
         assert (errors(caplog), list(path.rglob("*.damaged"))) == ([], [])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("is_first_missing", [True, False])
 def test_sector_may_end_at_any_byte_of_a_header(top, opened, caplog, is_first_missing):
     """The CRC covers neither offset nor length, so a batch can look valid without its first bytes."""

@@ -23,7 +23,7 @@ from tests.log.memory_directory import MemoryDirectory
 from tests.log.memory_log import MemoryLog
 from tests.log.test_log_faults import FailNth
 from tests.log.test_power_loss import Moment
-from tests.marks import amount, slow
+from tests.marks import amount, first_cases, slow
 
 pytestmark = pytest.mark.full
 
@@ -196,7 +196,7 @@ def opened(directory: MemoryDirectory, recovery_point: int) -> MemoryLog:
     return log
 
 
-@pytest.mark.parametrize("seed", range(amount(4, long=10)))
+@pytest.mark.parametrize("seed", first_cases(2, range(amount(4, long=10))))
 def test_power_loss_at_any_moment_of_a_cleaning_keeps_the_latest_records(seed: int) -> None:
     choose = random.Random(seed)
     log = dirty_log()
