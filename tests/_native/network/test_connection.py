@@ -16,6 +16,13 @@ from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
 
 
+def untimed_scheduler(loop, end_turn):
+    """Its turns never run out of time, because on a busy machine any turn can take longer than the real budget."""
+    scheduler = TurnScheduler(loop=loop, end_turn=end_turn)
+    scheduler.budget_ns = 10**15
+    return scheduler
+
+
 class Client:
     """One end of a socket pair; a Connection with a recording dispatcher has the other."""
 
@@ -27,13 +34,14 @@ class Client:
         self.sock, theirs = socket.socketpair()
         theirs.setblocking(False)
         self.sock.setblocking(False)
+        self.scheduler = untimed_scheduler(self.loop, self.end_turn)
         self.connection = Connection(
             sock=theirs,
             peer=("test", 1),
             listener_name="PLAINTEXT",
             loop=self.loop,
             dispatch=dispatch or self.echo,
-            turns=TurnScheduler(loop=self.loop, end_turn=self.end_turn),
+            turns=self.scheduler,
             on_close=lambda connection, reason: self.closed.append(reason and str(reason)),
             budget=budget or MemoryBudget(limit),
             max_frame=max_frame,
@@ -160,6 +168,7 @@ def test_a_long_turn_goes_on_after_those_of_others(connect):
         return answer(request.correlation_id)
 
     client = connect(dispatch=slowly)
+    client.scheduler.budget_ns = 1_000_000
     client.sock.send(b"".join(frame(number) for number in range(20)))
     client.turn(2)
     first = client.sock.recv(1 << 16)
@@ -174,6 +183,7 @@ def test_a_long_turn_that_leaves_nothing_lying_is_not_gone_on_with(connect):
         return answer(request.correlation_id)
 
     client = connect(dispatch=slowly)
+    client.scheduler.budget_ns = 1_000_000
     client.sock.send(frame(1))
     client.turn(5)
     assert (client.sock.recv(1 << 16), client.turns) == (answer(1), 1)

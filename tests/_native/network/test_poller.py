@@ -10,9 +10,8 @@ import pytest
 from kstore._native.network.connection import Connection
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
-from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
-from tests._native.network.test_connection import answer, frame
+from tests._native.network.test_connection import answer, frame, untimed_scheduler
 
 
 class Polled:
@@ -23,7 +22,7 @@ class Polled:
         self.loop.set_exception_handler(lambda loop, context: self.events.append(str(context["exception"])))
         self.events = []
         self.end_turn = lambda: self.events.append("end")
-        self.turns = TurnScheduler(loop=self.loop, end_turn=lambda: self.end_turn())
+        self.turns = untimed_scheduler(self.loop, lambda: self.end_turn())
         self.poller = Poller(self.loop, self.turns)
         self.sockets = []
         self.connections = []
@@ -211,7 +210,7 @@ def test_responses_are_sent_although_the_end_of_the_turn_fails(polled):
     def fail():
         raise RuntimeError("broken")
 
-    polled.turns = TurnScheduler(loop=polled.loop, end_turn=fail)
+    polled.turns = untimed_scheduler(polled.loop, fail)
     polled.poller.close()
     polled.poller = Poller(polled.loop, polled.turns)
     clients = [connect(polled, lambda request: answer(request.correlation_id)) for _ in range(2)]

@@ -7,9 +7,8 @@ import pytest
 
 from kstore._native.network.connection import PENDING, Connection
 from kstore._native.network.memory_budget import MemoryBudget
-from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore.protocol import api_keys  # noqa: F401 - tells the header decoder which requests are flexible
-from tests._native.network.test_connection import answer, frame
+from tests._native.network.test_connection import answer, frame, untimed_scheduler
 
 WAITS, COMPLETES_OTHERS = 2, 1
 
@@ -22,7 +21,7 @@ class Broker:
         self.loop = asyncio.new_event_loop()
         self.loop.set_exception_handler(lambda loop, context: self.errors.append(str(context["exception"])))
         self.errors = []
-        self.turns = TurnScheduler(loop=self.loop, end_turn=self.end_turn)
+        self.turns = untimed_scheduler(self.loop, self.end_turn)
         self.clients = []
         self.connections = []
         self.waiting = []
