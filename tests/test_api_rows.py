@@ -20,6 +20,8 @@ from benchmarks.runner import KSTORE
 from kstore.protocol.api_keys import Api
 from kstore.server.apis import APIS
 
+pytestmark = pytest.mark.extended
+
 BY_NAME = {row.name: row for row in ROWS}
 
 

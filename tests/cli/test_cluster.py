@@ -15,7 +15,7 @@ from tests.judge.kafka import ZooKeeper
 from tests.marks import slow
 from tests.zk.zk_brokers import STILL, Ledger, Member, create_topic, eventually, kafka_member, kstore_member
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 IDS = (1, 2, 3)
 MAKERS: dict[str, Callable[..., Member]] = {"kstore": kstore_member, "kafka": kafka_member}

@@ -9,12 +9,13 @@ from kstore.cli.terminal.errors import CommandError
 from tests.cli.troubles import TROUBLES, hang_disk, lose_controller, lose_records, lose_zookeeper, troubled_cluster
 from tests.judge.java import free_port
 
+pytestmark = pytest.mark.extended
+
 
 def status(kstore, cluster, *arguments):
     return kstore("cluster", "status", "-b", cluster.brokers.bootstrap_servers, *arguments)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("trouble", TROUBLES, ids=lambda each: each.__name__)
 def test_status_shows_the_problem(kstore, tmp_path, monkeypatch, trouble):
     expected, _, words = TROUBLES[trouble]

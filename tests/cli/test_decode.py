@@ -18,6 +18,8 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture(
     params=[

@@ -17,6 +17,8 @@ from tests.judge.kafka import KafkaBroker
 from tests.judge.tools import KafkaTools
 from tests.server.shares.share_clients import Queue
 
+pytestmark = pytest.mark.extended
+
 SLOW_KAFKA = [pytest.mark.kafka, pytest.mark.slow]
 
 

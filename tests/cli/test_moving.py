@@ -17,6 +17,8 @@ from tests.judge.java import free_port
 from tests.server.access.scene import acl, create_acls, settings
 from tests.zk.zk_brokers import eventually
 
+pytestmark = pytest.mark.extended
+
 EXECUTE = ("--execute", "--wait", 60)
 
 
@@ -98,7 +100,6 @@ def test_lost_broker_is_drained_except_for_its_sole_replicas(ask, cluster):
     eventually(lambda: ask("topics", "create", "single").status, wanted=lambda status: status == 0)
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize("command", [("rebalance",), ("drain", 2)], ids=lambda each: each[0])
 def test_same_command_continues_after_ctrl_c_and_removes_its_throttle(ask, cluster, monkeypatch, command):
     def interrupt(*_):

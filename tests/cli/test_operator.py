@@ -9,6 +9,8 @@ from kstore.testing import TopicRecord
 from tests.cli.run import commit
 from tests.zk.zk_brokers import eventually
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.fixture
 def ask(kstore, kstore_cluster):

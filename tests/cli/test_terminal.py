@@ -16,6 +16,8 @@ from kstore.cli.figures.monitor import Monitor
 from kstore.cli.terminal import progress
 from kstore.cli.terminal.progress import Progress
 
+pytestmark = pytest.mark.extended
+
 
 class Terminal:
     def __init__(self, process: subprocess.Popen[bytes], descriptor: int) -> None:

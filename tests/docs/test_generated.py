@@ -7,6 +7,8 @@ import pytest
 
 from docs import generate, reference
 
+pytestmark = pytest.mark.extended
+
 
 @pytest.mark.parametrize("name", generate.PAGES)
 def test_page_is_up_to_date(name: str) -> None:
@@ -19,7 +21,6 @@ def test_every_table_is_on_one_page() -> None:
     assert sorted(place[1] for place in generate.PLACE.findall(text)) == sorted(generate.TABLES)
 
 
-@pytest.mark.extended
 def test_reference_is_up_to_date() -> None:
     for name in reference.PAGES:
         assert (generate.DOCS / name).read_text() == reference.page(name), f"docs/{name}: run `make docs`"

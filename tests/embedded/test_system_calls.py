@@ -21,6 +21,8 @@ import pytest
 from tests.embedded.logs import quick_directory
 from tests.marks import amount
 
+pytestmark = pytest.mark.extended
+
 HERE = Path(__file__).parent
 EXHAUSTIVE = os.environ.get("KSTORE_FAIL_CALLS") == "all"
 # In all; each call and error gets its share.

@@ -18,6 +18,8 @@ from tests.fix_broker import Client, batch, fetch_request, frame, produce_reques
 from tests.fuzz.target import MIB, Target, ask, receive_frame, send_and_leave
 from tests.marks import amount, slow
 
+pytestmark = pytest.mark.extended
+
 MAX_FRAME = 100 * MIB
 
 TLS_HELLO = bytes.fromhex("16030100c8010000c403035f") + bytes(range(180))
@@ -254,7 +256,6 @@ def test_a_thousand_idle_clients_do_not_slow_the_others(target):
             each.close()
 
 
-@pytest.mark.extended
 def test_attackers_at_once(target):
     """Garbage, half frames and unread answers together, while others work."""
     stop = threading.Event()

@@ -19,6 +19,8 @@ from tests.protocol.slow_codec import SlowEncoder
 from tests.protocol.test_hostile import TYPICAL_REQUESTS, bombs, crowds, mutate
 from tests.protocol.values import random_message
 
+pytestmark = pytest.mark.extended
+
 API_VERSIONS = 18
 MIB = 1024 * 1024
 # `make test-slow` crowds the other requests.
@@ -41,7 +43,6 @@ def a_request(api_key, version, rng):
     return random_message(schema(api_key)[0], version, rng)
 
 
-@pytest.mark.extended
 @every_api
 def test_a_forged_count_closes_the_connection(target, api_key):
     with target.bounded(8):
@@ -95,7 +96,6 @@ def test_api_keys_that_are_not_spoken_close_the_connection(target):
                 assert ask(target, struct.pack(">i", len(body)) + body) is None
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     "api_key",
     [key if schema(key)[0].__name__ in CROWDED else slow(key) for key in sorted(APIS)],

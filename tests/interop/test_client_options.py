@@ -26,7 +26,7 @@ from tests.judge.topics import create_topic
 from tests.judge.wire_client import CODECS, WireClient
 from tests.marks import slow
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 
 class Relayed(NamedTuple):
@@ -93,7 +93,6 @@ def test_bootstrap_servers_of_a_producer_may_begin_with_one_that_is_dead(produce
     produce("bootstrap", nobody())
 
 
-@pytest.mark.extended
 def test_client_dns_lookup_tries_the_other_addresses_of_a_name(
     tools: KafkaTools, relayed: Relayed, tmp_path: Path
 ) -> None:

@@ -33,7 +33,7 @@ from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 from tests.marks import amount
 
-pytestmark = [pytest.mark.kafka, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.extended, pytest.mark.kafka, pytest.mark.timeout(600)]
 
 STEPS = int(os.environ.get("KSTORE_GROUP_STEPS", amount(250, long=1200)))
 TOPICS = {"t": 5, "u": 2}

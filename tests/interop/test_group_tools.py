@@ -11,7 +11,7 @@ from tests.judge.java import wait_until
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 
 @pytest.fixture(params=["tools_39", slow("tools_4")])
@@ -94,7 +94,6 @@ def test_lag_is_described_and_offsets_reset_in_every_way(
     assert consume(tools, bootstrap, topic, group, 2) == ["8", "9"]
 
 
-@pytest.mark.extended
 def test_members_and_states_are_described(
     tools: KafkaTools, other_tools: KafkaTools, bootstrap: str, new_topic: NewTopic, new_group: NewGroup
 ) -> None:

@@ -23,7 +23,7 @@ from tests.server.access.requests import ask
 from tests.server.access.scene import acl, create_acls, log_in, settings
 from tests.server.config.test_config_keys import NEWEST, real_keys
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 # The way in which a sender gets along without them -> keys, and Kafka's highest version or level where kstore's is
 # lower. Kafka's brokers insist on their highest version of some requests, so none that they send may be here.
@@ -136,7 +136,6 @@ def stopped_kafka(tmp_path_factory):
     return directory, features, answers
 
 
-@pytest.mark.extended
 def test_each_schema_key_and_feature_level_is_served_or_named_as_missing(stopped_kafka):
     _, features, _ = stopped_kafka
     known = {"broker": set(broker_key_names()), "topic": TOPIC_KEYS}

@@ -20,7 +20,7 @@ from tests.judge.topics import create_topic, offset
 from tests.judge.wire_client import WireClient
 from tests.marks import slow
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 TOPIC = "basic01"
 UNKNOWN_TOPIC = 3
@@ -172,7 +172,6 @@ def test_refusal_reaches_callback_and_synchronous_send_but_not_fire_and_forget(
 # Three ways to commit
 
 
-@pytest.mark.extended
 def test_auto_commit_commits_in_the_background_and_a_killed_consumer_goes_on_there(
     send: Send, start: Start, broker: Broker, new_group: NewGroup
 ) -> None:
@@ -190,7 +189,6 @@ def test_auto_commit_commits_in_the_background_and_a_killed_consumer_goes_on_the
     assert (first.offsets, second.offsets) == ([0, 1, 2, 3, 4], [5, 6])
 
 
-@pytest.mark.extended
 def test_auto_commit_commits_when_it_is_closed_and_not_when_it_is_killed(
     send: Send, start: Start, broker: Broker, new_group: NewGroup
 ) -> None:

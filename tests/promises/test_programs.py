@@ -11,6 +11,8 @@ import pytest
 from tests.judge.home import REPOSITORY
 from tests.promises.surface import describe
 
+pytestmark = pytest.mark.extended
+
 RELEASES: dict[str, Any] = {
     file.stem: json.loads(file.read_text()) for file in sorted(Path(__file__).parent.glob("surface-*.json"))
 }

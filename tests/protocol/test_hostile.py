@@ -20,7 +20,7 @@ from tests.marks import amount, slow
 from tests.protocol.slow_codec import Count, SlowEncoder, uvarint
 from tests.protocol.values import fields_of, random_message
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.extended, pytest.mark.full]
 
 MESSAGES = [message for key in messages.declared_api_keys() for message in messages.schema(key)]
 REQUESTS = MESSAGES[::2]
@@ -125,7 +125,6 @@ def memory_of_refusal(message: type[Message], data: bytes, version: int) -> int:
     return tracemalloc.get_traced_memory()[1] - before
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     "message",
     [slow(each) if each.__name__.endswith("Response") else each for each in MESSAGES],
@@ -222,7 +221,6 @@ def build(
 TYPICAL_REQUESTS = ("MetadataRequest", "DeleteGroupsRequest", "DescribeProducersRequest")
 
 
-@pytest.mark.extended
 @pytest.mark.parametrize(
     "message",
     [pytest.param(each, marks=() if each.__name__ in TYPICAL_REQUESTS else pytest.mark.slow) for each in REQUESTS],
@@ -267,7 +265,6 @@ def test_a_hundred_thousand_topics_are_no_crowd() -> None:
     assert len(request.decode(data, 0, len(data), 9).topics) == 100_000
 
 
-@pytest.mark.extended
 def test_unknown_tagged_fields_are_kept_only_within_the_allowance() -> None:
     request = messages.schema(18)[0]
     body = request().encode(3)[:-1]

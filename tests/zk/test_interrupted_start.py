@@ -8,7 +8,7 @@ from kstore.cluster.zk.session import ZkSession
 from kstore.errors import SessionLostError
 from tests.server.access.scene import until_success
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from tests.judge.kafka import ZooKeeper
 from tests.judge.tools import KafkaTools
 from tests.zk.zk_brokers import Ledger, bootstrap, consumed, create_topic, eventually, kstore_member
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 RATE = "replica.alter.log.dirs.io.max.bytes.per.second"
 # With SLOW, the first chunk exceeds the quota for the rest of the test, because the quota's windows last longer.

@@ -16,7 +16,7 @@ from tests.judge.topics import create_topic, offset
 from tests.judge.wire_client import message
 from tests.zk.zk_brokers import eventually, kstore_member
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 # The APIs of a KRaft cluster: DescribeQuorum, UnregisterBroker, ListConfigResources.
 OF_KRAFT = {55, 64, 74}

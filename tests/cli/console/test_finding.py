@@ -18,7 +18,7 @@ from tests.judge.browser import Browser, Console, running_console
 from tests.judge.java import wait_until
 from tests.judge.schemas import FakeRegistry, avro_of, orders_in_all_formats, running_registry
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.extended, pytest.mark.browser]
 
 NAME = "Müller <img src=x>"
 START_MS = int(time.time()) * 1000 - 3_600_000

@@ -13,7 +13,7 @@ from tests.judge.browser import Browser, Console, running_console
 from tests.judge.java import wait_until
 from tests.testing.helpers import member, poll_until
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.extended, pytest.mark.browser]
 
 MARKUP = "<img src=x onerror=alert(1)>"
 
@@ -66,7 +66,6 @@ def test_keyboard_leads_to_a_record_whose_text_stays_text(browser, console, ksto
     browser.find("tr", "min.insync.replicas 2")
 
 
-@pytest.mark.extended
 def test_records_are_browsed_searched_and_followed(browser, console, kstore_cluster):
     browser.get(f"{console.url}#/topics/orders")
     browser.find("#progress", "Paused: 100 records")
@@ -126,7 +125,6 @@ def carry_out(browser: Browser, question: str, result: str) -> None:
     browser.keys(Keys.ESCAPE)
 
 
-@pytest.mark.extended
 def test_each_change_needs_a_confirmation(browser, console, kstore_cluster):
     browser.get(f"{console.url}#/topics")
     browser.find("button", "Create a topic").click()

@@ -11,7 +11,7 @@ from kstore.testing import EphemeralBroker, TopicRecord
 from tests.judge.browser import Browser, Console, running_console
 from tests.judge.java import wait_until
 
-pytestmark = pytest.mark.browser
+pytestmark = [pytest.mark.extended, pytest.mark.browser]
 
 START_MS = int(time.time()) * 1000 - 3_600_000
 HOLD_NEXT_STEP = """
@@ -92,7 +92,6 @@ def test_stopped_step_loses_and_doubles_nothing(browser: Browser, console: Conso
     assert listed(browser, "Complete") == list(range(250))
 
 
-@pytest.mark.extended
 def test_download_spans_partitions_and_steps(
     browser: Browser, console: Console, broker: EphemeralBroker, tmp_path: Path
 ) -> None:

@@ -29,6 +29,8 @@ from kstore.testing import EphemeralBroker, TopicRecord
 from tests.cli.run import Kstore
 from tests.judge.schemas import FakeRegistry, avro_of, orders_in_all_formats, reference_to, running_registry
 
+pytestmark = pytest.mark.extended
+
 ORDERS = [
     {"id": 0, "customer": {"name": "Müller"}, "price": "12.50", "placed": "2024-05-01T12:00:00+00:00"},
     {"id": 1, "customer": {"name": "Müller"}, "placed": "2024-05-01T12:00:00Z"},

@@ -7,6 +7,8 @@ import pytest
 import kstore
 from tests.embedded.programs import run_program
 
+pytestmark = pytest.mark.extended
+
 SCRIPT = """
 import sys
 before = set(sys.modules)

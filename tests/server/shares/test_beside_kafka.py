@@ -16,7 +16,7 @@ from tests.server.access.requests import ask
 from tests.server.shares.share_clients import ACCEPT, GAP, REJECT, RELEASE, RENEW, SMALL, letters, wait
 from tests.zk.zk_brokers import wait_for_isr
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 SEEDS = range(amount(3, long=60))
 SHARE_GROUPS = "org.apache.kafka.tools.consumer.group.ShareGroupCommand"

@@ -38,7 +38,7 @@ from kstore.errors import (
 from tests.fix_groups import Coordinator, subscription
 from tests.marks import amount
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.extended, pytest.mark.full]
 
 PARTITIONS = 5
 # Twice the longest wait: sessions time out after 10 s, rebalances after 60 s, new members after 300 s.
