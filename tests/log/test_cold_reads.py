@@ -379,7 +379,9 @@ def test_retention_asks_cold_ages_in_another_thread(cold_path: Path) -> None:
     assert len(log.segments) > 3
     assert bytes_read_in_thread(work.run) > 0
     with nothing_read_by_this_thread():
-        work.complete(due)
+        assert all(segment.largest_timestamp(wait=False) < due for segment in log.segments)
+    # This creates a segment, for which the file system may read its table of inodes.
+    work.complete(due)
     assert log.log_start_offset == log.log_end_offset
     assert len(log.segments) == 1
     manager.close(due)

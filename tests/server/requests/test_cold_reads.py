@@ -12,7 +12,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.server.requests import cold_reads
 from tests.fix_broker import Broker, Client, StartBroker, batch, fetch_request, records_in
-from tests.fix_cold import bytes_read, evict
+from tests.fix_cold import evict, nothing_read_by_this_thread
 from tests.server.quotas.requests import set_quota
 
 NONE, UNKNOWN_TOPIC = 0, 3
@@ -189,11 +189,12 @@ def test_offset_that_retention_takes_meanwhile_is_out_of_range(broker: Broker, g
 
 def test_timestamp_lookups_do_not_block_the_event_loop(broker: Broker) -> None:
     client = filled(broker)
-    before = broker.call(lambda app: bytes_read())
+    watch = nothing_read_by_this_thread()
+    broker.call(lambda app: watch.__enter__())
     for timestamp, offset in ((1_000, 0), (1_050, 50), (1_099, 99), (1_100, -1), (-3, 99)):
         assert client.ask(by_time("old", timestamp), 7).topics[0].partitions[0].offset == offset
         evict(broker.config.log_dirs[0])
-    assert broker.call(lambda app: bytes_read()) == before
+    broker.call(lambda app: watch.__exit__(None, None, None))
 
 
 def test_old_records_that_are_too_few_wait_for_more(broker: Broker, gate: Gate) -> None:
