@@ -42,7 +42,8 @@ def test_new_record_follows_the_last_one(directory, name, shared):
 
 
 def test_broker_serves_its_preallocated_topic(directory):
-    with KstoreServer(directory / BROKER) as server:
+    # The records get older with every run.
+    with KstoreServer(directory / BROKER, overrides={"log.retention.ms": "-1"}) as server:
         write(server.bootstrap, TOPIC, [b"new"])
         assert values_in(server.bootstrap, TOPIC) == [*READINGS, b"new"]
     assert not list(directory.rglob("*.damaged"))
