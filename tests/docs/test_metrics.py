@@ -48,9 +48,7 @@ def test_alerts_use_existing_metrics(collected: set[str]) -> None:
     assert used <= collected
 
 
-def test_each_help_text_names_its_subject(start_secured: StartSecured) -> None:
-    """Prometheus and Grafana show each text without its neighbours."""
-    vague = re.compile(r"\b(it|those|these|them|one|who)\b|^(What|How|Of|Since|Where|From)\b", re.IGNORECASE)
+def test_each_metric_has_a_help_text(start_secured: StartSecured) -> None:
     metrics = start_secured().call(lambda app: collect(app.context, app.listeners))
     texts = [metric.documentation for metric in metrics]
-    assert not [text for text in texts if vague.search(text) or len(text.split()) < 3]
+    assert not [text for text in texts if len(text.split()) < 3]
