@@ -17,6 +17,12 @@ def blocks(language: str) -> list[str]:
     return re.findall(rf"^```{language}\n(.*?)^```$", README, re.MULTILINE | re.DOTALL)
 
 
+def python_example(text: str) -> str:
+    """The only Python example that contains this text."""
+    (example,) = (block for block in blocks("python") if text in block)
+    return example
+
+
 def commands(block: str) -> list[tuple[str, str]]:
     """(command, the output that is shown for it) for each `$` line."""
     parts = re.split(r"^\$ (.*)\n", block, flags=re.MULTILINE)[1:]
@@ -48,7 +54,7 @@ def test_the_shell_examples_do_what_they_show(start_kstore: StartKstore, tmp_pat
 
 def test_the_python_example_does_what_it_shows(start_kstore: StartKstore, tmp_path: Path) -> None:
     server = start_kstore(tmp_path / "data")
-    (_, _, example, _), (shown,) = blocks("python"), blocks("text")
+    example, (shown,) = python_example("127.0.0.1:9092"), blocks("text")
     finished = subprocess.run(
         [sys.executable, "-c", example.replace("127.0.0.1:9092", server.bootstrap)],
         timeout=60,
@@ -60,7 +66,7 @@ def test_the_python_example_does_what_it_shows(start_kstore: StartKstore, tmp_pa
 
 
 def test_the_example_of_the_library_runs(tmp_path: Path) -> None:
-    first, _, _, second = blocks("python")
+    first, second = python_example("kstore.Log.open"), python_example("LogStore.open")
     with kstore.LogStore.open(tmp_path / "data") as store:
         store.create("orders", partitions=3)
     finished = subprocess.run(
@@ -76,7 +82,7 @@ def test_the_example_of_the_library_runs(tmp_path: Path) -> None:
 
 
 def test_the_example_of_a_test_passes(kstore_broker) -> None:
-    exec(blocks("python")[1], namespace := {})
+    exec(python_example("def test_order"), namespace := {})
     namespace["test_order"](kstore_broker)
 
 
