@@ -23,7 +23,7 @@ FORMS = {False: "small", True: "large"}
 def with_worst_row(page: str, results: Sequence[Result]) -> str:
     rows = measured_rows(results)
     regular = [result for result in rows if result.case.form.is_regular]
-    rare = [result for result in rows if not result.case.form.is_regular and result.ratio > MAX_RATIO]
+    rare = [result for result in rows if not result.case.form.is_regular and round(result.ratio, 1) > MAX_RATIO]
     release, _, later = __version__.partition(".post")
     version = f"{release} with later changes" if later else release
     paragraphs = [
