@@ -31,7 +31,7 @@ class ClosedError(KstoreError):
 class FrozenThreadError(ClosedError):
     """The program ends, and a call would have to wait for a thread that Python has stopped."""
 
-    def __init__(self, message: str = "the program ends, and another thread has stopped within a call") -> None:
+    def __init__(self, message: str = "the program is exiting, and another thread has stopped within a call") -> None:
         super().__init__(message)
 
 
@@ -94,6 +94,9 @@ class NotCachedError(KstoreError):
 class KafkaError(KstoreError):
     """An error that has a code in Kafka's protocol, so that a broker can send it to a client. If the response has a
     field for a message, that field contains `str(error)`.
+
+    You can import the subclasses that this page does not list, such as InvalidRecordError and InvalidTopicError, from
+    `kstore.errors`.
     """
 
     code: ClassVar[int] = -1

@@ -261,7 +261,7 @@ cdef class _SnappyReader(_Reader):
             if not self.has_xerial_magic():
                 return self.read_block(self.input.size)
             if self.input.size < len(XERIAL):
-                raise self.damaged("the xerial header is cut")
+                raise self.damaged("the xerial header is truncated")
             self.position = len(XERIAL)
         while self.has_xerial_magic():  # the header of a concatenated stream
             self.begin_part()

@@ -15,9 +15,9 @@ cpdef int raise_status(int64_t status, object what=None) except -1:
         return 0
     of = "" if what is None else f" in {what}"
     if status == KS_ETRUNCATED:
-        raise CorruptRecordError(f"the bytes end before what they promise{of}")
+        raise CorruptRecordError(f"the data is shorter than its length field says{of}")
     if status == KS_ECORRUPT:
-        raise CorruptRecordError(f"a batch header that cannot be{of}")
+        raise CorruptRecordError(f"invalid batch header{of}")
     if status == KS_EMAGIC:
         raise UnsupportedForMessageFormatError(f"message format 0 or 1{of}")
     if status == KS_ERECORD:

@@ -58,4 +58,4 @@ async def check_controller(cluster_id: str, ask: Ask) -> str | None:
     partition = FetchRequest.FetchPartition(current_leader_epoch=0, partition_max_bytes=1)
     topic = FetchRequest.FetchTopic(topic_id=METADATA_TOPIC_ID, partitions=[partition])
     response = await ask(FetchRequest(cluster_id=cluster_id, max_wait_ms=0, topics=[topic]), FETCH_VERSION)
-    return f"it is no controller of cluster {cluster_id}" if response.error_code in OTHER_CLUSTER else None
+    return f"it is not a controller of cluster {cluster_id}" if response.error_code in OTHER_CLUSTER else None

@@ -157,10 +157,12 @@ class TopicCreation:
         partitions, factor = counts
         if factor != BY_DEFAULT and factor <= 0:
             raise InvalidReplicationFactorError(
-                f"a partition has at least 1 replica, or -1 for the default; not {factor}"
+                f"a partition must have at least 1 replica, or -1 for the default; not {factor}"
             )
         if partitions != BY_DEFAULT and partitions <= 0:
-            raise InvalidPartitionsError(f"a topic has at least 1 partition, or -1 for the default; not {partitions}")
+            raise InvalidPartitionsError(
+                f"a topic must have at least 1 partition, or -1 for the default; not {partitions}"
+            )
         count = self._defaults.partitions if partitions == BY_DEFAULT else partitions
         self._check_room(1 + count)
         return self._placement.new(count, self._defaults.replication_factor if factor == BY_DEFAULT else factor)
@@ -176,7 +178,7 @@ def grow_topic(
     if topic.name in INTERNAL_TOPICS:
         # Coordinators would look for the state of running groups and producers in other partitions.
         raise InvalidRequestError(
-            f"{topic.name} cannot grow: each group or transactional id lies in the partition that its name hashes to"
+            f"{topic.name} cannot grow: the hash of a group or transactional id selects the partition that stores it"
         )
     known = len(topic.partitions)
     added = count - known

@@ -20,7 +20,9 @@ def validate_topic_name(name: str) -> None:
     if name in (".", ".."):
         raise InvalidTopicError(f"a topic cannot be called {name!r}")
     if len(name) > MAX_LENGTH:
-        raise InvalidTopicError(f"a topic's name has at most {MAX_LENGTH} characters, {name[:32]!r}... has {len(name)}")
+        raise InvalidTopicError(
+            f"a topic's name may have at most {MAX_LENGTH} characters, {name[:32]!r}... has {len(name)}"
+        )
     if not LEGAL.issuperset(name):
         raise InvalidTopicError(
             f"topic name {name!r} has characters other than ASCII letters, digits, '.', '_' and '-'"

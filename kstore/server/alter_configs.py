@@ -110,7 +110,9 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
     if wish.resource_type == TOPIC_RESOURCE:
         after = wish.after(stored, find_topic_key)
         if not wish.name:
-            raise InvalidRequestError("topics have no common configuration; the brokers' keys are their default")
+            raise InvalidRequestError(
+                "a topic name is required; to set a default for all topics, configure the brokers"
+            )
         validate_topic_name(wish.name)
         check_topic(touched_or(TOPIC_KEYS, after, stored), context.config)
         if wish.name not in image.topics:
@@ -123,7 +125,7 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
             raise InvalidRequestError(str(error)) from None
     elif wish.resource_type == GROUP_RESOURCE and context.backend.dialect.has_group_configs:
         if not wish.name:
-            raise InvalidRequestError("groups have no common configuration; the brokers' keys are their default")
+            raise InvalidRequestError("a group id is required; to set a default for all groups, configure the brokers")
         after = wish.after(stored, GROUP_KEYS.get)
         check_group(after, stored, context.config)
     else:

@@ -47,5 +47,5 @@ def test_controller_is_refused_for_another_cluster(tmp_path):
     with Quorum(KAFKA_4, tmp_path) as quorum:
         port = quorum.controllers[0].port
         assert ask(port, partial(check_controller, quorum.cluster_id)).error_code == 0
-        with pytest.raises(BrokerUnreachableError, match="no controller of cluster"):
+        with pytest.raises(BrokerUnreachableError, match="not a controller of cluster"):
             ask(port, partial(check_controller, OTHER_CLUSTER))

@@ -396,11 +396,11 @@ cdef object header_error(int64_t status, const uint8_t *p, Py_ssize_t available,
         return placed(CorruptRecordError(f"{available} bytes at position {position} are not a batch"), position)
     length = ks_load32(p + 8)
     if status == KS_ETRUNCATED:
-        why = f"batch at position {position} has length {length}, but only {available} bytes are there"
+        why = f"batch at position {position} has length {length}, but only {available} bytes remain"
     elif available > KS_BATCH_MAGIC and p[KS_BATCH_MAGIC] > 2:
         why = f"batch at position {position} has the unknown magic {p[KS_BATCH_MAGIC]}"
     else:
-        why = f"batch at position {position} has length {length}, less than a batch can have"
+        why = f"batch at position {position} has length {length}, which is too small for a batch"
     return placed(CorruptRecordError(why), position, ks_load64(p))
 
 

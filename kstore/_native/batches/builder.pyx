@@ -189,7 +189,7 @@ cdef class BatchBuilder:
             header_count = <int32_t> len(headers)
             headers_size = size_of_headers(headers)
         if self._bytes is None:
-            raise ValueError("this batch has been built")
+            raise ValueError("this batch has already been built")
         if offset_delta <= self._last_offset_delta or offset_delta > INT32_MAX:
             raise ValueError(
                 f"offset {self._base_offset + offset_delta} does not follow "
@@ -260,7 +260,7 @@ cdef class BatchBuilder:
     cpdef bytearray build(self):
         """The finished batch; the builder is then used up. ValueError without records: see empty_batch."""
         if self._bytes is None:
-            raise ValueError("this batch has been built")
+            raise ValueError("this batch has already been built")
         if self._count == 0:
             raise ValueError("a batch without records is made by empty_batch()")
         cdef bytearray batch = self._bytes

@@ -62,7 +62,7 @@ cdef class OffsetIndexCheck(IndexCheck):
 
     cdef int on_batch(self, int64_t position, int64_t first, int64_t last, int64_t max_timestamp) except -1:
         while self.is_pending and self.value <= position:
-            self.refuse_open("has another offset than the batch there")
+            self.refuse_open("does not match the offset of the batch at its position")
             if self.value < position:
                 self.refuse("points to no batch")
             else:

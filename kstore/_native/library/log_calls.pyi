@@ -34,6 +34,9 @@ class LogCallsCore:
     def __getitem__(self, offset: int) -> Record:
         """Returns the record at this offset. A negative offset counts back from the end, so `log[-1]` is the last
         record.
+
+        Raises NoSuchRecordError, which is an IndexError, if there is no such record, and CorruptRecordError if it is
+        damaged.
         """
 
     # The steps that `Log` in `embedded/log.py` adds or inherits:

@@ -73,7 +73,7 @@ cdef int bind_single_batch(RecordBatch batch, object buffer, Py_ssize_t position
     try:
         batch.bind(buffer, position, position + size)
     except UnsupportedForMessageFormatError as error:
-        raise InvalidProduceError(f"only message format 2 is taken: {error}") from error
+        raise InvalidProduceError(f"only message format 2 is accepted: {error}") from error
     except CorruptRecordError as error:
         if is_cut(buffer, position, size):
             raise InvalidProduceError(f"there is no whole record batch in {size} bytes") from error
@@ -121,7 +121,7 @@ cdef class AppendRulesCore:
             )
         if batch.size_in_bytes > self.max_message_bytes:
             raise MessageTooLargeError(
-                f"{self.topic_partition} takes batches of up to {self.max_message_bytes} bytes,"
+                f"{self.topic_partition} accepts batches of up to {self.max_message_bytes} bytes,"
                 f" this one has {batch.size_in_bytes}"
             )
         if not wait and not in_place and batch.size_in_bytes > QUICK_RECOMPRESSED_BYTES:

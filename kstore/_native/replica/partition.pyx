@@ -44,7 +44,7 @@ cdef class PartitionCore:
         """Raises NotLeaderOrFollowerError, and KafkaStorageError if the full disk allows no append."""
         cdef LeaderCore leader = self.require_leader(-1) if self.leader is None else self.leader
         if self.awaits_epoch:
-            raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, which the full disk has refused")
+            raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, but the disk is full")
         cdef DiskSpaceCore space = self.log.log_dir.space
         if space.is_full and space.loans and origin != COORDINATOR:
             # A thread is using the reserve. Records would take its space, and the reserve could not be filled again.
@@ -140,7 +140,7 @@ cdef class PartitionCore:
             return None  # The latest epoch ends at the log end.
         end = log.epoch_end_offset(last_fetched_epoch)
         if end.epoch < 0 or end.end_offset < 0:
-            raise OffsetOutOfRangeError(f"{self.topic_partition} has no end for leader epoch {last_fetched_epoch}")
+            raise OffsetOutOfRangeError(f"{self.topic_partition} has no end offset for epoch {last_fetched_epoch}")
         if fetch_offset < log.log_start_offset:
             raise OffsetOutOfRangeError(
                 f"offset {fetch_offset} of {self.topic_partition} is before its start, {log.log_start_offset}"

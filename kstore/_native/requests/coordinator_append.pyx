@@ -147,7 +147,7 @@ cdef class OwnAppend(Waiter):
         if PartitionCore.has_committed(self.partition, self.since_epoch, self.end_offset):
             return None
         if not self.has_same_leader():
-            return NotLeaderOrFollowerError(f"{self.key} has had another leader since the write")
+            return NotLeaderOrFollowerError(f"{self.key} has changed its leader since the write")
         if not self.is_committed():
             return RequestTimedOutError(f"{self.key}: a write was not committed in time")
         return None

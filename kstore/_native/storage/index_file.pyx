@@ -209,7 +209,7 @@ cdef class Index:
                 continue  # another thread changed the index while the GIL was released
             key = ks_index_value(entry, 0, self.key_field())
             if n > 0 and key <= self._fences[n - 1]:
-                raise CorruptIndexError(f"{self.path} does not rise at entry {n * BLOCK}")
+                raise CorruptIndexError(f"{self.path} does not increase at entry {n * BLOCK}")
             self.add_fence(key)
         return 0
 

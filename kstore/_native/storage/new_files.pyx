@@ -216,7 +216,7 @@ cdef int adopt_directory(path, rights) except -1:
 def check_link(path):
     """Raises PermissionError if this is root, and the path is a link that another user can have placed."""
     if os.geteuid() == 0 and os.path.islink(path) and (os.lstat(path).st_uid or os.stat(os.path.dirname(path)).st_uid):
-        raise PermissionError(errno.EPERM, "root follows no symbolic link of another user; run as that user", path)
+        raise PermissionError(errno.EPERM, "root does not follow another user's symbolic link; run as that user", path)
 
 
 # --- rights ---

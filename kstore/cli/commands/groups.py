@@ -107,7 +107,13 @@ def add_commands(commands: Commands) -> None:
         examples=RESET_EXAMPLES,
     )
     reset.add_argument("group", metavar="GROUP").completer = complete_groups  # type: ignore[attr-defined]
-    reset.add_argument("--topic", action="append", default=[], metavar="TOPIC[:PARTITIONS]", help="repeatable")
+    reset.add_argument(
+        "--topic",
+        action="append",
+        default=[],
+        metavar="TOPIC[:PARTITIONS]",
+        help="reset this topic, or only these partitions of it; repeatable",
+    )
     reset.add_argument(
         "--all-topics", action="store_true", help="reset all topics for which the group has committed offsets"
     )

@@ -132,7 +132,7 @@ class RangeReader:
             if rest := self._rest(chunk, wanted):
                 self.unread[chunk.key] = rest
         if self.unread == before:
-            raise CommandError("no leader sends the records of {}-{}".format(*min(before)))
+            raise CommandError("no leader has sent the records of {}-{}".format(*min(before)))
 
     def _rest(self, chunk: Chunk, wanted: range) -> range:
         if not chunk.is_out_of_range:

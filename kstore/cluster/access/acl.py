@@ -23,7 +23,7 @@ class Code(IntEnum):
         try:
             return cast("Self", cls._value2member_map_[number])  # several times as fast as `cls(number)`
         except KeyError:
-            raise InvalidRequestError(f"{number} is no {cls.__name__} of an ACL") from None
+            raise InvalidRequestError(f"{number} is not a valid {cls.__name__} of an ACL") from None
 
     @classmethod
     def named(cls, text: str) -> Self:

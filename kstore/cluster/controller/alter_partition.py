@@ -66,7 +66,7 @@ def decide_isr(
     for replica, epoch in proposal.isr.items():
         broker = brokers.get(replica)
         if replica not in current.isr and (broker is None or replica in shutting_down):
-            raise IneligibleReplicaError(f"broker {replica} is not alive or shuts down: {proposal}")
+            raise IneligibleReplicaError(f"broker {replica} is not alive or is shutting down: {proposal}")
         if broker is not None and epoch not in (UNKNOWN_EPOCH, broker.epoch) and replica not in current.isr:
             raise IneligibleReplicaError(f"the broker epoch of {replica} is {broker.epoch}: {proposal}")
     isr = tuple(replica for replica in current.replicas if replica in proposal.isr)

@@ -31,7 +31,9 @@ def keys_of(entity: Entity) -> tuple[str, ...]:
 def check_value(entity: Entity, key: str, value: float) -> None:
     """Raises InvalidRequestError unless the entity may have this quota."""
     if key not in keys_of(entity):
-        raise InvalidRequestError(f"{key!r:.100} is no quota of this entity; it has {', '.join(keys_of(entity))}")
+        raise InvalidRequestError(
+            f"{key!r:.100} is not a quota of this entity; its quotas are {', '.join(keys_of(entity))}"
+        )
     if not 0 < value < inf:
         raise InvalidRequestError(f"{key} must be a number above 0, not {value}")
     if key not in LARGEST:

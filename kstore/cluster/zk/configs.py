@@ -102,7 +102,7 @@ def _may_exist(resource: Resource) -> bool:
 def _entity(resource: Resource) -> str:
     kind, name = resource
     if kind == GROUP_RESOURCE:
-        return "groups/" + quote(name, safe="").replace(".", "%2E")  # "." and ".." are no names of znodes
+        return "groups/" + quote(name, safe="").replace(".", "%2E")  # "." and ".." are not valid znode names
     return f"topics/{name}" if kind == TOPIC_RESOURCE else f"brokers/{name or ALL_BROKERS}"
 
 

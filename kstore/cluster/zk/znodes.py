@@ -100,9 +100,9 @@ def parse(path: str, data: bytes) -> JsonObject:
     try:
         found = json.loads(data)
     except (ValueError, RecursionError) as error:
-        raise CorruptMetadataError(f"znode {path} holds {_shown(path, data)}, which is no JSON: {error}") from None
+        raise CorruptMetadataError(f"znode {path} holds {_shown(path, data)}, which is not JSON: {error}") from None
     if not isinstance(found, dict):
-        raise CorruptMetadataError(f"znode {path} holds {_shown(path, data)}, which is no JSON object")
+        raise CorruptMetadataError(f"znode {path} holds {_shown(path, data)}, which is not a JSON object")
     return found
 
 
@@ -113,14 +113,14 @@ def _shown(path: str, data: bytes) -> str:
 def _number(value: object, low: int = 0, high: int = INT32_MAX) -> int:
     """Checks that a number fits into its field in requests and znodes. Raises ValueError."""
     if type(value) is not int or not low <= value <= high:
-        raise ValueError(f"{value!r} is no number from {low} to {high}")
+        raise ValueError(f"{value!r} is not a number from {low} to {high}")
     return value
 
 
 def checked_text(value: object) -> str:
     """Checks that a string can be encoded for requests. Raises TypeError, ValueError."""
     if not isinstance(value, str):
-        raise TypeError(f"{value!r} is no text")
+        raise TypeError(f"{value!r} is not a string")
     value.encode()  # JSON allows a lone surrogate, which UTF-8 cannot encode
     return value
 
@@ -192,7 +192,7 @@ def parse_broker(broker_id: int, data: bytes, *, epoch: int) -> BrokerImage:
         rack = None if found.get("rack") is None else checked_text(found["rack"])
         return BrokerImage(_number(broker_id), endpoints, rack, epoch, _incarnation(found.get(INCARNATION)))
     except (KeyError, TypeError, ValueError, AttributeError) as error:
-        raise CorruptMetadataError(f"znode {path} is no registration of a broker: {error!r}") from None
+        raise CorruptMetadataError(f"znode {path} is not a valid broker registration: {error!r}") from None
 
 
 def _endpoint(text: str, protocols: Mapping[str, str]) -> BrokerEndpoint:
@@ -309,7 +309,7 @@ def parse_topic(name: str, data: bytes) -> TopicAssignment:
             _replicas(found.get("removing_replicas") or {}, minimum=0),
         )
     except (KeyError, TypeError, ValueError, AttributeError, InvalidTopicError) as error:
-        raise CorruptMetadataError(f"znode {topic(name)} is no assignment of a topic: {error!r}") from None
+        raise CorruptMetadataError(f"znode {topic(name)} is not a valid topic assignment: {error!r}") from None
 
 
 def _replicas(found: Mapping[str, Sequence[int]], *, minimum: int) -> dict[int, tuple[int, ...]]:
@@ -357,7 +357,7 @@ def parse_state(path: str, data: bytes, *, version: int, replicas: tuple[int, ..
             incarnations=_incarnations(found.get(ISR_INCARNATIONS)),
         )
     except (KeyError, TypeError, ValueError) as error:
-        raise CorruptMetadataError(f"znode {path} is no state of a partition: {error!r}") from None
+        raise CorruptMetadataError(f"znode {path} is not a valid partition state: {error!r}") from None
 
 
 def _incarnations(found: object) -> dict[int, str]:
@@ -404,7 +404,7 @@ def parse_reassignment(data: bytes) -> dict[TopicPartition, tuple[int, ...]]:
             for each in parse(REASSIGN_PARTITIONS, data)["partitions"]
         }
     except (KeyError, TypeError, ValueError) as error:
-        raise CorruptMetadataError(f"znode {REASSIGN_PARTITIONS} is no reassignment: {error!r}") from None
+        raise CorruptMetadataError(f"znode {REASSIGN_PARTITIONS} is not a valid reassignment: {error!r}") from None
 
 
 def parse_log_dir_event(path: str, data: bytes) -> int:

@@ -91,7 +91,7 @@ def _validate_commit(group: Group, request: CommitRequest, context: DecisionCont
     if is_transactional:
         return
     if group.state is COMPLETING_REBALANCE:
-        raise RebalanceInProgressError(f"{group.group_id!r} waits for its assignment")
+        raise RebalanceInProgressError(f"{group.group_id!r} is waiting for its assignment")
     renew_session(group, member, context)
 
 

@@ -278,6 +278,6 @@ class StateShard:
 
 def _check_epoch(name: str, given: int, known: int, fenced: type[KafkaError]) -> None:
     if given < 0:
-        raise InvalidRequestError(f"{given} is no {name} epoch")
+        raise InvalidRequestError(f"{given} is not a valid {name} epoch")
     if given < known:
         raise fenced(f"the {name} epoch is {known}, not {given}")

@@ -215,7 +215,7 @@ class TransactionShard:
             self._catch_up_with_partitions(transaction, call)
         metadata, expected = transaction.metadata, request.expected
         if expected is not None and not metadata.is_continued_by(expected):
-            raise ProducerFencedError(f"{request.transactional_id!r} has another producer than {expected.id}")
+            raise ProducerFencedError(f"{request.transactional_id!r} does not belong to producer {expected.id}")
         if metadata.state is ONGOING:
             # Abort the open transaction first. The producer repeats InitProducerId until the abort is complete.
             aborting = ConcurrentTransactionsError("the last transaction is being aborted")

@@ -147,9 +147,9 @@ class Source:
         ends = self._transaction_log_ends()
         if any(ends.values()) and any(map(is_locked_by_kafka, self.roots)):
             raise BackupError(
-                f"Kafka is running on {self.roots[0]} and has had transactions. Its partitions cannot be copied at one"
-                " common moment, so a copy could contain only part of a transaction: stop Kafka, or take a snapshot of"
-                " the file system"
+                f"Kafka is running on {self.roots[0]} and has written transactions. Its partitions cannot be copied at"
+                " one common moment, so a copy could contain only part of a transaction: stop Kafka, or take a"
+                " snapshot of the file system"
             )
         content = self._find_readers()
         _pin_logs(content.logs, pins)

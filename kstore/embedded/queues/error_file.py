@@ -101,7 +101,7 @@ class ErrorFile:
                 return
             worker.leave()
             raise QueueError(
-                f"{self._queue_path} has workers on another mount or machine, whose locks of the directory do not show"
+                f"{self._queue_path} has workers on another mount or machine, whose locks are not visible"
                 " here: let all workers use one mount of a local file system."
                 f" `findmnt -T {quote(self._queue_path)}` shows this one"
             )

@@ -43,7 +43,7 @@ class MissedTombstones:
         if removed < max(offset, self._known_offset):
             return
         if not wait:
-            raise NotCachedError("the place of a tombstone may have to be read from the disk")
+            raise NotCachedError("the offset of a tombstone may have to be read from the disk")
         record = stored_at(self._log, removed)
         if removed >= self._log._bounds()[1] or (record is not None and record.value is not None):
             return  # The offset is from before a truncation.

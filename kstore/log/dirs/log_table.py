@@ -244,7 +244,7 @@ class LogTable:
         if not is_new and len(live) < len(self.dirs):
             gone = ", ".join(d.path for d in self.dirs if d.failure is not None)
             raise KafkaStorageError(
-                f"{topic_partition} may lie in {gone}, which is offline, so it is not created in another directory"
+                f"{topic_partition} may be in {gone}, which is offline, so it is not created in another directory"
             )
         if (future := self.moves.futures.get(topic_partition)) is not None and future.topic_id != topic_id:
             self.moves.give_up(topic_partition, now_ms=now_ms)  # It belongs to an earlier topic of this name.

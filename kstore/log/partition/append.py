@@ -89,7 +89,7 @@ class AppendRules(AppendRulesCore):
             return
         error: InvalidTimestampError | InvalidRecordError
         if bad_timestamp:
-            error = InvalidTimestampError(f"records refused, some for their timestamps: {_some(errors)}")
+            error = InvalidTimestampError(f"records refused, some because of their timestamps: {_some(errors)}")
         else:
             error = InvalidRecordError(f"records refused: {_some(errors)}")
         error.record_errors = errors

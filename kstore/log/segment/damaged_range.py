@@ -29,7 +29,7 @@ class DamagedRange(NamedTuple):
         """Clients retry KAFKA_STORAGE_ERROR without a word, and pass CORRUPT_MESSAGE on to the program."""
         if self.is_final:
             return LostRecordsError(path, self)
-        return AwaitsRepairError(f"{path}: {self} wait for their repair")
+        return AwaitsRepairError(f"{path}: {self} are waiting to be repaired")
 
     def __str__(self) -> str:
         return f"offsets {self.first_offset} to {self.end_offset - 1}"

@@ -141,7 +141,7 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
             is_used = key.effect == "kraft" or key.name in CLUSTER_KEYS_OF_BROKERS
             reason = None if is_used else "it is a setting of the controllers, or of a cluster with ZooKeeper"
         if prefixed and reason is None and prefixed.name != "max.connections" and not is_security_key(name):
-            reason = "kstore has this setting for all listeners together"
+            reason = "kstore applies this setting to all listeners together"
         if reason:
             notes.append(f"{name} has no effect: {reason}")
     return notes

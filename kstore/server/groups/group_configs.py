@@ -138,7 +138,9 @@ def check_group(configs: Mapping[str, str], stored: Mapping[str, str], config: S
                 raise InvalidConfigError(f"{name}: {value} is not in [{lowest}, {highest}] ({', '.join(bounds)})")
     for session_ms, interval_ms, _ in (timing(each, configs, config) for each in (CONSUMER, SHARE)):
         if session_ms <= interval_ms:
-            raise InvalidConfigError(f"a session of {session_ms} ms ends before a heartbeat after {interval_ms} ms")
+            raise InvalidConfigError(
+                f"a session of {session_ms} ms is not longer than the heartbeat interval of {interval_ms} ms"
+            )
 
 
 def describe_group(

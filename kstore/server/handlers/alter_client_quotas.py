@@ -36,7 +36,7 @@ async def alter(context: Context, asked: AlterClientQuotasRequest) -> AlterClien
     for entry, *repeated in group_by_entity(asked.entries):
         try:
             if repeated:
-                raise InvalidRequestError(f"the entity is {1 + len(repeated)} times in the request")
+                raise InvalidRequestError(f"the entity appears {1 + len(repeated)} times in the request")
             entity = await checked_entity(context, entry)
             changes[entity] = changes_of(entity, entry.ops)
             accepted[entity] = entry
@@ -63,7 +63,7 @@ async def checked_entity(context: Context, entry: Entry) -> Entity:
     context.quota_store.check(entity)
     # Kafka looks up each stored host, and fails on one that it does not find. A removal is always allowed.
     if entity.ip and not all(op.remove for op in entry.ops) and not await is_known_host(context, entity.ip):
-        raise InvalidRequestError(f"{entity.ip!r:.100} is no IP address and no known host")
+        raise InvalidRequestError(f"{entity.ip!r:.100} is neither an IP address nor a known host")
     return entity
 
 

@@ -67,7 +67,7 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
         results[:] = [refused(topic.name, error) for topic in wanted]
     for name, count in mentions.items():
         if count > 1:
-            results.append(refused(name, InvalidRequestError(f"{name!r} is {count} times in the request")))
+            results.append(refused(name, InvalidRequestError(f"{name!r} appears {count} times in the request")))
         elif name == METADATA_TOPIC:
             results.append(refused(name, InvalidRequestError(f"{name!r} is the metadata log itself")))
     described = (

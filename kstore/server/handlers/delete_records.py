@@ -87,7 +87,7 @@ def move_starts(
             if (known := topics.get(name)) is None or index not in known.partitions:
                 raise UnknownTopicOrPartitionError(f"there is no partition {name}-{index}")
             if name in INTERNAL_TOPICS:
-                raise InvalidTopicError(f"{name!r} is internal, its records are not deleted by request")
+                raise InvalidTopicError(f"{name!r} is an internal topic, so clients cannot delete its records")
             partition = context.replicas.get(name, index)
             starts[key], effects = partition.delete_records(offset)
         except KafkaError as error:

@@ -70,7 +70,7 @@ async def delete(context: Context, request: Request, mentions: list[Mention]) ->
                 doomed[topic.id] = topic
             elif mention.name is not None:
                 # A topic that is requested both by name and by id gets a single error.
-                message = f"{topic.name!r} is asked for by name and by id"
+                message = f"{topic.name!r} is requested both by name and by id"
                 results.append(refused(Mention(topic.name, topic.id), InvalidRequestError(message)))
         return delete_topics(list(doomed.values()))
 
@@ -119,11 +119,11 @@ def find(image: ClusterImage, mention: Mention, count: int) -> TopicImage:
     """The topic to delete. Raises KafkaError if the request names none, or one that does not exist."""
     name, topic_id = mention
     if name is None and topic_id == ZERO_UUID:
-        raise InvalidRequestError("a topic is asked for without a name or an id")
+        raise InvalidRequestError("the request has a topic without a name or an id")
     if name is not None and topic_id != ZERO_UUID:
-        raise InvalidRequestError("a topic is asked for by name or by id, not by both")
+        raise InvalidRequestError("give either the name or the id of a topic, not both")
     if count > 1:
-        raise InvalidRequestError(f"the topic is asked for {count} times")
+        raise InvalidRequestError(f"the request names the topic {count} times")
     if name is None:
         name = image.topic_names.get(topic_id)
         if name is None:

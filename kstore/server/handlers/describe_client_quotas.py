@@ -65,13 +65,15 @@ def check(components: list[DescribeClientQuotasRequest.ComponentData]) -> None:
         if name not in ENTITY_TYPES:
             raise UnsupportedVersionError(f"quotas are for {USER}, {CLIENT_ID} and {IP}, not for {name!r:.100}")
         if mentions[name] > 1:
-            raise InvalidRequestError(f"{name} is {mentions[name]} times in the filter")
+            raise InvalidRequestError(f"{name} appears {mentions[name]} times in the filter")
         if component.match_type not in (MATCH_NAME, MATCH_DEFAULT, MATCH_ANY):
             raise InvalidRequestError(f"{name}: there is no match type {component.match_type}")
         if (component.match is None) == (component.match_type == MATCH_NAME):
-            raise InvalidRequestError(f"{name}: a name goes with match type {MATCH_NAME}, and with no other one")
+            raise InvalidRequestError(
+                f"{name}: a name is required with match type {MATCH_NAME}, and is not allowed with any other"
+            )
     if IP in mentions and len(mentions) > 1:
-        raise InvalidRequestError(f"a filter by {IP} has no other component")
+        raise InvalidRequestError(f"a filter by {IP} cannot have other components")
 
 
 def is_selected(entity: Entity, asked: DescribeClientQuotasRequest) -> bool:

@@ -133,7 +133,7 @@ def entries(
         return describe_broker(context.config, keys) if name else describe_cluster_default(context.config, keys)
     if resource.resource_type == BROKER_LOGGER_RESOURCE:
         if not name:
-            raise InvalidRequestError("the loggers of a broker are asked for by its id")
+            raise InvalidRequestError("a request for loggers must name a broker id")
         check_broker_name(name, context.node_id)
         return describe_loggers(keys)
     if resource.resource_type == GROUP_RESOURCE and name and context.backend.dialect.has_group_configs:
@@ -169,7 +169,7 @@ def described(entry: ConfigEntry, resource_type: int, asked: DescribeConfigsRequ
 def documentation(name: str, resource_type: int) -> str | None:
     """The documentation of the key: its valid values, and why it has no effect in kstore, if so."""
     if resource_type == BROKER_LOGGER_RESOURCE:
-        return "the level from which on messages are written"
+        return "the lowest level of the messages that are written"
     key = find_topic_key(name) if resource_type == TOPIC_RESOURCE else find_broker_key(name)
     if key is None:
         return None

@@ -66,7 +66,7 @@ def wanted_names(context: Context, asked: DescribeTopicPartitionsRequest) -> lis
     names = context.topics.image.topics if everything else {topic.name for topic in asked.topics}
     wanted = sorted(name for name in names if name >= first)
     if cursor is not None and not everything and first not in wanted:
-        raise InvalidRequestError(f"the cursor's topic {first!r} is not among those asked for")
+        raise InvalidRequestError(f"the cursor's topic {first!r} is not among the requested topics")
     if cursor is not None and cursor.partition_index < 0:
         raise InvalidRequestError(f"the cursor's partition is {cursor.partition_index}")
     return wanted

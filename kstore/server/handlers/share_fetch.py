@@ -60,7 +60,7 @@ def session_of(context: Context, request: Request, asked: ShareFetchRequest) -> 
     if asked.is_renew_ack and (asked.max_bytes or asked.min_bytes or asked.max_records or asked.max_wait_ms):
         raise InvalidRequestError("a fetch that renews locks must have 0 for its bytes, records and waiting time")
     if asked.share_acquire_mode not in (BATCH_OPTIMIZED, RECORD_LIMIT):
-        raise InvalidRequestError(f"{asked.share_acquire_mode} is no acquire mode")
+        raise InvalidRequestError(f"{asked.share_acquire_mode} is not a valid acquire mode")
     if asked.share_session_epoch != OPENING_EPOCH:
         session = sessions.resume(group_id, member_id, asked.share_session_epoch)
     elif any(part.acknowledgement_batches for topic in asked.topics for part in topic.partitions):

@@ -23,7 +23,7 @@ def handle(context: Context, request: Request) -> object:
     asked = SyncGroupRequest.decode(request.buffer, request.position, request.limit, version)
     pending = PendingResponse(request, answer)
     if version >= PROTOCOL_FROM and (asked.protocol_type is None or asked.protocol_name is None):
-        pending.complete(InconsistentGroupProtocolError("protocol type and name have to be there"))
+        pending.complete(InconsistentGroupProtocolError("the protocol type and the protocol name are required"))
         return pending.response_or_pending()
     if denial := context.authorizer.denial(request, READ_GROUP, asked.group_id):
         return respond(request, answer(denial))

@@ -41,7 +41,7 @@ class LogDirMoves:
             if key in replicas.offline:
                 raise KafkaStorageError(f"{key} is offline: {replicas.offline[key]}")
             if key not in replicas.partitions:
-                raise ReplicaNotAvailableError(f"{key} is not here yet; it will be made in {path}")
+                raise ReplicaNotAvailableError(f"{key} is not on this broker yet; it will be created in {path}")
             moves.begin(key, path, self._context.clock.now_ms())
         except KafkaError as error:
             log.warning("%s is not moved to %s: %s", key, path, error)

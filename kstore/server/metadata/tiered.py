@@ -28,7 +28,7 @@ def refuse_tiered(image: ClusterImage, broker_id: int) -> None:
     ]
     if names:
         raise ConfigError(
-            f"topic {', '.join(names)} has {KEY}=true, and kstore would destroy the way to its tiered records. With"
-            " Apache Kafka, move its replicas to other brokers, or copy its records to a topic without tiers and"
-            " delete it"
+            f"topic {', '.join(names)} has {KEY}=true, and kstore would make its records in remote storage"
+            " unreachable. With Apache Kafka, move its replicas to other brokers, or copy its records to a topic"
+            " without remote storage and delete it"
         )

@@ -172,7 +172,9 @@ def cleaner(context: Context) -> Iterator[Metric]:
         uncleanable.add_metric([log_dir.path], sum(log.log_dir is log_dir for log in found.uncleanable))
     yield uncleanable
     yield gauge(
-        f"{type_name}_max_dirty_percent", "Dirty share of the dirtiest compacted log", 100 * found.max_dirty_ratio
+        f"{type_name}_max_dirty_percent",
+        "Largest share of uncompacted bytes in a compacted log",
+        100 * found.max_dirty_ratio,
     )
     idle_ms = context.clock.monotonic_ms() - found.last_run_ms if found.last_run_ms >= 0 else 0
     yield gauge(f"{type_name}_time_since_last_run_ms", "Time since the last search for logs to compact", idle_ms)

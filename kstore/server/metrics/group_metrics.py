@@ -46,7 +46,7 @@ def group_metrics(context: Context) -> Metrics:
     states = Counter[tuple[str, str]]()
     members = Series("kafka_consumergroup_members", "Members of a group")
     offsets = Series("kafka_consumergroup_current_offset", "Committed offset of a group")
-    lags = Series("kafka_consumergroup_lag", "Records that a group has still to consume")
+    lags = Series("kafka_consumergroup_lag", "Records that a group has not consumed yet")
     for shard in shards:
         for group in shard.summaries():
             states[group.type, group.state] += 1

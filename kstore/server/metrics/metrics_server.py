@@ -219,7 +219,7 @@ class MetricsServer:
                 self._on_loop(_gather_in_steps(list))
             return "200 OK", "alive"
         if path not in ("/readyz", "/syncedz"):
-            return "404 Not Found", "there are /metrics, /healthz, /readyz and /syncedz"
+            return "404 Not Found", "the paths are /metrics, /healthz, /readyz and /syncedz"
         if self.is_out():
             return "503 Service Unavailable", "not ready: hung disk"
         if not is_ready:

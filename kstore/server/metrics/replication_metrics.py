@@ -50,22 +50,22 @@ def _partitions(context: Context, status: Status) -> Metrics:
     yield gauge(f"{type_name}_offlinereplicacount", "Partitions whose log directory has failed", len(replicas.offline))
     yield gauge(
         f"{type_name}_underreplicatedpartitions",
-        "Led partitions with fewer in-sync replicas than replicas",
+        "Leader partitions with fewer in-sync replicas than replicas",
         under_replicated,
     )
     yield gauge(
         f"{type_name}_underminisrpartitioncount",
-        "Led partitions with fewer in-sync replicas than min.insync.replicas",
+        "Leader partitions with fewer in-sync replicas than min.insync.replicas",
         under_min_isr,
     )
     yield gauge(
         f"{type_name}_atminisrpartitioncount",
-        "Led partitions with exactly min.insync.replicas in-sync replicas",
+        "Leader partitions with exactly min.insync.replicas in-sync replicas",
         at_min_isr,
     )
     yield gauge(
         f"{type_name}_reassigningpartitions",
-        "Led partitions whose replicas are being changed",
+        "Leader partitions whose replicas are being changed",
         reassigning,
     )
 
@@ -73,8 +73,12 @@ def _partitions(context: Context, status: Status) -> Metrics:
 def _in_sync_replicas(context: Context) -> Iterator[Metric]:
     replicas = context.replicas
     for name, text, count in (
-        ("isrshrinks", "Times that a replica left the ISR of a led partition", replicas.isr_shrinks),
-        ("isrexpands", "Times that a replica joined the ISR of a led partition", replicas.isr_expands),
+        ("isrshrinks", "Times that a replica left the ISR of a partition that this broker leads", replicas.isr_shrinks),
+        (
+            "isrexpands",
+            "Times that a replica joined the ISR of a partition that this broker leads",
+            replicas.isr_expands,
+        ),
         ("failedisrupdates", "ISR changes that the controller refused", replicas.failed_isr_updates),
     ):
         yield CounterMetricFamily(f"kafka_server_replicamanager_{name}", text, value=count)
@@ -90,7 +94,7 @@ def _lags(status: Status) -> Metrics:
     yield family
     for name, text, value in (
         ("maxlag", "Largest lag of a followed partition behind its leader, in records", status.max_lag),
-        ("failedpartitionscount", "Partitions that are fetched no more because of damage", status.failed_partitions),
+        ("failedpartitionscount", "Partitions that are no longer fetched because of damage", status.failed_partitions),
     ):
         manager = GaugeMetricFamily(f"kafka_server_replicafetchermanager_{name}", text, labels=["clientid"])
         manager.add_metric([MANAGER], value)

@@ -27,7 +27,7 @@ def require_broker(context: Context, request: Request) -> None:
     context.authorizer.require(request, CLUSTER_ACTION)
     if not may_be_from_broker(context, request):
         listener, wanted = request.connection.listener_name, context.config.inter_broker_listener
-        raise ClusterAuthorizationError(f"{api_name(request.api_key)} came on {listener}, not on {wanted}")
+        raise ClusterAuthorizationError(f"{api_name(request.api_key)} arrived on {listener}, not on {wanted}")
 
 
 def follower_or_consumer(partition: Partition, replica_id: int, *, is_from_broker: bool) -> int:

@@ -50,5 +50,5 @@ def _refusal(context: Context, topic: str | None, index: int, current_leader_epo
         context.replicas.get(topic, index).require_leader(current_leader_epoch)
     except KafkaError as error:
         return error
-    facts = f"the request comes from no follower of {topic}-{index}"
+    facts = f"the request does not come from a follower of {topic}-{index}"
     return NotLeaderOrFollowerError(facts) if current_leader_epoch < 0 else UnknownLeaderEpochError(facts)

@@ -80,7 +80,9 @@ async def write_letters(client: StateClient, configs: FreshConfigs, source: Sour
             message = "%s: share group %r has written %d dead letters without a whole copy, first_offset=%d: %s"
             log.warning(message, key, source.group_id, len(bare), bare[0].offset, bare[0].omission)
         return [each.offset for each in letters]
-    raise MessageTooLargeError(f"max.message.bytes of {destination.topic!r} is too small for the headers of a letter")
+    raise MessageTooLargeError(
+        f"max.message.bytes of {destination.topic!r} is too small for the headers of a dead letter"
+    )
 
 
 async def _letters(client: StateClient, source: Source, failed: list[Change]) -> list[Letter]:

@@ -99,7 +99,7 @@ def _log_ends(partition: Partition, term: Term, stored_epoch: int) -> LogEnds:
     """Raises NotLeaderOrFollowerError."""
     leader, stored = partition.leader, partition.log
     if leader is None or leader.since_epoch != term.since_epoch:
-        raise NotLeaderOrFollowerError(f"{partition.topic_partition} has had another leader")
+        raise NotLeaderOrFollowerError(f"{partition.topic_partition} has changed its leader")
     of_writer = stored.epoch_end_offset(term.last_writing_epoch(stored_epoch)).end_offset
     before_term = stored.epoch_end_offset(term.since_epoch - 1).end_offset if term.since_epoch < leader.epoch else -1
     return LogEnds(of_writer, leader.epoch_start_offset if before_term < 0 else before_term, stored.log_end_offset)

@@ -106,7 +106,7 @@ class Call:
         elif context.topics.name_of(self.key.topic_id) is None:
             self._on_result(UnknownTopicOrPartitionError(f"the topic of {self.key} was deleted"))
         elif self._client.is_stopping or context.clock.monotonic_ms() >= self._deadline_ms:
-            self._on_result(CoordinatorNotAvailableError(f"the share coordinator does not serve: {result}"))
+            self._on_result(CoordinatorNotAvailableError(f"the share coordinator is not available: {result}"))
         else:
             context.loop.call_later(self._backoff_s, self._client.send, self)
             self._backoff_s = min(2 * self._backoff_s, LONGEST_BACKOFF_S)

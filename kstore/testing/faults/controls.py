@@ -149,7 +149,7 @@ class Faults:
         """Checks that each fault has happened as often as the test asked for, and raises AssertionError if not."""
         __tracebackhide__ = True
         if missing := [f"\n  {fault}" for fault in self._list.faults if not fault.has_happened]:
-            raise AssertionError("faults did not happen as asked:" + "".join(missing))
+            raise AssertionError("these faults did not happen as configured:" + "".join(missing))
 
     def clear(self) -> None:
         """Removes all faults, resets the counts, and closes the connections that a fault is still blocking."""

@@ -76,9 +76,9 @@ def test_a_builder_is_used_once() -> None:
         builder.build()
     builder.append(1, None, None)
     builder.build()
-    with pytest.raises(ValueError, match="has been built"):
+    with pytest.raises(ValueError, match="has already been built"):
         builder.build()
-    with pytest.raises(ValueError, match="has been built"):
+    with pytest.raises(ValueError, match="has already been built"):
         builder.append(1, None, None)
 
 

@@ -322,7 +322,7 @@ def test_an_index_that_falls_is_noticed_when_it_is_searched(offset_path: Path) -
         file.seek(512 * 8)
         file.write(struct.pack(">ii", 1, 1))
     index = OffsetIndex(offset_path, BASE, MAX_BYTES, writable=False)
-    with pytest.raises(CorruptIndexError, match="does not rise"):
+    with pytest.raises(CorruptIndexError, match="does not increase"):
         index.lookup(BASE + 9)
 
 

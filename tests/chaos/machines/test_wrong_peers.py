@@ -132,7 +132,7 @@ def test_controller_of_another_cluster_at_the_same_name_does_not_end_the_broker(
     shutil.rmtree(stranger.log_directory)
     controller.kill()
     stranger.start()
-    site.wait(lambda: broker.has_logged("no controller of cluster") or not broker.is_running, "a misled connection")
+    site.wait(lambda: broker.has_logged("not a controller of cluster") or not broker.is_running, "a misled connection")
     stranger.kill()
     controller.start()
     site.create(broker, "later", [[1]])

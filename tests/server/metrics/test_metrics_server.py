@@ -169,7 +169,7 @@ def get_or_none(port: int, path: str) -> tuple[int, str] | None:
 
 
 def test_unknown_page_lists_the_valid_ones(server: MetricsServer) -> None:
-    assert get(server.port, "/") == (404, "there are /metrics, /healthz, /readyz and /syncedz\n")
+    assert get(server.port, "/") == (404, "the paths are /metrics, /healthz, /readyz and /syncedz\n")
 
 
 def test_a_port_in_use_is_named() -> None:

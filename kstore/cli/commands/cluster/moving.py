@@ -199,7 +199,7 @@ class Round:
     def _execute(self, deadline: Deadline) -> None:
         client, options = self._client, self._options
         if options.throttle is None and through_failover(partial(throttled_topics, client)):
-            warn("an earlier throttle limits the copies until `kstore topics reassign --unthrottle`")
+            warn("an earlier throttle slows the copying until you run `kstore topics reassign --unthrottle`")
         with throttling(client, options.throttle, self._plan.current, self._moves, covers_all_topics=True):
             refused = through_failover(partial(alter, client, self._changes, keeps_counts=True))
             self._print_plan(refused)

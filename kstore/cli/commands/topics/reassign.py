@@ -173,7 +173,7 @@ def throttling(
         throttled = topics | throttled_topics(client) if covers_all_topics else topics
         remove_throttle(client, throttled - moving, is_last=not moving)
         if moving:
-            warn("the throttle stays until `kstore topics reassign --unthrottle`")
+            warn("the throttle stays until you run `kstore topics reassign --unthrottle`")
 
     try:
         set_throttle(client, rate, sources, targets)
@@ -182,7 +182,7 @@ def throttling(
         try:
             end_throttle()
         except CommandError as error:
-            warn(f"the throttle may stay until `kstore topics reassign --unthrottle`: {error}")
+            warn(f"the throttle may stay until you run `kstore topics reassign --unthrottle`: {error}")
         raise
     through_failover(end_throttle)
 

@@ -128,7 +128,7 @@ def parse_change(path: str, data: bytes) -> Pattern:
             found = json.loads(data)
             pattern = Pattern(ResourceType.named(found["resourceType"]), found["name"], PatternType.PREFIXED)
         if INVALID_NAME.search(pattern.name):
-            raise ValueError(f"{pattern.name!r} is no name of a znode")
+            raise ValueError(f"{pattern.name!r} is not a valid znode name")
     except MALFORMED as error:
         raise CorruptMetadataError(f"znode {path} names no resource: {error!r}") from None
     return pattern

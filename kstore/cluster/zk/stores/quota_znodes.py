@@ -79,7 +79,7 @@ def check_names(entity: Entity) -> None:
     """Raises InvalidRequestError if the entity can have no znode."""
     for entity_type, name in entity.parts.items():
         if name in INVALID_NAMES:
-            raise InvalidRequestError(f"{entity_type} {name!r} is no valid name of a znode")
+            raise InvalidRequestError(f"{entity_type} {name!r} is not a valid znode name")
     # Kafka looks up the name of the znode without decoding it, and does not start if that fails (IpConfigHandler).
     if entity.ip and encode_name(entity.ip) != entity.ip:
         raise InvalidRequestError(f"with ZooKeeper an ip is an IPv4 address or a host name, not {entity.ip!r:.100}")

@@ -39,7 +39,7 @@ class UserZnodes:
     async def change(self, user: str, changes: CredentialChanges) -> None:
         """Changes the credentials of a user, and notifies all brokers. Raises KafkaError, CorruptMetadataError."""
         if user in INVALID_NAMES:
-            raise UnacceptableCredentialError(f"{user!r} is no valid user name")
+            raise UnacceptableCredentialError(f"{user!r} is not a valid user name")
         path = f"/config/{_entity(user)}"
 
         def changed(data: bytes) -> bytes:

@@ -60,7 +60,7 @@ def sync(group: ClassicGroup, request: SyncRequest, context: DecisionContext, ti
     if group.state is EMPTY:
         raise UnknownMemberIdError(f"{group.group_id!r} has no members")
     if group.state is PREPARING_REBALANCE:
-        raise RebalanceInProgressError(f"{group.group_id!r} waits for its members to join")
+        raise RebalanceInProgressError(f"{group.group_id!r} is waiting for its members to join")
     mark_synced(group, member, context)
     if group.state is not COMPLETING_REBALANCE:
         context.respond(ticket, SyncResult(group.protocol_type, group.protocol_name, member.assignment))
@@ -106,7 +106,7 @@ def heartbeat(
         raise UnknownMemberIdError(f"{group.group_id!r} has no members")
     renew_session(group, member, context)
     if group.state is PREPARING_REBALANCE:
-        raise RebalanceInProgressError(f"{group.group_id!r} waits for its members to join")
+        raise RebalanceInProgressError(f"{group.group_id!r} is waiting for its members to join")
     return MemberSession(group, member, member_id, generation_id)
 
 

@@ -62,7 +62,7 @@ class RecordKind(NamedTuple, Generic[Value]):
         if not self.is_named:
             return WHOLE_GROUP
         if int.from_bytes(key.rest[:LENGTH_BYTES]) != len(key.rest) - LENGTH_BYTES:
-            raise CorruptRecordError(f"a key of type {self.type} ends with {len(key.rest)} bytes that are no string")
+            raise CorruptRecordError(f"a key of type {self.type} ends with {len(key.rest)} bytes that are not a string")
         return key.rest[LENGTH_BYTES:].decode(errors="replace")
 
 

@@ -53,6 +53,6 @@ def check_features(finalized: Mapping[str, int], controller: ControllerAddress) 
         levels = " and ".join(f"{name}={finalized[name]}" for name in too_high)
         options = " ".join(f"--feature {name}={SUPPORTED.get(name, NOT_SERVED).highest}" for name in too_high)
         raise ConfigError(
-            f"the cluster has {levels}, which kstore does not serve. Use a newer kstore, or let all brokers do without:"
-            f" {command} downgrade {options}"
+            f"the cluster has {levels}, which kstore does not support. Use a newer kstore, or lower the level for the"
+            f" whole cluster: {command} downgrade {options}"
         )

@@ -25,7 +25,7 @@ def refuse_empty_directory(path: str, logs: LogManager, image: ClusterImage) -> 
     ]
     if lost:
         raise ConfigError(
-            f"{path} is empty, but this broker had {len(lost)} partitions that no other one leads, such"
+            f"{path} is empty, but this broker had {len(lost)} partitions that no other broker leads, such"
             f" as {lost[0]}; mount the disk, or give their records up with kafka-storage.sh format"
         )
 

@@ -49,8 +49,8 @@ CONTROLLER_ENDPOINTS = 2
 REFUSALS = {
     "CLUSTER_AUTHORIZATION_FAILED": "the controllers deny this broker ClusterAction; add it to their super.users",
     "INCONSISTENT_CLUSTER_ID": "the log directories belong to another cluster; check log.dirs and controller.quorum.*",
-    "INVALID_REGISTRATION": "another broker has one of the log directories; use directories that are no copies",
-    "UNSUPPORTED_VERSION": "the cluster has a feature level that kstore does not serve",
+    "INVALID_REGISTRATION": "another broker has registered one of these log directories; do not use copies of them",
+    "UNSUPPORTED_VERSION": "the cluster has a feature level that kstore does not support",
 }
 DUPLICATE = "DUPLICATE_BROKER_REGISTRATION"
 
@@ -229,7 +229,7 @@ class KraftMember:
             if not is_denied and self._context.loop.time() < deadline_s:
                 return None
             raise ConfigError(
-                f"{path} has no cluster id, and {address} does not tell its own ({reason}); start a majority"
+                f"{path} has no cluster id, and {address} did not report its cluster id ({reason}); start a majority"
                 " of the controllers, or run kafka-storage.sh format"
             )
         return logs.cluster_id or theirs

@@ -127,7 +127,7 @@ class Observer:
         code = response.error_code or response.responses[0].partitions[0].error_code
         if code or (offset := response.responses[0].partitions[0].high_watermark) <= 0:
             self._quorum.disconnect(WATERMARK_PURPOSE)
-            raise BrokerUnreachableError(f"the controller tells no high watermark, error={error_name(code)}")
+            raise BrokerUnreachableError(f"the controller did not report a high watermark, error={error_name(code)}")
         return offset
 
     def _fetch_version(self) -> int:

@@ -51,7 +51,7 @@ def check_strays(strays: Iterable[tuple[TopicPartition, bytes | None]], image: C
     is_stray = stray_check_at_start(image, node_id)
     for key, topic_id in strays:
         if (state := image.partition(key)) and not is_stray(key, topic_id) and may_be_elected(state, node_id):
-            raise ConfigError(f"{key} became a replica of this broker during the start; start it again")
+            raise ConfigError(f"{key} became a replica of this broker during startup; start the broker again")
 
 
 def all_partitions(context: Context, image: ClusterImage) -> Iterator[TopicPartition]:

@@ -29,7 +29,7 @@ def why_not_elected(context: Context, election_type: int, key: TopicPartition) -
     if topic is None or key.partition not in topic.partitions:
         return UnknownTopicOrPartitionError(f"there is no partition {key}")
     if key in context.replicas.partitions:
-        return ElectionNotNeededError(f"{key} has the only leader that it can have")
+        return ElectionNotNeededError(f"{key} already has its only replica as the leader")
     if election_type == PREFERRED:
         return PreferredLeaderNotAvailableError(f"the log directory of {key} is offline")
     return EligibleLeadersNotAvailableError(f"the log directory of {key} is offline")

@@ -44,7 +44,7 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
     if log_dir is not None:
         path = log_dir.path
     if log_dir is not None and log_dir.failure is not None:
-        raise ConfigError(f"{path} holds the metadata log and cannot be used: {log_dir.failure}")
+        raise ConfigError(f"{path} holds the metadata log, but cannot be used: {log_dir.failure}")
     lock = found = None
     if log_dir is None:
         if not os.path.isdir(path):
@@ -65,7 +65,7 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
             directory_id = own_metadata_dir(path, found, cluster_id, node_id)
         logs.write_owner(cluster_id, node_id)
         if log_dir.failure is not None:
-            raise ConfigError(f"{path} is to hold the metadata log and cannot be used: {log_dir.failure}")
+            raise ConfigError(f"{path} is configured for the metadata log, but cannot be used: {log_dir.failure}")
         if lock is None:
             directory_id = logs.directory_ids[path]
         metadata = MetadataLog.open(
@@ -97,13 +97,13 @@ def refuse_lost_metadata(path: str, logs: LogManager) -> None:
         if partitions == ["log-0"] and read_meta_properties(log_dir.path) is None:
             raise ConfigError(
                 f"{log_dir.path} is a single log of kstore.Log.open. Open it once with kstore.LogStore.open, which"
-                " makes it the topic log for a broker. Log.open refuses it from then on"
+                " turns it into the topic `log` that a broker can serve. Log.open refuses it from then on"
             )
         if partitions:
             raise ConfigError(
                 f"{log_dir.path} holds {min(partitions)}, but {path} has no"
-                f" {METADATA_PARTITION} that tells of their topics; is metadata.log.dir or log.dirs another one,"
-                " or was its .log file removed?"
+                f" {METADATA_PARTITION} that defines their topics; check metadata.log.dir and log.dirs,"
+                " and whether its .log file was removed"
             )
 
 

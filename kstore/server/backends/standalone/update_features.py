@@ -98,4 +98,4 @@ def check(context: Context, wanted: UpdateFeaturesRequest.FeatureUpdateKey) -> N
         direction = "an upgrade" if wanted.upgrade_type == UPGRADE else "a downgrade"
         raise InvalidUpdateVersionError(f"{name}: {direction} cannot change level {current} to {level}")
     if name not in CHANGEABLE and level != current:
-        raise InvalidUpdateVersionError(f"{name} was decided when the metadata log was made, and stays at {current}")
+        raise InvalidUpdateVersionError(f"{name} was set when the metadata log was created, and stays at {current}")

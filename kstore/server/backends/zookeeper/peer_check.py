@@ -63,7 +63,7 @@ def config_error(
     version = configs.get(VERSION, "")
     numbers = re.match(r"(\d+)\.(\d+)", version)
     if numbers and (int(numbers[1]), int(numbers[2])) < MIN_VERSION:
-        return f"zookeeper.connect: broker {broker_id} has {VERSION}={version}; kstore joins brokers of 3.9 only"
+        return f"zookeeper.connect: broker {broker_id} has {VERSION}={version}; kstore requires version 3.9"
     name = configs.get(LISTENER) or configs.get(PROTOCOL) or listener
     if name.upper() not in (listener, *alternatives):
         return (

@@ -187,6 +187,6 @@ def test_unwritable_meta_properties_stops_the_start(tmp_path: Path, monkeypatch:
 
     monkeypatch.setattr("kstore.log.dirs.log_dirs.write_meta_properties", broken)
     with pytest.raises(
-        ConfigError, match=rf"{tmp_path} is to hold the metadata log .* writing meta\.properties: .*broken"
+        ConfigError, match=rf"{tmp_path} is configured for the metadata log, .* writing meta\.properties: .*broken"
     ):
         start(config(tmp_path))

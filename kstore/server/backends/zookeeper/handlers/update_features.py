@@ -17,7 +17,7 @@ def handle(context: Context, request: Request) -> object:
     try:
         context.authorizer.require(request, ALTER_CLUSTER)
         if context.backend.controller_id != context.node_id:
-            raise NotControllerError(f"broker {context.node_id} does not control the cluster")
+            raise NotControllerError(f"broker {context.node_id} is not the controller")
         if asked.feature_updates:
             raise InvalidRequestError("a cluster with ZooKeeper has no features")
     except KafkaError as error:
