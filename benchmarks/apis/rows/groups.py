@@ -88,7 +88,7 @@ def consumer_heartbeat(scene: Scene, is_wide: bool) -> Step:
 @ROWS.add(
     Api.CONSUMER_GROUP_HEARTBEAT,
     small=regular("a second member joins and leaves"),
-    wide=regular("the same beside 100 members, with 100 topics"),
+    wide=regular("the same in a group of 100 members, with 100 topics"),
 )
 def consumer_join(scene: Scene, is_wide: bool) -> Step:
     return join_and_leave(scene, consumer_group(scene, is_wide))

@@ -70,7 +70,7 @@ def share_heartbeat(scene: Scene, is_wide: bool) -> Step:
 @ROWS.add(
     Api.SHARE_GROUP_HEARTBEAT,
     small=regular("a second member joins and leaves"),
-    wide=regular("the same beside 100 members, with 10 topics"),
+    wide=regular("the same in a group of 100 members, with 10 topics"),
 )
 def share_join(scene: Scene, is_wide: bool) -> Step:
     return join_and_leave(scene, share_group(scene, is_wide))
