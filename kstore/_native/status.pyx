@@ -15,7 +15,7 @@ cpdef int raise_status(int64_t status, object what=None) except -1:
         return 0
     of = "" if what is None else f" in {what}"
     if status == KS_ETRUNCATED:
-        raise CorruptRecordError(f"the data is shorter than its length field says{of}")
+        raise CorruptRecordError(f"unexpected end of the data{of}")
     if status == KS_ECORRUPT:
         raise CorruptRecordError(f"invalid batch header{of}")
     if status == KS_EMAGIC:

@@ -78,7 +78,7 @@ class ReplicaManager:
         if reason is not None:
             return KafkaStorageError(f"{topic}-{partition} is offline: {reason}")
         if self.is_elsewhere(topic, partition):
-            return NotLeaderOrFollowerError(f"only other brokers store {topic}-{partition}")
+            return NotLeaderOrFollowerError(f"this broker has no active replica of {topic}-{partition}")
         return UnknownTopicOrPartitionError(f"this broker has no partition {topic}-{partition}")
 
     def become_leader(

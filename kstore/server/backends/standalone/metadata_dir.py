@@ -102,8 +102,8 @@ def refuse_lost_metadata(path: str, logs: LogManager) -> None:
         if partitions:
             raise ConfigError(
                 f"{log_dir.path} holds {min(partitions)}, but {path} has no"
-                f" {METADATA_PARTITION} that defines their topics; check metadata.log.dir and log.dirs,"
-                " and whether its .log file was removed"
+                f" {METADATA_PARTITION} that defines its topic; check metadata.log.dir and log.dirs,"
+                f" and whether the .log file of {METADATA_PARTITION} was removed"
             )
 
 
