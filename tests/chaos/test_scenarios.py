@@ -225,7 +225,7 @@ def test_a_consumer_notices_that_the_tail_it_read_is_gone(cluster: Cluster) -> N
 
 
 def produce(where: Where, values: list[bytes]) -> None:
-    producer = Producer({"bootstrap.servers": where.bootstrap, "acks": "all", "batch.num.messages": 10})
+    producer = Producer({"bootstrap.servers": where.bootstrap, "enable.idempotence": True, "batch.num.messages": 10})
     for value in values:
         producer.produce(where.topic, value, partition=0)
     assert producer.flush(30) == 0

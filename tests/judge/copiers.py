@@ -55,7 +55,8 @@ def fill_input(bootstrap: str, records: int, replication_factor: int) -> None:
     topics = [NewTopic(name, PARTITIONS, replication_factor) for name in ("input", "output")]
     for created in admin.create_topics(topics).values():
         created.result()
-    producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 50})
+    # A broker may refuse the first batch of a new topic. Without idempotence, the retry would reorder the records.
+    producer = Producer({"bootstrap.servers": bootstrap, "linger.ms": 50, "enable.idempotence": True})
     for number in range(records):
         producer.produce("input", str(number), partition=number % PARTITIONS)
         producer.poll(0)
