@@ -47,7 +47,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     directory = tmp_path_factory.mktemp(f"{request.param}-cluster")
     with ExitStack() as stack:
         zookeeper = stack.enter_context(ZooKeeper(directory / "zookeeper"))
-        # A test pauses a broker during a command, and its session has to outlast that on a busy machine too.
+        # A paused broker has to stay registered until a command has assigned a replica to it, even on a busy machine.
         overrides = STILL | {"zookeeper.session.timeout.ms": "6000"}
         members = {number: MAKERS[request.param](directory, number, zookeeper, overrides) for number in IDS}
         for member in members.values():
@@ -291,11 +291,17 @@ def ids_alive(ask: Callable[..., Ran]) -> list[int]:
 
 @contextmanager
 def paused(member: Member) -> Iterator[None]:
+    """Pauses a broker, and restarts it afterwards.
+
+    A command waits 10 s for the paused broker, so the broker's session expires. If Kafka 3.9 is resumed after that, it
+    can handle a LeaderAndIsr request with the expired session, fail, and stay out of the ISRs.
+    """
     member.signal(signal.SIGSTOP)
     try:
         yield
     finally:
-        member.signal(signal.SIGCONT)
+        member.kill()
+        member.start()
 
 
 @pytest.mark.parametrize(
