@@ -49,7 +49,7 @@ def test_consumer_waits_at_known_damage_while_producers_go_on(cluster):
     cluster.scrub(leader)
     assert len(read(cluster, leader, 0)) == lost.position
     assert read(cluster, leader, lost.next_offset)
-    with pytest.raises(KafkaStorageError, match=f"offsets {lost.base_offset} to {lost.last_offset} wait"):
+    with pytest.raises(KafkaStorageError, match=f"offsets {lost.base_offset} to {lost.last_offset} are waiting"):
         read(cluster, leader, lost.base_offset)
     assert (metrics(leader)["kstore_damaged_ranges"], metrics(leader)["kstore_damaged_ranges_without_copy"]) == (1, 0)
     options = {"group.id": "g", "check.crcs": True, "fetch.error.backoff.ms": 20}
