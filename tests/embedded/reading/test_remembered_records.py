@@ -5,6 +5,7 @@ import random
 import shutil
 import signal
 import sys
+import threading
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -267,10 +268,13 @@ def test_threads_and_a_signal_handler_share_the_runs(tmp_path, kind):
     with Scene(tmp_path, kind, cleanup_policy="compact", compression="snappy") as scene:
         scene.write(b"")
         scene.settle()
-        table, wrong = scene.reader.table(), []
+        table, wrong, handling = scene.reader.table(), [], threading.Lock()
 
         def read(*_) -> None:
-            wrong.extend(key for key in KEYS[:20] if table[key] != key)
+            # If these reads take longer than the timer's interval, the handler would interrupt itself without end.
+            if handling.acquire(blocking=False):
+                wrong.extend(key for key in KEYS[:20] if table[key] != key)
+                handling.release()
 
         def read_all(_) -> None:
             wrong.extend(key for key in KEYS * 3 if table[key] != key)
