@@ -13,18 +13,17 @@ from kstore.protocol.messages.join_group import JoinGroupRequest
 from kstore.protocol.messages.update_features import UpdateFeaturesRequest
 from tests.coordinator.group.consumer.shard_members import classic_protocols
 from tests.fix_broker import records_in
-from tests.judge.consumer_processes import PARTITIONS, Members
+from tests.judge.consumer_processes import PARTITIONS, PATIENT_HEARTBEATS, Members
 from tests.judge.heartbeats import JOIN, LONG_MS, SETTINGS, GroupClient
 from tests.judge.home import KAFKA_4
 from tests.judge.java import wait_until
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(400)]
 
-LIVE = SETTINGS | {
+LIVE = {
+    **SETTINGS,
+    **PATIENT_HEARTBEATS,
     "node.id": "1",
-    # librdkafka drops a response that takes longer, and is fenced if that had a new epoch. A new Kafka is slow.
-    "group.consumer.heartbeat.interval.ms": "1500",
-    "group.consumer.min.heartbeat.interval.ms": "100",
     "log.cleaner.backoff.ms": "100",
     "log.cleaner.dedupe.buffer.size": "4000000",
 }

@@ -6,12 +6,12 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient
 
-from tests.judge.consumer_processes import PARTITIONS, Members
+from tests.judge.consumer_processes import PARTITIONS, PATIENT_HEARTBEATS, Members
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(400)]
 
 # No session ends by itself on a busy machine. The tests end the session of a killed member.
-PATIENT = {"group.consumer.session.timeout.ms": 300_000}
+PATIENT = PATIENT_HEARTBEATS | {"group.consumer.session.timeout.ms": 300_000}
 
 
 def group_type(brokers):
@@ -53,7 +53,7 @@ def test_members_join_leave_and_are_killed_while_the_coordinator_moves(kstore_cl
 @pytest.mark.extended
 @pytest.mark.parametrize("client", ["librdkafka", pytest.param("java", marks=pytest.mark.slow)])
 def test_application_changes_its_protocol_in_rolling_restarts(new_kstore_broker, tmp_path, client):
-    broker = new_kstore_broker()
+    broker = new_kstore_broker(config=PATIENT)
     broker.create_topic("t", partitions=PARTITIONS)
     with closing(Members(broker.bootstrap_servers, tmp_path)) as members:
         running = []

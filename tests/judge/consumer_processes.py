@@ -15,6 +15,9 @@ from tests.judge.java import java_command, wait_until
 
 PARTITIONS = 6
 TIMEOUT_S = 90
+# librdkafka waits only one interval for the response to a heartbeat. If it drops a response that contains a new epoch,
+# the broker fences it, and `Members.owners` fails. Kafka's default leaves enough time for a stall or a cold JVM.
+PATIENT_HEARTBEATS = {"group.consumer.heartbeat.interval.ms": "5000"}
 
 
 def go_program(name, directory):
