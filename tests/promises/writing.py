@@ -38,5 +38,5 @@ def write_format(target: Path, write_alone: Callable[..., None], write_cluster: 
         write_cluster(checkout, directory)
         shutil.rmtree(target, ignore_errors=True)
         for part in (directory / "closed", directory / "killed", *directory.glob("member-?")):
-            shutil.copytree(part, target / part.name, ignore=shutil.ignore_patterns(".kstore_reserve"))
+            shutil.copytree(part, target / part.name, ignore=shutil.ignore_patterns(".kstore_reserve", "*.run"))
         shutil.copy(directory / znodes.FILE_NAME, target)
