@@ -172,6 +172,21 @@ def test_high_watermark_stops_waiting_for_a_refused_follower(one: Broker, two: B
     assert (after_lag if is_alive else after_refusal) == (HighWatermarkAdvanced(KEY, 1),)
 
 
+def test_follower_that_is_always_one_fetch_behind_stays_in_sync(one: Broker, two: Broker) -> None:
+    """No fetch asks for the current log end, but each asks for the end at the previous fetch (rule lag-by-time)."""
+    one.lead(0, isr=(1, 2))
+    two.follow(one, 0)
+    fetch_times = range(START, START + 3 * LAG, LAG // 2)
+    for monotonic_ms in fetch_times:
+        one.append(b"a")
+        two.fetch(one, monotonic_ms=monotonic_ms)
+        assert one.partition.maybe_shrink_isr(monotonic_ms) == ()
+    caught_up_ms = fetch_times[-2]
+    assert one.partition.maybe_shrink_isr(caught_up_ms + LAG) == ()
+    (proposed,) = one.partition.maybe_shrink_isr(caught_up_ms + LAG + 1)
+    assert isinstance(proposed, IsrProposed)
+
+
 def test_high_watermark_does_not_advance_below_min_insync_replicas(one: Broker, two: Broker) -> None:
     one.log.update_config(LogConfig(min_insync_replicas=2))
     one.lead(0, isr=(1,))
