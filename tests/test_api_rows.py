@@ -135,4 +135,4 @@ def test_page_gets_the_worst_regular_row() -> None:
     )
     assert page.count("| Fetch | large: ") == 1
     assert page.index("| Metadata | large: ") < page.index("| Fetch | large: ")
-    assert "by the factor in brackets: AlterPartitionReassignments (2.0)." in page
+    assert page.index("These rare requests") < page.index("| AlterPartitionReassignments | large: ")

@@ -1,7 +1,6 @@
 """The most expensive requests in docs/performance.md. Each whole run renews them, with the version and the date."""
 
 import re
-import textwrap
 import time
 from collections.abc import Sequence
 
@@ -18,6 +17,7 @@ PAGE = REPOSITORY / "docs" / "performance.md"
 SECTION = re.compile(r"(?<=<!-- worst row -->\n).*?(?=<!-- end of worst row -->)", re.DOTALL)
 SHOWN_ROWS = 3
 FORMS = {False: "small", True: "large"}
+RARE_INTRODUCTION = 'These rare requests cost more than on Kafka. A "+" joins requests that are measured together.'
 
 
 def with_worst_row(page: str, results: Sequence[Result]) -> str:
@@ -28,11 +28,9 @@ def with_worst_row(page: str, results: Sequence[Result]) -> str:
     version = f"{release} with later changes" if later else release
     paragraphs = [
         f"These are the {SHOWN_ROWS} most expensive of {len(regular)} regular requests, relative to Kafka:",
-        markdown(
-            ("request", "form", "CPU: Kafka", "kstore", "kstore / Kafka"), map(line, regular[:SHOWN_ROWS])
-        ).rstrip(),
-        *([COLD_NOTE] if any(each.is_kafka_cold for each in regular[:SHOWN_ROWS]) else []),
-        textwrap.fill(f"These rare requests cost more than on Kafka, by the factor in brackets: {factors(rare)}.", 120),
+        table(regular[:SHOWN_ROWS]),
+        *([RARE_INTRODUCTION, table(rare)] if rare else ["No rare request costs more than on Kafka."]),
+        *([COLD_NOTE] if any(each.is_kafka_cold for each in (*regular[:SHOWN_ROWS], *rare)) else []),
         f"Measured with kstore {version}, on {time.strftime('%Y-%m-%d')}. CPU: {describe()['CPU']}.",
     ]
     before, after = SECTION.split(page)
@@ -52,12 +50,8 @@ def line(result: Result) -> list[str]:
     return [name_of(result), f"{FORMS[row.is_wide]}: {title}", *cpu_cells(result)]
 
 
-def factors(rows: Sequence[Result]) -> str:
-    """Each name once, with the ratio of its worse form. The worst row comes first in `rows`."""
-    ratios: dict[str, float] = {}
-    for result in rows:
-        ratios.setdefault(name_of(result), result.ratio)
-    return ", ".join(f"{name} ({ratio:.1f})" for name, ratio in ratios.items()) or "none"
+def table(results: Sequence[Result]) -> str:
+    return markdown(("request", "form", "CPU: Kafka", "kstore", "kstore / Kafka"), map(line, results)).rstrip()
 
 
 def renew_page(results: Sequence[Result]) -> None:

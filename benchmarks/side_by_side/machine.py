@@ -69,7 +69,7 @@ def describe() -> dict[str, str]:
     memory = int(Path("/proc/meminfo").read_text().split("MemTotal:")[1].split()[0]) / 1e6
     java = subprocess.run(["java", "-version"], capture_output=True, text=True).stderr.splitlines()
     return {
-        "CPU": f"{os.cpu_count()} x {cpu}",
+        "CPU": f"{cpu} with {os.cpu_count()} vCPUs",
         "memory": f"{memory:.1f} GB",
         "kernel": platform.release(),
         "system": system_name(),
