@@ -29,8 +29,12 @@ def is_torn_append(records: RecordsFile, position: int, next_offset: int) -> boo
     """
     size = claimed_end(records, position) - position
     content = read_at(records, position, min(size, MAX_SEARCHED_BYTES) + SECTOR_BYTES)
-    if content[LENGTH][:1] == bytes([UNFINISHED]) and not any(content[size:][: -(position + size) % SECTOR_BYTES]):
-        return True  # If a later batch began in its last sector, the length would be damaged instead.
+    if content[LENGTH][:1] == bytes([UNFINISHED]):
+        # The writer completes the length before it begins the next batch, so one sector never contains both an
+        # unfinished length and a later batch. Other sectors may have reached the disk later, and can contain one.
+        sector_end = LENGTH.start + SECTOR_BYTES - (position + LENGTH.start) % SECTOR_BYTES
+        if not any(content[size:sector_end]):
+            return True
     # The zeros in a correct base offset prove nothing. A wrong one needs its own sector to be missing.
     pairs = zip(content, next_offset.to_bytes(LENGTH.start), strict=False)
     first_wrong = next((number for number, (found, expected) in enumerate(pairs) if found != expected), None)

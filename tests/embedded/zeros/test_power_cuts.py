@@ -81,6 +81,23 @@ def test_missing_sectors_are_no_damage_and_no_later_batch_returns(top, opened, c
         assert (errors(caplog), list(path.rglob("*.damaged"))) == ([], [])
 
 
+@pytest.mark.parametrize(("value_bytes", "is_damage"), [(10, True), (2 * SECTOR_BYTES, False)])
+def test_batch_after_an_unfinished_length_is_damage_only_in_the_same_sector(top, opened, value_bytes, is_damage):
+    """The sector with the length may reach the disk during the append, and a later sector after the next append."""
+    fill_flushed(log := opened(top / "running"))
+    while log.size_in_bytes % SECTOR_BYTES > SECTOR_BYTES // 2:
+        log.append(b"v")
+    log.flush()
+    flushed, start = values(log), log.size_in_bytes
+    log.append(b"v" * value_bytes)
+    log.append(b"later")
+    content = bytearray(first_segment(log).read_bytes())
+    content[start + 8] = UNFINISHED
+    path = killed(log, top / "killed", content)
+    assert bool(verify([str(path)], as_json=False, quiet=True).damage) == is_damage
+    assert values(opened(path)) == flushed
+
+
 @pytest.mark.extended
 @pytest.mark.parametrize("is_first_missing", [True, False])
 def test_sector_may_end_at_any_byte_of_a_header(top, opened, caplog, is_first_missing):
