@@ -72,6 +72,7 @@ class SingleOwner(Owner):
         ((name, options),) = self.topics.items()
         self.opened = kstore.Log.open(self.path, clock=self.clock, **options)
         self.manager, self.logs = self.opened._host.logs, {name: self.opened}
+        self.opened._host.add_cleaner()  # A log that is not compacted opens without one, but the year drives it itself.
 
 
 class BrokerOwner(Owner):
