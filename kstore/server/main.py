@@ -54,7 +54,7 @@ def new_parser() -> argparse.ArgumentParser:
         "--metrics-port",
         type=metrics_address,
         metavar="[HOST:]PORT",
-        help="serve /metrics (Prometheus), /healthz and /readyz on this port; the host defaults to localhost",
+        help="serve /metrics (Prometheus), /healthz, /readyz and /syncedz on this port; the host defaults to localhost",
     )
     parser.add_argument(
         "--create-topic",

@@ -8,8 +8,8 @@ incarnation in which each replica joined the ISR:
 - A live ISR member with the same incarnation has lost nothing. It leads at once.
 - Otherwise the live replicas are asked for the ends of their logs, and the longest log leads: the one with the latest
   epoch, then with the highest end offset. A log that ends in a later epoch has all committed records of earlier epochs,
-  and within one epoch the longer log begins with the shorter one. So the elected log has every record that the
-  returning ISR member has.
+  and within one epoch the longer log begins with the shorter one. So the elected log has every committed record that
+  the returning ISR member has.
 
 A replica that does not respond may have the only copy of an acknowledged record. Each of these is in at least
 min.insync.replicas logs. While fewer logs than that may have lost records, no leader is elected before all replicas

@@ -128,6 +128,6 @@ class CursorFile:
             if error.errno in NO_SPACE:
                 error.add_note(
                     f"The disk was already full when the cursor {path} was first opened. Free some space, for example"
-                    " with log.delete_before(record.offset + 1)"
+                    " with log.delete_before(record.offset + 1) if no other reader needs those records"
                 )
             raise

@@ -81,9 +81,9 @@ class Table(TableCore, Mapping[bytes, bytes]):
     ) -> int:
         """Appends a record if the key's latest record is still `replaces`, and returns its offset.
 
-        `replaces` is the result of `latest`, so None means that the key must be absent. A value of None deletes the
-        key. If another thread or process has changed the key meanwhile, the call appends nothing and raises
-        OffsetConflictError. Changes of other keys do not matter. It also raises the errors of `Log.append`, and
+        `replaces` is the result of `latest`, so None means that the key must be absent. To delete the key, pass
+        `value=None`. If another thread or process has changed the key meanwhile, the call appends nothing and raises
+        OffsetConflictError. Changes of other keys do not matter. The call also raises the errors of `Log.append`, and
         ValueError if the log is read-only.
         """
         log, key = self._log, _key_of(key)
