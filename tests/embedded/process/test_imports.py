@@ -9,8 +9,9 @@ from tests.embedded.programs import run_program
 
 pytestmark = pytest.mark.extended
 
+# kstore needs `logging`, which itself imports `dataclasses` and `inspect` in Python 3.14.
 SCRIPT = """
-import sys
+import logging, sys
 before = set(sys.modules)
 import kstore
 with kstore.Log.open(sys.argv[1], shared=sys.argv[2] == "True") as log:
