@@ -20,9 +20,9 @@ from kstore._native.system import calls
 cdef extern from * nogil:
     """
     #include <fcntl.h>
+    #if !KS_PORTABLE
     #include <sys/syscall.h>
     #include <unistd.h>
-    #ifdef SYS_renameat2
     #define rename_no_replace(at, old, new) syscall(SYS_renameat2, at, old, at, new, 1)
     #else
     #define rename_no_replace(at, old, new) (-1)
