@@ -189,7 +189,7 @@ kstore.Log.open(sys.argv[1], background=False).close()
 """
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="needs renameat2")
+@pytest.mark.linux  # It needs renameat2.
 def test_kill_leaves_no_second_name_of_a_new_file(home):  # noqa: F811
     assert run_program(KILL_BEFORE_UNLINK, home).returncode == 0
     assert [path for path in home.rglob("*.tmp") if path.stat().st_nlink > 1] == []

@@ -158,7 +158,7 @@ def test_shared_log_gets_no_zeros_while_an_older_release_has_it_open(tmp_path):
 # --- brokers ---
 
 
-@pytest.mark.parametrize("preallocate", [False, True])
+@pytest.mark.parametrize("preallocate", [False, pytest.param(True, marks=pytest.mark.linux)])
 def test_broker_writes_zeros_only_with_preallocate(tmp_path, preallocate):
     config = {"log.flush.interval.messages": "1", "log.preallocate": str(preallocate), "log.segment.bytes": "2097152"}
     with kstore.Broker(tmp_path, config=config, clock=kstore.ManualClock()) as broker:
