@@ -162,8 +162,10 @@ static void copy_batches(uint8_t *to, const uint8_t *data, size_t size) {
     volatile uint8_t *length = to + KS_BATCH_LENGTH;
     *length = KS_TAIL_UNFINISHED;
     atomic_thread_fence(memory_order_release);
-    memcpy(to, data, KS_BATCH_LENGTH);
     memcpy(to + KS_BATCH_LENGTH + 1, data + KS_BATCH_LENGTH + 1, size - KS_BATCH_LENGTH - 1);
+    /* The missing base offset tells an unfinished length from a damaged one, so it follows the data. */
+    atomic_thread_fence(memory_order_release);
+    memcpy(to, data, KS_BATCH_LENGTH);
     atomic_thread_fence(memory_order_release);
     *length = data[KS_BATCH_LENGTH];
 }

@@ -30,10 +30,10 @@ def is_torn_append(records: RecordsFile, position: int, next_offset: int) -> boo
     size = claimed_end(records, position) - position
     content = read_at(records, position, min(size, MAX_SEARCHED_BYTES) + SECTOR_BYTES)
     if content[LENGTH][:1] == bytes([UNFINISHED]):
-        # The writer completes the length before it begins the next batch, so one sector never contains both an
-        # unfinished length and a later batch. Other sectors may have reached the disk later, and can contain one.
-        sector_end = LENGTH.start + SECTOR_BYTES - (position + LENGTH.start) % SECTOR_BYTES
-        if not any(content[size:sector_end]):
+        # One damaged byte can look like this mark too. So if another batch follows, we require a second sign: the base
+        # offset, which the writer adds only just before it removes the mark, must still be missing.
+        is_followed = any(content[size:][: -(position + size) % SECTOR_BYTES])
+        if not is_followed or int.from_bytes(content[: LENGTH.start]) < next_offset:
             return True
     # The zeros in a correct base offset prove nothing. A wrong one needs its own sector to be missing.
     pairs = zip(content, next_offset.to_bytes(LENGTH.start), strict=False)

@@ -81,21 +81,30 @@ def test_missing_sectors_are_no_damage_and_no_later_batch_returns(top, opened, c
         assert (errors(caplog), list(path.rglob("*.damaged"))) == ([], [])
 
 
-@pytest.mark.parametrize(("value_bytes", "is_damage"), [(10, True), (2 * SECTOR_BYTES, False)])
-def test_batch_after_an_unfinished_length_is_damage_only_in_the_same_sector(top, opened, value_bytes, is_damage):
-    """The sector with the length may reach the disk during the append, and a later sector after the next append."""
+@pytest.mark.parametrize("value_bytes", [10, 2 * SECTOR_BYTES], ids=["same sector", "later sector"])
+@pytest.mark.parametrize("case", ["torn", "one damaged byte", "flushed"])
+def test_unfinished_length_before_another_batch_is_torn_only_if_unflushed_and_without_offset(
+    top, opened, value_bytes, case
+):
+    """A follower appends several batches at once. And after a power cut, a later sector may have a later append."""
     fill_flushed(log := opened(top / "running"))
-    while log.size_in_bytes % SECTOR_BYTES > SECTOR_BYTES // 2:
-        log.append(b"v")
-    log.flush()
-    flushed, start = values(log), log.size_in_bytes
+    before, start = values(log), log.size_in_bytes
     log.append(b"v" * value_bytes)
     log.append(b"later")
+    if case == "flushed":
+        log.flush()
     content = bytearray(first_segment(log).read_bytes())
     content[start + 8] = UNFINISHED
+    if case != "one damaged byte":
+        content[start : start + 8] = bytes(8)
     path = killed(log, top / "killed", content)
-    assert bool(verify([str(path)], as_json=False, quiet=True).damage) == is_damage
-    assert values(opened(path)) == flushed
+    assert bool(verify([str(path)], as_json=False, quiet=True).damage) == (case != "torn")
+    if case == "torn":
+        kstore.backup(path, top / "backup")
+        assert values(opened(top / "backup")) == values(opened(path)) == before
+    else:
+        with pytest.raises(kstore.BackupError, match="is damaged"):
+            kstore.backup(path, top / "backup")
 
 
 @pytest.mark.extended
