@@ -151,7 +151,7 @@ class Log(WritableLog):
         `wait_s` for it; None means no limit. With `shared=True`, several processes on one machine can have the log open
         at the same time. With `readonly=True`, the log writes nothing, so you can open a directory that Kafka or kstore
         is using. In that case `path` can also be the directory of a partition. A read-only log always uses the system's
-        clock, and the arguments that configure a writer have no effect on it.
+        clock, and ignores `options` and the arguments for compression, background work and waiting.
 
         `delete_finished` names queues and cursors. The background work passes them to the method `delete_finished`, so
         that records are deleted once they are finished.

@@ -174,7 +174,7 @@ class RecordBatch:
 
     def control_record(self) -> tuple[int, int] | None:
         """Returns the type and the coordinator epoch of a control batch's first record, or None if the batch is empty.
-        The epoch is -1 unless the record is a transaction marker.
+        A transaction marker has the type 0 for an abort, and 1 for a commit. For other types the epoch is -1.
         """
 
     def __buffer__(self, flags: int, /) -> memoryview:

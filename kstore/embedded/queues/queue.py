@@ -301,8 +301,8 @@ class Queue(Closable):
         self._file.sync()
 
     def reset(self, offset: int | None = None) -> None:
-        """Turns all records from `offset` on into new jobs, and skips the waiting jobs before it. Use it to replay
-        finished jobs, or to skip a backlog. By default, `offset` is the start of the log.
+        """Turns all records from `offset` on into new jobs. Pass an earlier offset to replay finished jobs, or a later
+        one to skip a backlog. By default, `offset` is the start of the log.
 
         Running jobs stay with their workers. Before `offset`, a job keeps its state if it was delivered or has failed,
         or if it is delayed and the queue has already read it. All other records before `offset` are skipped.
