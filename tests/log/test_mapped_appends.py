@@ -1,6 +1,7 @@
 """Appends through a mapping (rule mapped-append). `test_mapped_disks.py` has the faults of real file systems."""
 
 import logging
+import mmap
 import os
 import signal
 import subprocess
@@ -119,6 +120,22 @@ def test_other_bus_errors_still_end_the_process(tmp_path, cause):
 
 
 # --- recovery ---
+
+
+def test_kill_during_a_copy_leaves_the_mark_and_no_base_offset(tmp_path):
+    """Recovery tells an unfinished append from a damaged length by these two signs."""
+    program = (
+        "import mmap, os, signal, sys; from kstore._native.storage.file_records import FileRecords\n"
+        "first, second = map(bytes.fromhex, sys.stdin.read().split())\n"
+        "f = FileRecords(sys.argv[1], writable=True, create=True); f.map_appends(); f.append(first)\n"
+        # The second page of the mapping is gone, so the process dies when the copy reaches it.
+        "os.ftruncate(f.fileno(), mmap.PAGESIZE); signal.signal(signal.SIGBUS, signal.SIG_DFL); f.append(second)\n"
+    )
+    first, second = batch(base_offset=3), batch(base_offset=4, value=b"v" * mmap.PAGESIZE)
+    path, batches = tmp_path / "file", f"{first.hex()} {second.hex()}"
+    ended = subprocess.run([sys.executable, "-c", program, path], input=batches, text=True, timeout=60)
+    assert ended.returncode == -signal.SIGBUS
+    assert path.read_bytes()[: len(first) + 9] == first + bytes(8) + bytes([UNFINISHED])
 
 
 def unfinished(data, copied):
