@@ -53,6 +53,19 @@ def appends(path: str, count: int = RECORDS, **options: Any) -> Callable[[], int
     return lambda: len([log.append(VALUE) for _ in range(count)])
 
 
+def batched_appends(path: str, value: bytes) -> Callable[[], int]:
+    log = warm_log(path)
+
+    def work() -> int:
+        count = 10 * RECORDS
+        with log.batch() as batch:
+            for _ in range(count):
+                batch.append(value)
+        return count
+
+    return work
+
+
 def scripts(path: str, *, shared: bool) -> Callable[[], int]:
     kstore.Log.open(path).close()
     return lambda: len([subprocess.check_call([sys.executable, "-c", SCRIPT.format(path, shared)])])
@@ -151,6 +164,8 @@ LOADS = {
         f"append with {codec}, CPU": Load(partial(appends, compression=codec), clock=time.process_time)
         for codec in ("gzip", "snappy", "lz4", "zstd")
     },
+    "append in a batch, CPU": Load(partial(batched_appends, value=VALUE), clock=time.process_time),
+    "append in a batch, 1,000 B, CPU": Load(partial(batched_appends, value=10 * VALUE), clock=time.process_time),
     **FLUSHED_LOADS,
     **{f"{name}, cloud volume": load._replace(is_on_volume=True) for name, load in FLUSHED_LOADS.items()},
     "job": Load(jobs),
