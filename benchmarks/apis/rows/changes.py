@@ -15,14 +15,18 @@ ROWS = Rows()
 UPGRADE = 1
 
 
-@ROWS.add(Api.ELECT_LEADERS, small=rare("one partition that needs none"), wide=rare("5,000 such partitions"))
+@ROWS.add(Api.ELECT_LEADERS, small=rare("one leader stays the same"), wide=rare("5,000 leaders stay the same"))
 def elect_leaders(scene: Scene, is_wide: bool) -> Step:
     topics = scene.indexes(first_topics(scene, 500, is_wide))
     fields = {"election_type": PREFERRED, "topic_partitions": topics, "timeout_ms": TIMEOUT_MS}
     return scene.repeat(scene.frame(Api.ELECT_LEADERS, expected=[ElectionNotNeededError.code], **fields))
 
 
-@ROWS.add(Api.ALTER_PARTITION_REASSIGNMENTS, small=rare("one partition stays"), wide=rare("1,000 partitions stay"))
+@ROWS.add(
+    Api.ALTER_PARTITION_REASSIGNMENTS,
+    small=rare("one partition keeps its replicas"),
+    wide=rare("1,000 partitions keep their replicas"),
+)
 def reassign(scene: Scene, is_wide: bool) -> Step:
     topics = scene.partitions(first_topics(scene, 100, is_wide), replicas=[1])
     return scene.repeat(scene.frame(Api.ALTER_PARTITION_REASSIGNMENTS, topics=topics, timeout_ms=TIMEOUT_MS))

@@ -114,7 +114,7 @@ def change_share_offsets(scene: Scene, is_wide: bool) -> Step:
     )
 
 
-@ROWS.add(*STATE_APIS, small=rare("the five requests of brokers for one state"), wide=rare("the same for 100 states"))
+@ROWS.add(*STATE_APIS, small=rare("the state of one partition"), wide=rare("the states of 100 partitions"))
 def share_state(scene: Scene, is_wide: bool) -> Step:
     done = [{"first_offset": 0, "last_offset": 0, "delivery_state": ACKNOWLEDGED, "delivery_count": 1}]
     topics = scene.partitions(first_topics(scene, 10, is_wide), state_epoch=1, start_offset=0, state_batches=done)

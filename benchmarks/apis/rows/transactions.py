@@ -59,7 +59,7 @@ class Writer:
         return self._scene.frame(Api.TXN_OFFSET_COMMIT, version, **self._identity(), **fields)
 
 
-@ROWS.add(Api.LIST_TRANSACTIONS, small=rare("one by a pattern"), wide=rare("all transactions, over 100"))
+@ROWS.add(Api.LIST_TRANSACTIONS, small=rare("a pattern that matches one id"), wide=rare("more than 100 transactions"))
 def list_transactions(scene: Scene, is_wide: bool) -> Step:
     pattern = None if is_wide else transactional_ids(scene)[0]
     return scene.repeat(scene.frame(Api.LIST_TRANSACTIONS, transactional_id_pattern=pattern))
