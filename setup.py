@@ -34,7 +34,7 @@ from setuptools.command.build_ext import build_ext
 ROOT = Path(__file__).parent
 NATIVE = Path("kstore/_native")
 
-RELEASE = "0.4.0"  # the latest one; CONTRIBUTING.md says how to make the next
+RELEASE = "0.5.0"  # the latest one; CONTRIBUTING.md says how to make the next
 UNKNOWN_COMMIT = f"{RELEASE}+unknown"
 ARCHIVED_COMMIT = "$Format:%H %ct %f$"  # `git archive` writes the commit here (.gitattributes)
 PACKAGED = ("kstore", "src", "setup.py", "pyproject.toml")
