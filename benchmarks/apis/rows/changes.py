@@ -15,7 +15,7 @@ ROWS = Rows()
 UPGRADE = 1
 
 
-@ROWS.add(Api.ELECT_LEADERS, small=rare("one leader stays the same"), wide=rare("5,000 leaders stay the same"))
+@ROWS.add(Api.ELECT_LEADERS, small=rare("one leader does not change"), wide=rare("5,000 leaders do not change"))
 def elect_leaders(scene: Scene, is_wide: bool) -> Step:
     topics = scene.indexes(first_topics(scene, 500, is_wide))
     fields = {"election_type": PREFERRED, "topic_partitions": topics, "timeout_ms": TIMEOUT_MS}
