@@ -31,6 +31,7 @@ import pytest
 
 import kstore
 from benchmarks.peers import ENGINES, BareWrite, Engine, keys_of
+from benchmarks.runner import Result
 
 ROUNDS = 15
 APPENDS = 10_000
@@ -64,14 +65,16 @@ def seconds_of(work: Callable[[], object], clock: Callable[[], float] = time.pro
     return clock() - began
 
 
-def interleave(benchmark: Any, rounds: Mapping[str, Round], count: int = ROUNDS) -> list[dict[str, float]]:
+def interleave(
+    benchmark: Any, rounds: Mapping[str, Callable[[], Result]], count: int = ROUNDS
+) -> list[dict[str, Result]]:
     """The seconds of each engine in each round. The order changes, and a first round is only a warm-up."""
     order = random.Random(1)
 
-    def run() -> list[dict[str, float]]:
+    def run() -> list[dict[str, Result]]:
         return [{name: rounds[name]() for name in order.sample(list(rounds), len(rounds))} for _ in range(1 + count)]
 
-    seconds: list[dict[str, float]] = benchmark.pedantic(run, rounds=1)
+    seconds: list[dict[str, Result]] = benchmark.pedantic(run, rounds=1)
     return seconds[1:]
 
 
