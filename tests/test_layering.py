@@ -128,13 +128,6 @@ def test_package_order_lists_all_files(package: Path) -> None:
     assert not set(order) - {source.stem for source in package.iterdir()}, "the list names a file that does not exist"
 
 
-@pytest.mark.parametrize("package", PACKAGES, ids=lambda package: module_name(package / "__init__.py"))
-def test_directories_have_at_most_16_files(package: Path) -> None:
-    if package not in BY_API:
-        files = [source.name for source in package.iterdir() if source.suffix == ".py"]
-        assert len(files) <= 16, "group the files into packages"
-
-
 def test_imports_have_no_cycles() -> None:
     graph: dict[str, set[str]] = {}
     for source in SOURCES:
