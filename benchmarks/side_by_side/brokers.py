@@ -186,10 +186,14 @@ def metadata_frame(topic_name: str) -> bytes:
 
 
 def produce_frame(topic_name: str, partition: int, value: bytes = b"first") -> bytes:
-    """Produce version 7, acks=1, one batch of one record, made by hand so that no library's start is measured."""
-    records = batch([(int(time.time() * 1000), None, value)])
-    body = struct.pack(">hhii", -1, 1, 30_000, 1) + short_string(topic_name)
-    body += struct.pack(">iii", 1, partition, len(records)) + records
+    """A request with one batch of one record."""
+    return batches_frame(topic_name, {partition: batch([(int(time.time() * 1000), None, value)])})
+
+
+def batches_frame(topic_name: str, batches: Mapping[int, bytes]) -> bytes:
+    """Produce version 7 with acks=1, made by hand so that no library's start is measured. The keys are partitions."""
+    body = struct.pack(">hhii", -1, 1, 30_000, 1) + short_string(topic_name) + struct.pack(">i", len(batches))
+    body += b"".join(struct.pack(">ii", partition, len(data)) + data for partition, data in batches.items())
     return framed(0, 7, body)
 
 

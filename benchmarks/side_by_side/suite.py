@@ -8,7 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from benchmarks.report import Figure, report
-from benchmarks.side_by_side import catch_up, start, streams, tls, workloads
+from benchmarks.side_by_side import catch_up, compressed, start, streams, tls, workloads
 from benchmarks.side_by_side.brokers import KAFKA, KAFKA_WITH_ZOOKEEPER, peer_title, versions_of
 from benchmarks.side_by_side.machine import description
 from benchmarks.side_by_side.partitions import comparison as partitions
@@ -19,6 +19,7 @@ MODULES = {
     start: KAFKA,
     tls: KAFKA,
     workloads: KAFKA,
+    compressed: KAFKA,
     streams: KAFKA,
     partitions: KAFKA_WITH_ZOOKEEPER,
     catch_up: KAFKA_WITH_ZOOKEEPER,
