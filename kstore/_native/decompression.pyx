@@ -11,6 +11,7 @@ is imported when it is first used, because starting a broker needs none.
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.mem cimport PyMem_RawFree, PyMem_RawMalloc
 from cpython.pyport cimport PY_SSIZE_T_MAX
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 from libc.string cimport memcmp
@@ -25,7 +26,6 @@ from kstore.late_imports import load
 PIECE_SIZE = 256 * 1024  # size of one output piece
 
 cdef enum:
-    INPUT_SIZE = 64 * 1024  # size of one input piece, because zlib copies unread input
     # Frames, members and blocks cost about a microsecond each, even when they are empty. A caller with a limit on bytes
     # therefore has one on parts too: FREE_PARTS, and one more for each BYTES_PER_PART that it allows.
     FREE_PARTS = 1024
@@ -36,6 +36,20 @@ cdef object zlib = None, snappy = None, lz4_frame = None, zstandard = None
 # Contexts are reused, because one for zstd costs 10 to 40 us to make. A reader takes its context out of the list,
 # because a context serves one operation at a time.
 cdef list idle_lz4_contexts = [], idle_zstd_contexts = []
+
+
+cdef int keep_freed_pieces() except -1:
+    """Makes glibc keep the memory of freed pieces, whose page faults would otherwise cost as much as decoding lz4.
+
+    The libraries allocate each piece anew, and several exist at a time. glibc returns free memory to the kernel when it
+    exceeds twice the largest block that was ever freed (M_MMAP_THRESHOLD in mallopt(3)). So this frees a larger block,
+    without touching it. Unlike `mallopt`, that overrides no setting of the program.
+    """
+    PyMem_RawFree(PyMem_RawMalloc(4 * PIECE_SIZE))
+    return 0
+
+
+keep_freed_pieces()
 
 
 def decompress(codec, data, max_bytes=None):
@@ -189,15 +203,19 @@ cdef const char *GZIP_MEMBER = b"\x1f\x8b\x08"  # magic and the only method, def
 cdef enum:
     GZIP_MEMBER_SIZE = 3
     GZIP_WINDOW_BITS = 31  # 32 KiB, with a gzip header
-    # Each member starts with a small input piece, because zlib copies the input after a member. Many tiny members would
-    # copy 64 KiB each.
+    # The size of one input piece. It is limited because the library copies unread input.
+    INPUT_SIZE = 64 * 1024
+    # Each later member starts with a small input piece. Many tiny members would otherwise copy 64 KiB each.
     FIRST_INPUT_SIZE = 1024
 
 
 @cython.final
 @cython.no_gc
 cdef class _GzipReader(_Reader):
-    """One or more members. Bytes behind them that begin no member are padding (GZIPInputStream.readTrailer)."""
+    """One or more members. Bytes behind them that begin no member are padding (GZIPInputStream.readTrailer).
+
+    zlib-ng is twice as fast as zlib. It must refuse the same data, because consumers read the batch with zlib.
+    """
 
     cdef object member  # None between members
     cdef Py_ssize_t input_size
@@ -221,13 +239,13 @@ cdef class _GzipReader(_Reader):
     cdef int begin_member(self) except -1:
         global zlib
         if zlib is None:
-            load("zlib")
-            import zlib
+            load("zlib_ng.zlib_ng")
+            from zlib_ng import zlib_ng as zlib
         if self.input.size == 0:
             raise self.damaged("there are none")
         self.begin_part()
         self.member = zlib.decompressobj(GZIP_WINDOW_BITS)
-        self.input_size = FIRST_INPUT_SIZE
+        self.input_size = FIRST_INPUT_SIZE if self.position else INPUT_SIZE
         return 0
 
     cdef object next_input(self):
@@ -325,7 +343,6 @@ cdef class _Lz4Reader(_Reader):
     """
 
     cdef object context  # None before and after the frame
-    cdef Py_ssize_t read_position  # the library has read the input up to here
 
     cdef bytes read_piece(self):
         cdef Py_ssize_t read_size
@@ -333,19 +350,17 @@ cdef class _Lz4Reader(_Reader):
             if self.position > 0:
                 return None
             self.begin_frame()
-        if self.read_position == self.position:
-            self.position = min(self.position + INPUT_SIZE, self.input.size)
-        unread = self.input.select(self.read_position, self.position)
+        unread = self.input.select(self.position, self.input.size)
         try:
             piece, read_size, is_at_end = lz4_frame.decompress_chunk(self.context, unread, self.next_piece_size())
         except RuntimeError as error:
             raise self.damaged(error) from error
-        self.read_position += read_size
+        self.position += read_size
         if is_at_end:
             # Only the end of a frame leaves a context ready for the next one.
             idle_lz4_contexts.append(self.context)
             self.context = None
-        elif not piece and self.position == self.input.size:
+        elif not piece:
             raise self.damaged("they end too early")
         return piece
 

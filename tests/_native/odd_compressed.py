@@ -1,11 +1,15 @@
 """Compressed data from a seed: the framings of real clients, odd ones, and damage to both."""
 
 import gzip
+import struct
+import zlib
+from contextlib import suppress
 from random import Random
 
 import lz4.frame
 import snappy
 import zstandard
+from zlib_ng import zlib_ng
 
 from kstore._native.compression import XERIAL_HEADER
 from kstore._native.compression_types import GZIP, LZ4, SNAPPY, ZSTD
@@ -69,3 +73,31 @@ def odd_input(codec: int, dice: Random) -> bytes:
     for _ in range(dice.choice((0, 1, 1, 2))):
         packed = damage(dice, packed)
     return packed
+
+
+def gzip_header(dice: Random) -> bytes:
+    """With any of the optional fields, and rarely with a reserved flag (RFC 1952, 2.3)."""
+    flags = dice.randrange(256 if dice.random() < 0.1 else 32)
+    fields = {4: b"\x02\0ab", 8: b"name\0", 16: b"comment\0"}
+    header = b"\x1f\x8b\x08" + bytes([flags]) + dice.randbytes(6) + b"".join(fields[b] for b in fields if flags & b)
+    return header + (struct.pack("<H", zlib.crc32(header) & 0xFFFF ^ (dice.random() < 0.1)) if flags & 2 else b"")
+
+
+def odd_deflate(dice: Random) -> bytes:
+    """A gzip member with flipped bits, often in its Huffman tables.
+
+    Its trailer fits the content that kstore's library makes of it. Otherwise the checksum would hide that this library
+    accepts an invalid stream.
+    """
+    letters = dice.randbytes(dice.choice((1, 2, 5, 40, 256)))
+    words = [bytes(dice.choices(letters, k=dice.randint(1, 12))) for _ in range(dice.choice((1, 4, 40)))]
+    text = b"".join(dice.choices(words, k=dice.choice((0, 3, 30, 300)))) * dice.choice((1, 1, 1, 40))
+    writer = zlib.compressobj(dice.randint(0, 9), wbits=-15, memLevel=dice.choice((1, 8)), strategy=dice.randrange(5))
+    stream = bytearray(writer.compress(text) + writer.flush())
+    for _ in range(dice.choice((1, 1, 2, 3))):
+        stream[dice.randrange(min(len(stream), dice.choice((8, 60, len(stream)))))] ^= 1 << dice.randrange(8)
+    reader = zlib_ng.decompressobj(-15)
+    with suppress(zlib_ng.error):
+        text = reader.decompress(stream)
+        del stream[len(stream) - len(reader.unused_data) :]
+    return gzip_header(dice) + stream + struct.pack("<II", zlib.crc32(text), len(text))

@@ -1,8 +1,13 @@
 """The native readers beside plain ones that have no pieces, no budget and no reused contexts."""
 
+import os
+import platform
 import subprocess
 import sys
+import time
 import zlib
+from collections import Counter
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
@@ -16,7 +21,7 @@ from kstore._native.compression import XERIAL_HEADER, compress
 from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, SNAPPY, ZSTD
 from kstore._native.decompression import decompress, decompress_pieces
 from kstore.errors import DecompressionError, DecompressionLimitError
-from tests._native.odd_compressed import odd_input
+from tests._native.odd_compressed import odd_deflate, odd_input
 from tests.judge.wire_client import batch
 
 EACH_CODEC = pytest.mark.parametrize("codec", [GZIP, SNAPPY, LZ4, ZSTD], ids=COMPRESSION_NAMES.__getitem__)
@@ -84,15 +89,29 @@ def plain_zstd(data: bytes) -> bytes:
 PLAIN_READERS = {GZIP: plain_gzip, SNAPPY: plain_snappy, LZ4: plain_lz4, ZSTD: plain_zstd}
 
 
+def seeds(count: int) -> Iterator[int]:
+    """KSTORE_FUZZ_MINUTES makes each test search for that time, from KSTORE_FUZZ_SEED on."""
+    seed = first = int(os.environ.get("KSTORE_FUZZ_SEED", "0"))
+    deadline = time.monotonic() + 60 * float(os.environ.get("KSTORE_FUZZ_MINUTES", "0"))
+    while seed < first + count or time.monotonic() < deadline:
+        yield seed
+        seed += 1
+
+
 def compare(codec: int, seed: int) -> bool:
-    """Returns whether the input of this seed is accepted."""
-    data = odd_input(codec, Random(seed))
+    return is_accepted(codec, odd_input(codec, Random(seed)), seed)
+
+
+def is_accepted(codec: int, data: bytes, seed: int) -> bool:
+    """Fails if the plain reader disagrees."""
     try:
         expected = PLAIN_READERS[codec](data)
     except REFUSALS:
-        with pytest.raises(DecompressionError):
+        try:
             decompress(codec, data)
-        return False
+        except DecompressionError:
+            return False
+        pytest.fail(f"seed {seed}: only the plain reader refuses the data")
     assert decompress(codec, data) == decompress(codec, data, len(expected)) == expected, f"seed {seed}"
     if expected:
         with pytest.raises(DecompressionLimitError):
@@ -106,6 +125,37 @@ def test_odd_and_damaged_data_are_judged_as_by_a_plain_reader(codec: int) -> Non
     with ThreadPoolExecutor(2) as threads:
         accepted = sum(threads.map(compare, [codec] * SEEDS, range(SEEDS)))
     assert SEEDS / 5 < accepted < SEEDS * 4 / 5
+
+
+@pytest.mark.timeout(3600)
+def test_fuzzed_data_of_all_codecs_are_judged_as_by_a_plain_reader() -> None:
+    verdicts = Counter(compare(codec, SEEDS + seed) for seed in seeds(20) for codec in PLAIN_READERS)
+    print(verdicts)
+    assert len(verdicts) == 2
+
+
+@pytest.mark.timeout(3600)
+def test_fuzzed_deflate_streams_are_judged_as_by_zlib() -> None:
+    verdicts = Counter(is_accepted(GZIP, odd_deflate(Random(seed)), seed) for seed in seeds(5000))
+    print(verdicts)
+    assert min(verdicts[True], verdicts[False]) > verdicts.total() / 20
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc" or "LD_PRELOAD" in os.environ, reason="needs glibc's malloc")
+@pytest.mark.parametrize("codec", [GZIP, LZ4, ZSTD], ids=COMPRESSION_NAMES.__getitem__)
+def test_pieces_of_large_batches_need_no_new_pages(codec: int) -> None:
+    script = f"""if True:
+        import resource, sys
+        from kstore._native.decompression import decompress_pieces
+        data = sys.stdin.buffer.read()
+        for _ in range(10):
+            before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+            for piece in decompress_pieces({codec}, data):
+                pass
+            del piece
+        assert resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before < 10
+    """
+    subprocess.run([sys.executable, "-c", script], input=compress(codec, Random(1).randbytes(900) * 1000), check=True)
 
 
 @EACH_CODEC
