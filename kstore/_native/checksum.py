@@ -23,5 +23,5 @@ def _load() -> ModuleType:
     return crc32c
 
 
-# crc32c(data, value=0) -> int; releases the GIL from 32 KiB on.
+# crc32c(data, value=0, gil_release_mode=-1) -> int. By default it releases the GIL from 32 KiB on.
 crc32c: Callable[..., int] = _load().crc32c

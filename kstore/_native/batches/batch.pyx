@@ -66,9 +66,11 @@ HEADER_SIZE = KS_BATCH_HEADER_SIZE
 LOG_OVERHEAD = KS_LOG_OVERHEAD
 CREATE_TIME, LOG_APPEND_TIME = range(2)
 
-# The GIL is kept for fewer bytes than this, because the work ends before another thread could use it.
+# The GIL is kept for fewer bytes or records than this, because the work ends before another thread could use it.
 cdef enum:
     GIL_RELEASE_SIZE = 8 * 1024
+    GIL_RELEASE_RECORDS = 1024
+    CRC_GIL_RELEASE_SIZE = 96 * 1024
 
 # Header of a RecordBatch that has no buffer, because only `__new__` was called.
 cdef uint8_t NOTHING[61]
@@ -94,7 +96,7 @@ cdef uint32_t crc32c_of(const uint8_t *data, Py_ssize_t size, uint32_t before=0)
     cdef _Window window = _Window.__new__(_Window)
     window.data = data
     window.size = size
-    return _crc32c(window, before) if before else _crc32c(window)
+    return _crc32c(window, before, size >= CRC_GIL_RELEASE_SIZE)
 
 
 cdef bint has_valid_crc(const uint8_t *batch, Py_ssize_t size) except -1:
@@ -346,7 +348,7 @@ cdef class RecordBatch:
         """Sets a new or a used iterator to the first record."""
         iterator._owner = self
         iterator._index = 0
-        iterator._pieces = None
+        iterator._pieces = iterator._rest = None
         iterator._p = iterator._limit = NULL
         iterator._count = ks_load32(self.data + KS_BATCH_COUNT)
         if iterator._count < 0:
@@ -433,7 +435,7 @@ cdef object pieces_of(RecordBatch batch, object max_bytes):
 
 cdef int feed(RecordBatch batch, ks_records_walk *walk, const uint8_t *p, Py_ssize_t size) except -1:
     cdef int64_t status
-    if size < GIL_RELEASE_SIZE:
+    if size < GIL_RELEASE_SIZE or ks_load32(batch.data + KS_BATCH_COUNT) < GIL_RELEASE_RECORDS:
         status = ks_records_feed(walk, p, p + size)
     else:
         with nogil:

@@ -1,6 +1,6 @@
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
-from kstore._native.libkstore cimport ks_add64, ks_record
+from kstore._native.libkstore cimport ks_add64, ks_record, ks_record_read
 
 cdef object placed(error, position, offset=*)
 cdef object bad_record(object batch, int32_t index, str why)
@@ -16,6 +16,9 @@ cdef class RecordIterator:
     cdef object _owner  # the RecordBatch, which keeps the bytes alive
     cdef bytes _bytes  # the decompressed records that are being read, None when they lie in the batch
     cdef object _pieces  # the decompressed records that follow, None when there are none
+    # While `_bytes` is a joined record: the piece in which it ends, and the position after it. Otherwise None.
+    cdef bytes _rest
+    cdef Py_ssize_t _rest_position
     cdef const uint8_t *_p
     cdef const uint8_t *_limit
     cdef int32_t _index
@@ -25,16 +28,25 @@ cdef class RecordIterator:
     cdef int64_t _log_append_time
     cdef bint _has_log_append_time
 
-    cdef inline int64_t offset_of(self, const ks_record *raw) noexcept:
+    cdef inline int64_t offset_of(self, const ks_record *raw) noexcept nogil:
         return ks_add64(self._base_offset, raw.offset_delta)
 
-    cdef inline int64_t timestamp_of(self, const ks_record *raw) noexcept:
+    cdef inline int64_t timestamp_of(self, const ks_record *raw) noexcept nogil:
         if self._has_log_append_time:
             return self._log_append_time
         return ks_add64(self._base_timestamp, raw.timestamp_delta)
 
     cdef inline bint has_ended(self) noexcept:
         return self._index >= self._count and self._p == self._limit and self._pieces is None
+
+    cdef inline bint step_within_piece(self, ks_record *raw) noexcept nogil:
+        """Reads the next record if it is valid and needs no other piece. After False, `step` finds the reason."""
+        cdef const uint8_t *end = ks_record_read(self._p, self._limit, raw) if self._index < self._count else NULL
+        if end == NULL:
+            return False
+        self._p = end
+        self._index += 1
+        return True
 
     cdef bint step(self, ks_record *raw) except -1
     cdef Record record_of(self, const ks_record *raw)

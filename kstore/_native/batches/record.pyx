@@ -22,7 +22,6 @@ from kstore._native.libkstore cimport (
     ks_load32,
     ks_read_varint32,
     ks_record,
-    ks_record_read,
     ks_record_read_header,
 )
 
@@ -169,10 +168,8 @@ cdef class RecordIterator:
             raise self.fail("more bytes than records")
         if self._pieces is not None:
             self.complete_record()
-        self._p = ks_record_read(self._p, self._limit, raw)
-        if self._p == NULL:
+        if not self.step_within_piece(raw):
             raise self.fail("malformed, or missing")
-        self._index += 1
         return True
 
     cdef Record record_of(self, const ks_record *raw):
@@ -194,6 +191,11 @@ cdef class RecordIterator:
 
     cdef int next_piece(self) except -1:
         """Goes on with the next piece of decompressed records, if there is one."""
+        if self._rest is not None:
+            self.go_on_with(self._rest)
+            self._p += self._rest_position
+            self._rest = None
+            return 0
         try:
             piece = next(self._pieces, None)
         except CorruptRecordError as error:
@@ -211,12 +213,15 @@ cdef class RecordIterator:
         return 0
 
     cdef int complete_record(self) except -1:
-        """Joins pieces until the next record lies whole in one, as far as there are pieces."""
+        """Joins the parts of the next record if it is split between pieces, as far as there are pieces."""
         cdef const uint8_t *body
-        cdef Py_ssize_t have, need
+        cdef Py_ssize_t have, need, taken
         cdef int32_t size
         while self._pieces is not None:
             have = need = self._limit - self._p
+            if have == 0:
+                self.next_piece()
+                continue
             body = ks_read_varint32(self._p, self._limit, &size)
             if body != NULL and size > self._limit - body:
                 need = body - self._p + size
@@ -228,9 +233,12 @@ cdef class RecordIterator:
             while have < need and self._pieces is not None:
                 self._p = self._limit
                 self.next_piece()
-                if self._pieces is not None:
-                    parts.append(self._bytes)
-                    have += self._limit - self._p
+                taken = min(need - have, self._limit - self._p)
+                parts.append(self._bytes if taken == len(self._bytes) else <bytes> self._p[:taken])
+                self._p += taken
+                have += taken
+            if self._p < self._limit:
+                self._rest, self._rest_position = self._bytes, len(self._bytes) - (self._limit - self._p)
             self.go_on_with(b"".join(parts))
         return 0
 
