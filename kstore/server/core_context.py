@@ -23,6 +23,7 @@ from kstore.server.requests.flusher import Flusher
 from kstore.server.requests.held_writers import HeldWriters
 from kstore.server.requests.hung_disks import HungDisks
 from kstore.server.requests.log_starts import LogStarts
+from kstore.server.requests.loop_relief import LoopRelief
 from kstore.server.topic_stats import Traffic
 
 if TYPE_CHECKING:
@@ -52,6 +53,7 @@ class CoreContext(ContextCore):
         "log_starts",
         "loop",
         "loop_delays",
+        "loop_relief",
         "node_id",
         "other_brokers",
         "poller",
@@ -68,6 +70,7 @@ class CoreContext(ContextCore):
     backend: MetadataBackend
     # The threads that check batches with slow decompression.
     batch_checks: LazyThreads
+    loop_relief: LoopRelief
     clock: Clock
     cluster_id: str
     cold_reads: ColdReads

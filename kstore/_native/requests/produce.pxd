@@ -6,6 +6,7 @@ from kstore._native.log.appends cimport MAX_APPENDS
 from kstore._native.log.log cimport Append
 from kstore._native.network.connection cimport Handler, Request
 from kstore._native.replica.partition cimport PartitionCore
+from kstore._native.requests.early_checks cimport EarlyChecks
 from kstore._native.requests.effects cimport EffectsCore
 from kstore._native.requests.grants cimport Grants
 from kstore._native.requests.purgatory cimport OffsetWatch
@@ -35,6 +36,8 @@ cdef class ProduceHandler(Handler):
     cdef object refused
     cdef frozenset internal_topics
     cdef type operation_type
+    # The address of the connection that sent the last request. It is only compared.
+    cdef void *last_connection
 
     cpdef bint has_lost_session(self, int acks) except -1
 
@@ -49,6 +52,8 @@ cdef class ProduceCore(Waiter):
     cdef readonly dict denials
     # None when all batches are appended. The connection goes on to receive then, and counts the memory as free.
     cdef public bytearray buffer
+    # The checks that a thread has made before `start`. Usually None, and always after the last append.
+    cdef EarlyChecks early_checks
     cdef public object addition_error
     # The partitions that the producer has added to its transaction. It is valid for one call of `append_all`, and None
     # until a batch needs it.
@@ -71,7 +76,8 @@ cdef class ProduceCore(Waiter):
 
     cdef int name_topics(self) except -1
     cdef bint is_all_granted(self) except -1
-    cdef object start(self)
+    cdef bint should_check_early(self) except -1
+    cpdef object start(self)
     cdef int find_partitions(self) except -1
     cdef bint begins_transaction(self) except -1
     cdef bint is_in_transaction(self, PartitionCore partition, ProducedBatch *batch) except -1

@@ -4,6 +4,7 @@ from typing import Any
 
 from kstore._native.codec.produce_fetch import ProducePayload
 from kstore._native.network.connection import Request
+from kstore._native.requests.early_checks import EarlyChecks
 from kstore._native.requests.grants import Grants
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.partition.append import CheckedBatch
@@ -44,6 +45,8 @@ class ProduceCore:
     unflushed: dict[Partition, int] | None
     @property
     def has_more_batches(self) -> bool: ...
+    def plan_early_checks(self) -> EarlyChecks: ...
+    def start(self) -> object: ...
     def append_all(self, refusal: KafkaError | None = None) -> list[SlowAppend] | None: ...
     def append(self, slot: int, now_ms: int, checked: CheckedBatch | None = None) -> None: ...
     def respond_or_wait(self) -> object: ...
@@ -73,6 +76,10 @@ class ProduceCore:
     @abstractmethod
     def refuse_all(self) -> object:
         """The response to a request that may append nothing."""
+
+    @abstractmethod
+    def start_after_checks(self) -> object:
+        """Lets a thread run the early checks, and calls `start` afterwards. Returns PENDING."""
 
     @abstractmethod
     def wait_for_addition(self) -> bool:

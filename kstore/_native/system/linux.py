@@ -76,6 +76,11 @@ def exchange(one: str, other: str) -> bool:
     return False
 
 
+def available_cores() -> int:
+    """Leaves out the cores that this process may not use, for example after `taskset`."""
+    return len(os.sched_getaffinity(0))
+
+
 def umask() -> int:
     """The umask, or the usual one if it is unknown. `os.umask` would change it for all threads."""
     with suppress(OSError, IndexError, ValueError), open("/proc/self/status", "rb", buffering=0) as status:

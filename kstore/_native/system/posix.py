@@ -47,6 +47,10 @@ def exchange(one: str, other: str) -> bool:
     return False
 
 
+def available_cores() -> int:
+    return os.cpu_count() or 1
+
+
 def umask() -> int:
     return 0o022
 

@@ -183,6 +183,22 @@ class ProduceOperation(ProduceCore):
             return error
         return InvalidRequiredAcksError(f"acks is {acks}, not -1, 0 or 1")
 
+    # --- checks in a thread, while the event loop is the limit ---
+
+    def start_after_checks(self) -> object:
+        # Later requests of this connection have to wait, because batches of a producer are appended in order.
+        self.request.connection.mute()
+        self.handler.context.loop_relief.take(self.plan_early_checks().run, self._on_checked)
+        return PENDING
+
+    def _on_checked(self) -> None:
+        # The connection continues only in a later turn, so `start` can still use the buffer, or mute it again.
+        self.request.connection.unmute()
+        try:
+            self._complete(self.start())
+        except Exception as error:
+            self.fail(error)
+
     # --- transactions ---
 
     verify_transaction = produce_checks.verify_transaction

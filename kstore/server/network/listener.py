@@ -186,12 +186,12 @@ class Listeners:
             listening.close()
         self._sockets.clear()
 
-    async def finish_turns(self) -> None:
-        """Before a stop, handles the requests that only wait for their turn or their next slice."""
+    async def finish_turns(self, has_early_checks: Callable[[], bool]) -> None:
+        """Before a stop, handles the requests that only wait for their turn, their next slice or their check."""
         end = time.monotonic() + LAST_TURNS_S
         turns_left = 0
         while time.monotonic() < end:
-            if self._turns.has_work or has_waiting_slices():
+            if self._turns.has_work or has_waiting_slices() or has_early_checks():
                 turns_left = TURNS_BETWEEN_SLICES
             if not turns_left:
                 return

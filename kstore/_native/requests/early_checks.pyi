@@ -1,0 +1,5 @@
+from typing import final
+
+@final
+class EarlyChecks:
+    def run(self) -> None: ...
