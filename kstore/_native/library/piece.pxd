@@ -32,6 +32,9 @@ cdef class Piece:
     # The error of an invalid record. It is raised again by each later step, so that no record is skipped.
     cdef object failure
 
+    cdef inline bint is_wanted(self, int64_t offset, int64_t timestamp) noexcept nogil:
+        return self.first_offset <= offset < self.until and self.since_ms <= timestamp <= self.last_ms
+
     cdef bint next_batch(self) except -1
     cdef bint check_gap(self, int64_t last_offset, Py_ssize_t end) except -1
     cdef bint has_wanted_records(self) except -1

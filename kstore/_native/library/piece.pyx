@@ -161,10 +161,7 @@ cdef class Piece:
         """Reads the next wanted record, which belongs to `records`. False at the end."""
         while True:
             while self.is_in_batch and not self.records.has_ended() and self.records.step(raw):
-                if (
-                    self.first_offset <= self.records.offset_of(raw) < self.until
-                    and self.since_ms <= self.records.timestamp_of(raw) <= self.last_ms
-                ):
+                if self.is_wanted(self.records.offset_of(raw), self.records.timestamp_of(raw)):
                     return True
             self.is_in_batch = False
             if not self.next_batch():

@@ -15,6 +15,13 @@ from tests.embedded.logs import NOW, compacted_log, fill, first_segment, flip, o
 from tests.embedded.reading.test_isolation import Transactions
 
 
+@pytest.fixture(autouse=True, params=["as usual", "always in threads"])
+def _threads(request, monkeypatch):
+    if request.param == "always in threads":
+        monkeypatch.setattr(arrow, "PARALLEL_BATCH_BYTES", 0)
+        monkeypatch.setattr(arrow, "PARALLEL_EXPANSION", 0)
+
+
 def scanned(scan, *columns):
     table = pa.table(scan)
     table.validate(full=True)
@@ -163,6 +170,28 @@ def test_batches_of_a_stream_are_bounded(tmp_path):
         sizes = [batch.nbytes for batch in log.scan().to_reader()]
     assert sum(sizes) > 30_000_000
     assert max(sizes) < 1.01 * arrow.BATCH_BYTES
+
+
+@pytest.mark.parametrize("compression", ["none", "gzip", "snappy", "lz4", "zstd"])
+def test_records_that_span_decompressed_pieces_arrive_whole(tmp_path, compression, monkeypatch):
+    monkeypatch.setattr(arrow, "BATCH_BYTES", 500_000)
+    choose = random.Random(3)
+    values = [choose.randbytes(10) * choose.choices([0, 3, 500, 60_000], [9, 50, 40, 1])[0] for _ in range(1500)]
+    with open_log(tmp_path, compression=compression, max_message_bytes=10_000_000) as log:
+        for start in range(0, len(values), 100):
+            log.extend(kstore.Message(value, value[:5], {"h": value[:3]}) for value in values[start : start + 100])
+        expected = [(value[:5], value, [{"key": "h", "value": value[:3]}]) for value in values]
+        assert scanned(log.scan(150, 1450), "key", "value", "headers") == expected[150:1450]
+
+
+def test_memory_of_a_stream_is_bounded_when_the_compression_ratio_jumps(tmp_path, monkeypatch):
+    monkeypatch.setattr(arrow, "BATCH_BYTES", 200_000)
+    with open_log(tmp_path, compression="zstd") as log:
+        for number in range(200):
+            log.extend([random.randbytes(10_000)] * 10 if number < 50 else [bytes(10_000)] * 50)
+        before = pa.total_allocated_bytes()
+        most = max(pa.total_allocated_bytes() for _ in log.scan().to_reader())
+    assert most - before < 30 * arrow.BATCH_BYTES
 
 
 def test_missing_pyarrow_names_the_extra(writer, monkeypatch):
