@@ -259,9 +259,10 @@ cdef class Monitor:
                     self.waiters.remove(waiter)
 
     cpdef int notify_all(self) except -1:
-        cdef list waiters = self.waiters
-        if waiters:
-            self.waiters = []
+        cdef list waiters
+        if self.waiters:
+            waiters = []  # This comes first, because the garbage collector may let another thread notify meanwhile.
+            waiters, self.waiters = self.waiters, waiters
             for waiter in waiters:
                 waiter.release()
         return 0
