@@ -1,12 +1,35 @@
+cimport cython
+from cpython.object cimport PyObject
 from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t
 
 cdef BatchBuilder plain_builder(int compression, object level)
 
+
+cdef struct HeldValue:
+    PyObject *value
+    int32_t size
+    int32_t position  # in the builder's `_bytes`
+
+
+@cython.final
+cdef class HeldValues:
+    # It owns a reference to each value. In a list, the garbage collector would visit all of them.
+    cdef HeldValue *items
+    cdef Py_ssize_t count, capacity
+    # The builder copies the next value at once if it is smaller than this, which is at least 1.
+    cdef Py_ssize_t smallest_bytes
+
+    cdef int add(self, bytes value, Py_ssize_t position) except -1
+    cdef void merge(self, const uint8_t *rest, Py_ssize_t rest_size, uint8_t *to) noexcept
+
+
 cdef class BatchBuilder:
-    cdef bytearray _bytes  # header and records; None when built
+    cdef bytearray _bytes  # header and records, without the held values; None when built
     cdef uint8_t *_data
     cdef Py_ssize_t _size
     cdef Py_ssize_t _capacity
+    cdef HeldValues _held  # None if the builder copies all values at once
+    cdef Py_ssize_t _held_size  # not included in `_size`
     cdef int64_t _base_offset
     cdef int64_t _base_timestamp
     cdef int64_t _min_timestamp
@@ -35,4 +58,5 @@ cdef class BatchBuilder:
         self, int64_t offset, int64_t timestamp, object key, object value, object headers=*
     )
     cpdef bytearray build(self)
+    cdef int copy_held_values(self) except -1
     cdef bytearray compressed(self)

@@ -6,6 +6,8 @@ Except for the output of the codecs, the bytes are the same as those of Java's M
 cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING, PyByteArray_FromStringAndSize, PyByteArray_Resize
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_CheckExact, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.mem cimport PyMem_Free, PyMem_Realloc
+from cpython.ref cimport Py_INCREF, Py_XDECREF
 from libc.stdint cimport INT32_MAX, int16_t, int32_t, int64_t, uint8_t
 from libc.string cimport memcpy
 
@@ -34,6 +36,7 @@ from kstore._native.libkstore cimport (
     ks_store32,
     ks_sub64,
     ks_write_sized,
+    ks_write_varint32,
 )
 from kstore._native.batches.record cimport Record
 
@@ -41,6 +44,8 @@ from kstore._native.batches.record cimport Record
 cdef enum:
     # For fewer bytes a copy is cheaper than a view.
     COPIED_BYTES = 4096
+    # The size of a null value and the count of no headers, at the end of a record.
+    EMPTY_END_BYTES = 2
 
 cdef object compressor_of = None  # imported for the first compressed batch, because a start needs none
 
@@ -66,11 +71,51 @@ cdef int16_t attributes_of(
 
 
 @cython.final
+cdef class HeldValues:
+    """The large values of a batch, which are copied only when it is built.
+
+    Batches that wait to be built would otherwise fill new memory, whose page faults cost more than the write does.
+    """
+
+    def __dealloc__(self):
+        cdef Py_ssize_t index
+        for index in range(self.count):
+            Py_XDECREF(self.items[index].value)
+        PyMem_Free(self.items)
+
+    cdef int add(self, bytes value, Py_ssize_t position) except -1:
+        cdef Py_ssize_t capacity = max(4, 2 * self.count)
+        cdef void *items
+        if self.count == self.capacity:
+            items = PyMem_Realloc(self.items, capacity * sizeof(HeldValue))
+            if items == NULL:
+                raise MemoryError
+            self.items, self.capacity = <HeldValue *> items, capacity
+        Py_INCREF(value)
+        self.items[self.count] = HeldValue(<PyObject *> value, <int32_t> len(value), <int32_t> position)
+        self.count += 1
+        return 0
+
+    cdef void merge(self, const uint8_t *rest, Py_ssize_t rest_size, uint8_t *to) noexcept:
+        """Copies the rest of the batch, and inserts each value at its position."""
+        cdef Py_ssize_t index, start = 0
+        cdef HeldValue item
+        for index in range(self.count):
+            item = self.items[index]
+            memcpy(to, rest + start, item.position - start)
+            to += item.position - start
+            memcpy(to, PyBytes_AS_STRING(<object> item.value), item.size)
+            to += item.size
+            start = item.position
+        memcpy(to, rest + start, rest_size - start)
+
+
+@cython.final
 @cython.no_gc
 @cython.freelist(8)
 cdef class BatchBuilder:
-    """Builds one batch. Records lie in it as they will be written, so `build` copies nothing unless it compresses. A
-    record that is refused leaves the batch as it was.
+    """Builds one batch. Records lie in it as they will be written, so `build` copies nothing unless it compresses or
+    has `HeldValues`. A record that is refused leaves the batch as it was.
 
     `level` None is Kafka's default of the codec. With `timestamp_type` 1 the batch's max timestamp is
     `log_append_time`. With `delete_horizon_ms` the base timestamp is the horizon (KIP-534).
@@ -114,15 +159,15 @@ cdef class BatchBuilder:
         self._count = 0
         self._bytes = PyByteArray_FromStringAndSize(NULL, 0)
         self._size = KS_BATCH_HEADER_SIZE
-        self._capacity = 0
+        self._capacity = self._held_size = 0
+        self._held = None
         return 0
 
     cdef int reserve(self, Py_ssize_t more) except -1:
         cdef Py_ssize_t wanted = self._size + more
         if wanted <= self._capacity:
             return 0
-        if wanted > INT32_MAX:
-            raise MessageTooLargeError(f"a batch of {wanted} bytes")
+        check_size(wanted)
         wanted = max(wanted, min(2 * self._capacity, <Py_ssize_t> INT32_MAX))
         PyByteArray_Resize(self._bytes, wanted)
         self._data = <uint8_t *> PyByteArray_AS_STRING(self._bytes)
@@ -182,7 +227,7 @@ cdef class BatchBuilder:
 
     cdef int write(self, int64_t offset_delta, int64_t timestamp, bytes key, bytes value, list headers) except -1:
         cdef int64_t timestamp_delta, body_size, headers_size = 0
-        cdef int32_t header_count = 0
+        cdef int32_t header_count = 0, held_size = 0
         cdef span key_span, value_span
         cdef uint8_t *p
         if headers is not None:
@@ -204,8 +249,12 @@ cdef class BatchBuilder:
         )
         if body_size < 0:
             raise MessageTooLargeError(f"a record of more than {INT32_MAX} bytes")
-        if body_size + KS_VARINT32_MAX > self._capacity - self._size:
-            self.reserve(body_size + KS_VARINT32_MAX)
+        if self._held is not None:
+            check_size(self._size + self._held_size + body_size + KS_VARINT32_MAX)
+            if value_span.size >= self._held.smallest_bytes:
+                held_size, value_span = <int32_t> value_span.size, span_of(None)
+        if body_size - held_size + KS_VARINT32_MAX > self._capacity - self._size:
+            self.reserve(body_size - held_size + KS_VARINT32_MAX)
         p = ks_record_write(
             self._data + self._size,
             <int32_t> body_size,
@@ -215,8 +264,13 @@ cdef class BatchBuilder:
             <int32_t> key_span.size,
             value_span.data,
             <int32_t> value_span.size,
-            header_count,
+            0 if held_size else header_count,
         )
+        if held_size:
+            p = ks_write_varint32(p - EMPTY_END_BYTES, held_size)
+            self._held.add(value, p - self._data)
+            self._held_size += held_size
+            p = ks_write_varint32(p, header_count)
         if header_count > 0:
             p = write_headers(p, headers)
         self._size = p - self._data
@@ -246,7 +300,7 @@ cdef class BatchBuilder:
     @property
     def estimated_size(self):
         """The size that the batch would have uncompressed."""
-        return self._size
+        return self._size + self._held_size
 
     @property
     def next_offset(self):
@@ -263,6 +317,8 @@ cdef class BatchBuilder:
             raise ValueError("this batch has already been built")
         if self._count == 0:
             raise ValueError("a batch without records is made by empty_batch()")
+        if self._held_size:
+            self.copy_held_values()
         cdef bytearray batch = self._bytes
         cdef ks_batch_header header
         if self._attributes & KS_CODEC_MASK == 0:
@@ -287,6 +343,16 @@ cdef class BatchBuilder:
         header.producer_epoch = self._producer_epoch
         finish(batch, &header)
         return batch
+
+    cdef int copy_held_values(self) except -1:
+        cdef bytearray whole = PyByteArray_FromStringAndSize(NULL, 0)
+        PyByteArray_Resize(whole, self._size + self._held_size)
+        cdef uint8_t *data = <uint8_t *> PyByteArray_AS_STRING(whole)
+        self._held.merge(self._data, self._size, data)
+        self._bytes, self._data = whole, data
+        self._size = self._capacity = len(whole)
+        self._held, self._held_size = None, 0
+        return 0
 
     cdef bytearray compressed(self):
         global compressor_of
@@ -315,6 +381,12 @@ cdef BatchBuilder plain_builder(int compression, object level):
     builder._producer_epoch = -1
     builder.clear()
     return builder
+
+
+cdef inline int check_size(int64_t size) except -1:
+    if size > INT32_MAX:
+        raise MessageTooLargeError(f"a batch of {size} bytes")
+    return 0
 
 
 cdef bytes bytes_of(object data):
