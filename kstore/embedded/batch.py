@@ -1,4 +1,4 @@
-"""Collects many small appends into few large batches, which one thread compresses and writes.
+"""Collects many small appends into few large batches, which a writer thread compresses and writes.
 
     append (any thread) -> the batch being filled -> waiting batches -> the writer: compress, append to the log
 
@@ -7,20 +7,26 @@ busy, the next batch fills. Records keep the order of their appends. The number 
 then waits for the writer. At the exit the writer ends, and each later append writes its own record, unless a `with`
 block will do that. Under gevent each append does, because the locks cannot tell green threads apart.
 
+A waiting batch refers to its large values, and the writer copies them just before the write. So each batch passes
+through the same memory. While batches pile up in front of a codec, a helper thread compresses too. It never writes.
+
 The program's threads change the state only by single assignments and by `BatchCore._add`. So they may be interrupted
 anywhere, and a signal handler may use the batch.
 """
 
+import os
+import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator
 from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.library.batching import BatchCore, FillingCore, PendingCore
+from kstore._native.compression_types import NONE
+from kstore._native.library.batching import BatchCore, Filling, PendingCore
 from kstore._native.library.encoder import Encoder
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
@@ -33,21 +39,20 @@ from kstore.times import Duration, seconds_of
 # A larger batch compresses little better, and a reader of one record must read the whole batch.
 BATCH_BYTES = 128 * 1024
 BUFFER_BYTES = 32 * 1024 * 1024
+# A smaller buffer takes little new memory. With a codec, appends then copy all values, which relieves the writer.
+LARGE_BUFFER_BYTES = 16 * 1024 * 1024
+# An append that finds the buffer full lets the writer work for so long, unless half of the buffer is free earlier.
+# Waking up after each batch would cost a quarter of the CPU time.
+ROOM_WAIT_S = 0.001
+# The helper starts when more batches than this wait for the codec, and stops when none does.
+HELPER_BACKLOG = 16
+# It stays at most so many batches ahead of the writer, so that it has work whenever the program has room to append.
+HELPER_LEAD = 8
+# A smaller batch takes less time to compress than two threads need to pass the GIL back and forth.
+HELPER_BATCH_BYTES = 64 * 1024
 
-
-class Filling(FillingCore):
-    """A batch that is not written yet. When it is `done`, it has a `first_offset` or an `error`."""
-
-    __slots__ = ("callbacks", "done", "due", "error", "first_offset", "is_urgent")
-
-    def __init__(self, builder: BatchBuilder, due: float) -> None:
-        self.builder = builder
-        self.due = due
-        self.done = self.is_urgent = False
-        self.first_offset = -1
-        self.error: BaseException | None = None
-        # A dict keeps the order. It is changed without the lock, because an await can be cancelled at any time.
-        self.callbacks: dict[Callable[[], object], None] = {}
+# (batch, its builder) -> its first offset
+WriteBatch = Callable[[bytearray, BatchBuilder], int]
 
 
 class Pending(PendingCore):
@@ -102,7 +107,7 @@ class Batch(BatchCore):
     def __init__(
         self,
         encoder: Encoder,
-        write: Callable[[BatchBuilder], int],
+        write: WriteBatch,
         name: str,
         host: Monitor,
         *,
@@ -111,7 +116,7 @@ class Batch(BatchCore):
         buffer_bytes: int,
         largest_batch: int,
     ) -> None:
-        """Creates an empty batch. `write` appends the batch of a builder and returns its first offset.
+        """Creates an empty batch.
 
         `host` is the lock that `write` needs. `largest_batch` is the maximum size of a batch in the log, after
         compression.
@@ -125,63 +130,74 @@ class Batch(BatchCore):
         self._largest_batch = largest_batch
         self._surely_fits = _before_compression(largest_batch)
         self._limit = min(batch_bytes, self._surely_fits)
-        self._max_waiting = max(1, buffer_bytes // self._limit)
-        # `BatchCore` adds records to it without the lock, as long as they fit.
+        self._max_waiting = min(max(1, buffer_bytes // self._limit), sys.maxsize)
+        self._holds_values = encoder.compression == NONE or buffer_bytes >= LARGE_BUFFER_BYTES
+        # `BatchCore` adds records to it, and starts the next one, without the lock.
         self._filling: Filling | None = None
         # The batch that is being written, the waiting ones, and `_filling`.
         self._unwritten: deque[Filling] = deque()
+        # Those of them that no thread has begun to build.
+        self._unbuilt: deque[Filling] = deque()
         self._writing: Filling | None = None
+        # The writer notifies the appends that wait for room when only so many full batches are left.
+        self._awaited_count = -1
         self._has_ended = False
         self._error = None
         self._writer: threading.Thread | None = None
+        self._helper: threading.Thread | None = None
+        # The writer and the helper wake each other here, without waking the program's threads.
+        self._progress = Monitor()
+        self._may_use_helper = encoder.compression != NONE and self._limit >= HELPER_BATCH_BYTES
         self._is_green = has_green_threads()
         self._is_in_block = False
 
     def _has_no_writer(self) -> bool:
         return self._is_green or is_exiting()
 
-    def _begin_filling(
-        self,
-        full: Filling | None,
-        timestamp: int,
-        key: bytes | None,
-        value: bytes | None,
-        headers: Sequence[tuple[bytes, bytes | None]],
-    ) -> Filling | None:
-        """Starts the batch after `full` with this record. None if another thread has started one meanwhile."""
-        builder = self._encoder.new_builder()
-        builder.append(timestamp, key, value, headers)
-        if builder.estimated_size > self._surely_fits:
-            alone = self._encoder.new_builder()
-            alone.append(timestamp, key, value, headers)
-            if (size := len(alone.build())) > self._largest_batch:
-                raise MessageTooLargeError(
-                    f"a record makes a batch of {size} bytes, but the limit is {self._largest_batch}"
-                )
-        if self._is_green:
-            return uninterrupted(self._add_filling, builder, full)
-        return self._add_filling(builder, full)
+    def _is_in_writer(self) -> bool:
+        return threading.current_thread() in (self._writer, self._helper)
 
-    def _add_filling(self, builder: BatchBuilder, full: Filling | None) -> Filling | None:
-        filling = self._guard.run_locked(self._add_when_possible, builder, full)
+    def _check_size(self, alone: BatchBuilder) -> None:
+        size = alone.estimated_size if self._encoder.compression == NONE else len(alone.build())
+        if size > self._largest_batch:
+            raise MessageTooLargeError(
+                f"a record makes a batch of {size} bytes, but the limit is {self._largest_batch}"
+            )
+
+    def _add_rarely(self, filling: Filling, full: Filling | None) -> bool:
+        if self._is_green:
+            return uninterrupted(self._add_and_write, filling, full)
+        return self._add_and_write(filling, full)
+
+    def _add_and_write(self, filling: Filling, full: Filling | None) -> bool:
+        is_added = self._guard.run_locked(self._add_when_possible, filling, full)
+        self._write_if_no_writer()
+        return is_added
+
+    def _write_if_no_writer(self) -> None:
         if self._has_no_writer():
             for each in self._guard.run_locked(list, self._unwritten):
                 if each is not self._filling or self._is_green or not self._is_in_block:
                     self._write_here(each)
-        return filling
 
-    def _add_when_possible(self, builder: BatchBuilder, full: Filling | None) -> Filling | None:
-        if not self._has_room() and threading.current_thread() is not self._writer:
-            self._guard.wait_until(self._has_room)
+    def _add_when_possible(self, filling: Filling, full: Filling | None) -> bool:
+        if not self._has_room() and not self._is_in_writer():
+            self._wait_for_room()
         self._check()
         if self._writer is None and not self._has_no_writer():
             uninterrupted(self._start_writer)  # first, because it raises if no thread can be started
-        filling = Filling(builder, time.monotonic() + self._linger_s)
-        return filling if self._add(filling, full) else None
+        return self._add(filling, full)
 
-    def _has_room(self) -> bool:
-        waiting = len(self._unwritten) - (self._writing is not None) - (self._filling is not None)
-        return waiting < self._max_waiting or self._guard.refusal is not None or self._error is not None
+    def _wait_for_room(self) -> None:
+        """A writer that compresses alone wakes the append for each batch, so that both work at the same time."""
+        if self._encoder.compression == NONE or self._helper is not None:
+            self._guard.wait_until(lambda: self._is_down_to(self._max_waiting // 2), ROOM_WAIT_S)
+        self._guard.wait_until(lambda: self._is_down_to(self._max_waiting))
+
+    def _is_down_to(self, count: int) -> bool:
+        """Also asks the writer to notify the waiting threads once only `count` full batches are left."""
+        self._awaited_count = max(self._awaited_count, count)
+        return self._count_full() <= count or self._guard.refusal is not None or self._error is not None
 
     @property
     def is_closed(self) -> bool:
@@ -210,6 +226,7 @@ class Batch(BatchCore):
         self._last_pending = None  # It refers to this batch.
         self._drain()
         self._guard.run_unlocked(join, self._writer)
+        self._guard.run_unlocked(join, self._helper)
         if not self._has_ended:
             self._has_ended = True
             self._raise()
@@ -251,7 +268,7 @@ class Batch(BatchCore):
 
     def _write_here(self, last: Filling) -> None:
         """Without a writer the caller writes. A signal handler must not wait for that write."""
-        while self._has_no_writer() and not last.done and threading.current_thread() is not self._writer:
+        while self._has_no_writer() and not last.done and not self._is_in_writer():
             filling = uninterrupted(self._write_next)
             if filling is not None and filling.error is not None and not isinstance(filling.error, Exception):
                 raise filling.error
@@ -262,7 +279,7 @@ class Batch(BatchCore):
             try:
                 if self._error is not None:
                     raise self._error  # do not write records after a lost batch, to keep the order
-                filling.first_offset = self._write(filling.builder)
+                filling.first_offset = self._write(self._data_of(filling), filling.builder)
             except BaseException as error:
                 filling.error = error
             self._guard.run_locked(self._finish, filling)
@@ -270,21 +287,17 @@ class Batch(BatchCore):
 
     def _next(self) -> Filling | None:
         """Waits for the next batch to write. None after `close` and at the exit. The lock is held."""
-        guard = self._guard
-        while True:
-            guard.wait_until(
-                lambda: self._writing is None and (self._unwritten or guard.refusal or self._has_no_writer())
+        while self._writing is not None or not self._count_full():
+            self._guard.wait_until(
+                lambda: self._writing is None and (self._unwritten or self._guard.refusal or self._has_no_writer())
             )
             if not self._unwritten:
                 return None
             first = self._unwritten[0]
             self._linger(first)
-            if self._writing is None and not first.done:
-                if self._filling is first:
-                    self._filling = None
-                self._writing = first
-                guard.notify_all()
-                return first
+            self._end_filling(first)
+        self._writing = self._unwritten[0]
+        return self._writing
 
     def _linger(self, filling: Filling) -> None:
         self._guard.wait_until(
@@ -295,10 +308,16 @@ class Batch(BatchCore):
     def _finish(self, filling: Filling) -> None:
         if filling.error is not None and self._error is None:
             self._error = filling.error
+            self._unbuilt.clear()
         self._unwritten.popleft()
-        self._writing = None
+        self._writing = filling.data = None
         filling.done = True
-        self._guard.notify_all()
+        self._progress.notify_all()
+        # A thread that wakes up in vain takes the GIL from the writer.
+        is_awaited = filling.is_awaited or self._count_full() <= self._awaited_count
+        if is_awaited or self._error is not None or not self._unwritten or self._has_no_writer():
+            self._awaited_count = -1
+            self._guard.notify_all()
         callbacks, filling.callbacks = filling.callbacks, {}
         for callback in list(callbacks):
             _call(callback)
@@ -306,9 +325,10 @@ class Batch(BatchCore):
     def _wait_for(self, filling: Filling, timeout_s: float | None) -> None:
         if self._guard.is_forked:
             self._guard.refuse()
-        if threading.current_thread() is self._writer and not filling.done:
+        if self._is_in_writer() and not filling.done:
             raise ReentrantCallError(f"the writer of {self._guard.name} cannot wait for its own write")
         self._write_here(filling)
+        filling.is_awaited = True
         if not self._guard.wait_until(lambda: filling.done, timeout_s):
             raise TimeoutError(f"not written within {timeout_s} s")
 
@@ -318,6 +338,41 @@ class Batch(BatchCore):
         self._write_here(filling)
         if filling.done:
             callback()
+
+    # --- building, which includes the compression ---
+
+    def _data_of(self, filling: Filling) -> bytearray:
+        """Builds the first batch. While the helper is doing that, this thread builds later ones."""
+        if self._may_use_helper and filling.data is None and len(self._unbuilt) > HELPER_BACKLOG:
+            self._start_helper()
+        while filling.data is None:
+            if filling.error is not None:
+                raise filling.error
+            if not self._build_next():
+                self._progress.wait_without_lock(lambda: filling.data is not None or filling.error is not None)
+        return filling.data
+
+    def _start_helper(self) -> None:
+        """With one core, or if no thread can be started, the writer continues alone."""
+        if self._helper is None or not self._helper.is_alive():
+            self._helper = None
+            if _count_cores() > 1 and not self._has_no_writer():
+                with suppress(RuntimeError):
+                    self._helper = start_thread("kstore-compress", self._help, lambda: None, awaited_by=self._host)
+            self._may_use_helper = self._helper is not None
+
+    def _help(self) -> None:
+        self._helper = threading.current_thread()  # A `__del__` may run here before `start_thread` has returned.
+        while self._build_next():
+            self._progress.notify_all()
+            self._progress.wait_without_lock(self._may_build_ahead)
+
+    def _may_build_ahead(self) -> bool:
+        return len(self._unwritten) - len(self._unbuilt) <= HELPER_LEAD
+
+
+def _count_cores() -> int:
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def _call(callback: Callable[[], object]) -> None:

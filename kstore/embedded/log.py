@@ -26,7 +26,7 @@ from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
-from kstore.embedded.batch import Batch
+from kstore.embedded.batch import Batch, WriteBatch
 from kstore.embedded.compacting import import_cleaner
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
 from kstore.embedded.message import Message
@@ -258,11 +258,11 @@ class Log(WritableLog):
 
         return append
 
-    def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
+    def _batch_writer(self) -> tuple[Monitor, WriteBatch]:
         host, partition = self._owner, self._partition
 
-        def write(builder: BatchBuilder) -> int:
-            return host.append(partition, builder.build(), host.clock.now_ms(), None, builder).first_offset
+        def write(data: bytearray, builder: BatchBuilder) -> int:
+            return host.append(partition, data, host.clock.now_ms(), None, builder).first_offset
 
         return cast("Monitor", host), write
 

@@ -17,7 +17,7 @@ from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
 from kstore._native.storage.new_files import open_file
-from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
+from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch, WriteBatch
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import Reader
 from kstore.embedded.process.closing import Closable, Parts
@@ -75,7 +75,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _config(self) -> LogConfig: ...
 
     @abstractmethod
-    def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
+    def _batch_writer(self) -> tuple[Monitor, WriteBatch]:
         """The lock that an append needs, and a function that appends without a reference to this object."""
 
     @abstractmethod

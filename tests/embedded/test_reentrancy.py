@@ -69,9 +69,9 @@ def test_signal_handler_closes_during_tend_while_the_background_thread_has_its_t
 def before_each_write(batch: Batch, call: Callable[[], object]) -> None:
     write = batch._write
 
-    def call_and_write(builder: Any) -> int:
+    def call_and_write(*arguments: Any) -> int:
         call()
-        return write(builder)
+        return write(*arguments)
 
     batch._write = call_and_write
 

@@ -62,9 +62,9 @@ def test_interrupt_in_the_wait_for_a_full_batch_leaves_it_usable(writer: kstore.
     may_write = threading.Event()
     with writer.batch(batch_bytes=1, buffer_bytes=1) as batch:
         write = batch._write
-        batch._write = lambda builder: may_write.wait(30) and write(builder)
+        batch._write = lambda *arguments: may_write.wait(30) and write(*arguments)
         returned = [batch.append("writing"), batch.append("waiting")]
-        with interrupted_in("_add_when_possible"):
+        with interrupted_in("_wait_for_room"):
             batch.append("has no room")
         with interrupted_in("_wait_for"):
             batch.flush()

@@ -1,15 +1,25 @@
 from abc import abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable
 from datetime import timedelta
+from typing import final
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.encoder import Encoder
-from kstore.embedded.batch import Filling, Pending
+from kstore.embedded.batch import Pending
 from kstore.embedded.message import Data, Headers
 from kstore.times import Time
 
-class FillingCore:
+@final
+class Filling:
     builder: BatchBuilder
+    callbacks: dict[Callable[[], object], None]
+    data: bytearray | None
+    done: bool
+    due: float
+    error: BaseException | None
+    first_offset: int
+    is_awaited: bool
+    is_urgent: bool
 
 class PendingCore:
     _index: int
@@ -21,7 +31,11 @@ class BatchCore:
     _limit: int
     _pending_type: type[PendingCore]
 
-    def _add(self, filling: FillingCore, full: FillingCore | None) -> bool: ...
+    def _count_full(self) -> int: ...
+    def _has_room(self) -> bool: ...
+    def _add(self, filling: Filling, full: Filling | None) -> bool: ...
+    def _end_filling(self, filling: Filling) -> None: ...
+    def _build_next(self) -> bool: ...
     def append(
         self,
         value: Data,
@@ -41,12 +55,13 @@ class BatchCore:
     # The steps that `Batch` in `embedded/batch.py` adds:
 
     @abstractmethod
-    def _begin_filling(
-        self,
-        full: Filling | None,
-        timestamp: int,
-        key: bytes | None,
-        value: bytes | None,
-        headers: Sequence[tuple[bytes, bytes | None]],
-    ) -> Filling | None:
-        """Starts the batch after `full` with this record. None if another thread has started one meanwhile."""
+    def _check_size(self, alone: BatchBuilder) -> None:
+        """Raises MessageTooLargeError if the log would refuse this batch of one record."""
+
+    @abstractmethod
+    def _add_rarely(self, filling: Filling, full: Filling | None) -> bool:
+        """As `_add`, for an append that may have to wait for room, start the writer, write, or raise an error."""
+
+    @abstractmethod
+    def _write_if_no_writer(self) -> None:
+        """Does the writer's work under gevent and at the exit."""

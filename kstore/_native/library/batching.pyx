@@ -1,4 +1,4 @@
-"""Adds a record to the batch that is being filled. `embedded/batch.py` explains the fields, and starts each batch.
+"""Adds records to batches. `embedded/batch.py` explains the fields, and has the rare steps and the writer.
 
 No lock is taken. From the look at `_filling` to the added record no Python code runs and no container is allocated, so
 the thread keeps the GIL.
@@ -10,11 +10,14 @@ from cpython.object cimport PyObject, PyTypeObject
 from cpython.ref cimport Py_REFCNT
 from libc.stdint cimport int64_t
 
-from kstore._native.batches.builder cimport BatchBuilder
+from kstore._native.batches.builder cimport BatchBuilder, HeldValues
 from kstore._native.library.encoder cimport Encoder, bytes_of, header_pairs
 from kstore._native.monitor cimport Monitor
 
+import time
+
 from kstore._native.library.encoder import delayed_headers
+from kstore._native.monitor import notice_fork
 
 # Maximum size of a record without key, value and headers, and of a header without name and value: lengths, timestamp
 # and offset (DefaultRecord.java).
@@ -22,15 +25,37 @@ cdef enum:
     RECORD_OVERHEAD = 36
     HEADER_OVERHEAD = 10
 
+cdef enum:
+    # A smaller value is copied at once, because keeping its object alive would cost more than the copy does.
+    SMALLEST_HELD_BYTES = 512
+    # The same for a value that the program keeps anyway, for example in a list.
+    SMALLEST_KEPT_BYTES = 256
+    # Such a value has more references than the argument and one variable.
+    CALL_REFERENCES = 2
 
-cdef class FillingCore:
-    cdef public BatchBuilder builder
+
+@cython.final
+cdef class Filling:
+    """A batch that is not written yet. When it is `done`, it has a `first_offset` or an `error`."""
+
+    cdef readonly BatchBuilder builder
+    # The built batch, until it is written.
+    cdef public bytearray data
+    cdef readonly double due
+    cdef public bint done, is_awaited, is_urgent
+    cdef public int64_t first_offset
+    cdef public object error
+    # A dict keeps the order. It is changed without the lock, because an await can be cancelled at any time.
+    cdef public dict callbacks
+
+    def __cinit__(self):
+        self.callbacks = {}
 
 
 @cython.auto_pickle(True)  # for `copy.copy`
 cdef class PendingCore:
     cdef readonly object _batch
-    cdef readonly FillingCore _filling
+    cdef readonly Filling _filling
     cdef readonly int64_t _index
 
 
@@ -44,29 +69,87 @@ cdef inline Py_ssize_t size_of(bytes data) noexcept:
     return 0 if data is None else PyBytes_GET_SIZE(data)
 
 
+cdef inline Py_ssize_t batch_size_of(Filling filling) noexcept:
+    return filling.builder._size + filling.builder._held_size
+
+
 cdef class BatchCore:
     cdef public Encoder _encoder
     cdef public Monitor _guard
-    cdef public object _unwritten
+    cdef public object _unwritten, _unbuilt
     cdef public object _error
-    cdef public FillingCore _filling
-    cdef public Py_ssize_t _limit
+    cdef public Filling _filling
+    cdef public object _writer
+    cdef public bint _holds_values
+    cdef public double _linger_s
+    cdef public Py_ssize_t _limit, _surely_fits, _max_waiting
     cdef public type _pending_type
     # The result of the last append. Most programs drop it, and the next append then uses it again.
     cdef public PendingCore _last_pending
 
-    def _add(self, FillingCore filling not None, FillingCore full):
+    cpdef Py_ssize_t _count_full(self) except? -1:
+        return len(self._unwritten) - (self._filling is not None)
+
+    cpdef bint _has_room(self) except -1:
+        """The first full batch does not count as waiting, because it is being written."""
+        return BatchCore._count_full(self) <= self._max_waiting
+
+    cdef BatchBuilder builder_with(self, int64_t timestamp, bytes key, bytes value, list headers):
+        cdef BatchBuilder builder = self._encoder.new_builder()
+        if self._holds_values:
+            builder._held = HeldValues.__new__(HeldValues)
+            builder._held.smallest_bytes = SMALLEST_HELD_BYTES
+        builder.add_next(timestamp, key, value, headers)
+        return builder
+
+    cdef Filling begin_filling(self, Filling full, int64_t timestamp, bytes key, bytes value, list headers):
+        """Starts the batch after `full` with this record. None if another thread has started one meanwhile."""
+        cdef Filling filling = Filling.__new__(Filling)
+        filling.builder = self.builder_with(timestamp, key, value, headers)
+        if batch_size_of(filling) > self._surely_fits:
+            self._check_size(self.builder_with(timestamp, key, value, headers))
+        notice_fork()
+        if self._writer is None or not self.is_usable() or not BatchCore._has_room(self):
+            return filling if self._add_rarely(filling, full) else None
+        if not BatchCore._add(self, filling, full):
+            return None
+        self._write_if_no_writer()
+        return filling
+
+    cdef inline bint is_usable(self) noexcept:
+        return self._guard.refusal is None and self._error is None
+
+    cpdef bint _add(self, Filling filling, Filling full) except -1:
         """Makes `filling` the batch after `full`, in one step that no signal handler comes between.
 
-        Adds it to `_unwritten`. False if the batch is closed, or another one than `full` is being filled.
+        Adds it to both queues. False if the batch is closed, or another one than `full` is being filled.
         """
+        (<Filling?>filling).due = <double>time.monotonic() + self._linger_s
         if self._guard.refusal is not None or (self._filling is not None and self._filling is not full):
             return False
-        if full is not None:  # This batch will probably get full too, and so is not copied while it grows.
+        if full is not None and not full.builder._held_size and not filling.builder._held_size:
+            # This batch will probably get full of small values too, and so is not copied while it grows.
             filling.builder.reserve(self._limit - filling.builder._size)
+        self._unbuilt.append(filling)
         self._unwritten.append(filling)
-        self._filling = filling if filling.builder._size < self._limit else None
+        self._filling = filling if batch_size_of(filling) < self._limit else None
         self._guard.notify_all()
+        return True
+
+    def _end_filling(self, Filling filling):
+        """Adds no more records to `filling`, which then counts as full."""
+        if self._filling is filling:
+            self._filling = None
+
+    def _build_next(self):
+        """Gives the next full batch its `data` or an `error`. False if there is none. Threads may call it together."""
+        if not self._unbuilt or self._unbuilt[0] is self._filling:
+            return False
+        cdef Filling filling = self._unbuilt.popleft()
+        try:
+            filling.data = filling.builder.build()
+        except BaseException as error:
+            filling.error = error
         return True
 
     def append(self, value, *, key=None, headers=(), timestamp_ms=None, not_before=None):
@@ -75,8 +158,8 @@ cdef class BatchCore:
         Raises KstoreError if an earlier batch could not be written, MessageTooLargeError, RuntimeError if the writer
         thread cannot be started.
         """
-        cdef bint is_usable
-        cdef FillingCore filling
+        cdef Filling filling
+        cdef bint is_kept = type(value) is bytes and Py_REFCNT(value) > CALL_REFERENCES
         cdef int64_t timestamp = self._encoder.timestamp_of(timestamp_ms, self._encoder.now_ms())
         cdef bytes key_bytes = bytes_of("key", key), value_bytes = bytes_of("value", value)
         if not_before is not None:
@@ -92,12 +175,13 @@ cdef class BatchCore:
             pending = self._last_pending = new_pending(self._pending_type)
         pending._batch, pending._filling, pending._index = self, None, 0
         while pending._filling is None:
-            is_usable = self._guard.refusal is None and self._error is None
             filling = self._filling
-            if is_usable and filling is not None and filling.builder._size + size < self._limit:
+            if self.is_usable() and filling is not None and batch_size_of(filling) + size < self._limit:
                 pending._filling = filling
                 pending._index = filling.builder._count
+                if filling.builder._held is not None:
+                    filling.builder._held.smallest_bytes = SMALLEST_KEPT_BYTES if is_kept else SMALLEST_HELD_BYTES
                 filling.builder.add_next(timestamp, key_bytes, value_bytes, pairs)
             else:
-                pending._filling = self._begin_filling(filling, timestamp, key_bytes, value_bytes, pairs or ())
+                pending._filling = self.begin_filling(filling, timestamp, key_bytes, value_bytes, pairs)
         return pending

@@ -7,7 +7,7 @@ cdef list header_pairs(object headers)
 
 
 cdef class Encoder:
-    cdef int compression
+    cdef readonly int compression
     cdef object level
     cdef type message_type
     # None for the system's clock.

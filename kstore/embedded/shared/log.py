@@ -6,7 +6,6 @@ from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING, NoReturn, Self, SupportsIndex
 
-from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.file_lookup import FileTimes
 from kstore._native.library.lookup import Place
@@ -14,6 +13,7 @@ from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, LEADE
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
+from kstore.embedded.batch import WriteBatch
 from kstore.embedded.message import Message
 from kstore.embedded.options import OptionValue, log_config, topic_configs, warn_of_large_segments
 from kstore.embedded.paths.home import expand_home
@@ -89,9 +89,9 @@ class SharedLog(WritableLog, LogInFiles):
     def _may_wait(self) -> bool:
         return self._config.flush_messages != LONG_MAX
 
-    def _batch_writer(self) -> tuple[Monitor, Callable[[BatchBuilder], int]]:
+    def _batch_writer(self) -> tuple[Monitor, WriteBatch]:
         host = self._host
-        return host, lambda builder: host.append(builder.build(), host.clock.now_ms(), None, builder)
+        return host, lambda data, builder: host.append(data, host.clock.now_ms(), None, builder)
 
     def _conditional_append(self) -> Callable[[Message, KeyCondition], int]:
         def append(message: Message, condition: KeyCondition) -> int:

@@ -73,7 +73,7 @@ def test_calls_in_other_threads_raise_closed_error_after_close(
 def poison(batch: kstore.Batch) -> None:
     """Lets the writing of a batch that holds a record fail."""
 
-    def fail(_: object) -> int:
+    def fail(*_: object) -> int:
         raise kstore.KafkaStorageError("the disk is full")
 
     batch._write = fail
