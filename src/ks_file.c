@@ -6,7 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "ks_system.h"
+#include "ks_system_reads.h"
 
 int64_t ks_file_truncate(int fd, int64_t size) {
     while (ftruncate(fd, size) != 0)
@@ -73,8 +73,7 @@ int64_t ks_file_read(int fd, uint8_t *data, size_t size, int64_t position, bool 
     }
     while (done < size) {
         int64_t at = position + (int64_t)done;
-        ssize_t n =
-            wait ? pread(fd, data + done, size - done, at) : ks_read_cached(fd, data + done, size - done, at);
+        ssize_t n = (wait ? ks_read_unlocked : ks_read_cached)(fd, data + done, size - done, at);
         if (n > 0)
             done += (size_t)n;
         else if (n == 0)

@@ -54,6 +54,10 @@ def drop_pages(descriptor: int, start: int, size: int) -> bool:
     return True
 
 
+def stop_read_ahead(descriptor: int) -> None:
+    os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)
+
+
 def read_attribute(file: int | str, name: str) -> bytes:
     return os.getxattr(file, name)
 

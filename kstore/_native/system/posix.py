@@ -35,6 +35,10 @@ def drop_pages(descriptor: int, start: int, size: int) -> bool:
     return False
 
 
+def stop_read_ahead(descriptor: int) -> None:
+    pass
+
+
 def read_attribute(file: int | str, name: str) -> bytes:
     return b""
 
