@@ -23,6 +23,8 @@ from kstore._native.network.sockets cimport KS_NO_SIGNAL, KS_SEND_MORE, MSG_DONT
 from kstore._native.status cimport raise_status
 from kstore._native.system_clock cimport now_ns
 
+from contextlib import suppress
+from functools import partial
 from os import strerror
 
 from kstore.errors import CorruptRecordError
@@ -36,6 +38,8 @@ cdef enum:
     JOINED = 64 * 1024
     # Bytes of a file that are checked to be in the page cache, and then sent. The check takes some microseconds.
     WARM_WINDOW = 1024 * 1024
+    # The next slice lies within so many parts. It is read while a cold one is sent. More would fill the disk's queue.
+    PARTS_AHEAD = 3
     # Not a SendResult: the socket has taken bytes, and may take more.
     KEEP_SENDING = -2
 
@@ -151,7 +155,12 @@ cdef class SendQueue:
         """
         if self.index >= len(self.parts):
             raise AssertionError("all parts are sent")
-        return loop.run_in_executor(threads, self.parts[self.index].warm, self.position, WARM_WINDOW)
+        part = self.parts[self.index]
+        warmed = loop.run_in_executor(threads, part.warm, self.position, WARM_WINDOW)
+        if threads is not None:
+            following = self.parts[self.index + 1 : self.index + PARTS_AHEAD]
+            warmed.add_done_callback(partial(threads.submit, read_ahead, part, following))
+        return warmed
 
     # TLS
 
@@ -206,6 +215,7 @@ cdef class SendQueue:
         raise_status(copied, part.path)
         if copied < size:
             raise CorruptRecordError(f"{part.path} ends before position {position + size}")
+        part.on_sent(self.position, size)
         return True
 
     cdef int check_invariants(self, bint is_encrypted) except -1:
@@ -219,6 +229,15 @@ cdef class SendQueue:
                 size -= self.position
         assert self.size == size, f"the queue counts {self.size} bytes, but holds {size}"
         return 0
+
+
+def read_ahead(part, list following, _warmed):
+    """Runs in a thread after `part` was warmed, so that the disk works while the loop sends."""
+    part.read_ahead()
+    with suppress(OSError):  # The error returns when that slice is sent.
+        for part in following:
+            if type(part) is not bytes and not part.is_warm(0, WARM_WINDOW):
+                part.warm(0, WARM_WINDOW)
 
 
 cdef Py_ssize_t memory_of(object response) except -1:

@@ -1,0 +1,128 @@
+"""The chunks of files that a replay brings from the disk. They must not displace the records that are read often.
+
+Linux protects pages that were used twice, and a single `sendfile` uses a large page many times. So a chunk that came
+from the disk is demoted when it has been sent. It stays cached while memory is free, and a second reader promotes it
+as usual. Chunks that were cached before the replay are left alone.
+
+Threads load, and the event loop demotes. There is no lock, because wrong state only leads to worse advice.
+"""
+
+import os
+from collections import OrderedDict
+
+from kstore._native.system.disk_reads import CHUNK_BYTES, demote_pages, find_cold_chunks, load_pages
+
+MAX_FILES = 4096
+# A file is read in whole chunks if less than this was loaded since its last load. A consumer of very many partitions
+# returns to each so late that the rest of a chunk might be evicted by then.
+WHOLE_CHUNKS_WITHIN_BYTES = 128 << 20
+# The same for reading ahead. Only a few files get that at a time, so that the disk's queue stays short.
+READ_AHEAD_WITHIN_BYTES = 4 * CHUNK_BYTES
+READ_AHEAD_BYTES = 4 * CHUNK_BYTES
+# The kernel's own read-ahead rarely makes larger pages than this.
+LARGE_PAGE_BYTES = 512 << 10
+
+
+class ColdChunks:
+    """The chunks of one file that were not cached, and have not been sent since."""
+
+    __slots__ = ("ahead", "is_cold", "loaded", "loaded_at", "page_bytes", "size")
+
+    def __init__(self) -> None:
+        self.is_cold = bytearray()
+        self.size = 0
+        # The positions of the last load of this file, and the value of `Replays.loaded_bytes` after it.
+        self.loaded = range(0)
+        self.loaded_at = -WHOLE_CHUNKS_WITHIN_BYTES
+        # The position from which to read ahead, or 0.
+        self.ahead = 0
+        # The kernel demotes a large page only as a whole.
+        self.page_bytes = LARGE_PAGE_BYTES
+
+    def on_sent(self, descriptor: int, position: int, end: int) -> None:
+        if position // LARGE_PAGE_BYTES == end // LARGE_PAGE_BYTES and end < self.size:
+            return
+        # The next fetch searches the last batches again, and repeats one that was cut. So a chunk stays in use until
+        # a send begins after it. A reader of few files can afford to wait for one more.
+        is_cold, current = self.is_cold, position // CHUNK_BYTES
+        first_in_use = current - 1 if self.ahead else current
+        for chunk in range(max(0, current - 2), min((end - 1) // CHUNK_BYTES + 1, len(is_cold))):
+            if not is_cold[chunk]:
+                continue
+            start, is_done = chunk * CHUNK_BYTES, chunk < first_in_use or end >= self.size
+            is_cold[chunk] = not is_done
+            if self.page_bytes < CHUNK_BYTES:
+                self._demote(descriptor, max(start, position - 1), min(start + CHUNK_BYTES, end))
+            elif is_done or not self.ahead:  # The half-sent chunks of many partitions add up.
+                self._demote(descriptor, start, start + CHUNK_BYTES)
+
+    def _demote(self, descriptor: int, position: int, end: int) -> None:
+        if position < end:
+            position -= position % self.page_bytes
+            demote_pages(descriptor, position, end + -end % self.page_bytes - position)
+
+
+class Replays:
+    """The files whose records were sent from the disk lately, by their paths."""
+
+    def __init__(self) -> None:
+        self.files: OrderedDict[str, ColdChunks] = OrderedDict()
+        self.loaded_bytes = 0
+        # The paths and chunks that threads are loading now.
+        self.loading: list[tuple[str, int]] = []
+
+    def load(self, path: str, descriptor: int, position: int, end: int) -> None:
+        """Brings at least this range into the page cache. Raises OSError."""
+        file = self.files.get(path) or self._add(path)
+        last_chunk = (end - 1) // CHUNK_BYTES
+        if end > file.size or not any(file.is_cold[last_chunk : last_chunk + 1]):
+            file.size = os.fstat(descriptor).st_size
+            file.is_cold = find_cold_chunks(descriptor, file.size)
+        # A connection may ask for the bytes that another thread is reading ahead. That is not a new load.
+        loaded = file.loaded
+        if position not in loaded or end - 1 not in loaded:
+            loaded = file.loaded = self._plan(file, position, end)
+        self.load_range(path, descriptor, loaded.start, loaded.stop)
+
+    def _plan(self, file: ColdChunks, position: int, end: int) -> range:
+        """Chooses the positions to load now, and those to read ahead."""
+        distance = self.loaded_bytes - file.loaded_at
+        size = end - position
+        is_sequential = file.loaded.start <= position <= file.loaded.stop + READ_AHEAD_BYTES
+        if distance < WHOLE_CHUNKS_WITHIN_BYTES and (is_sequential or size >= LARGE_PAGE_BYTES):
+            position, end = position - position % CHUNK_BYTES, end + -end % CHUNK_BYTES
+            size = file.page_bytes = CHUNK_BYTES
+        file.ahead = end if is_sequential and distance < READ_AHEAD_WITHIN_BYTES and end < file.size else 0
+        file.loaded_at = self.loaded_bytes = self.loaded_bytes + size
+        return range(position, min(end, file.size))
+
+    def read_ahead(self, path: str, descriptor: int) -> None:
+        """Loads the next chunks while the last one is being sent. Raises OSError."""
+        if (file := self.files.get(path)) and (position := file.ahead):
+            self.load_range(path, descriptor, position, min(position + READ_AHEAD_BYTES, file.size))
+
+    def load_range(self, path: str, descriptor: int, position: int, end: int) -> None:
+        """Loads one chunk after the other. Raises OSError."""
+        while position < end:
+            chunk = position // CHUNK_BYTES
+            self.loading.append((path, chunk))
+            try:
+                load_pages(descriptor, position, min(end, (chunk + 1) * CHUNK_BYTES))
+            finally:
+                self.loading.remove((path, chunk))
+            position = (chunk + 1) * CHUNK_BYTES
+
+    def is_loading(self, path: str, position: int, end: int) -> bool:
+        """The kernel counts pages as cached while it reads them, but a send would wait for them."""
+        return any(
+            (path, each) in self.loading for each in range(position // CHUNK_BYTES, (end - 1) // CHUNK_BYTES + 1)
+        )
+
+    def _add(self, path: str) -> ColdChunks:
+        if len(self.files) >= MAX_FILES:
+            self.files.popitem(last=False)
+        return self.files.setdefault(path, ColdChunks())
+
+
+# All brokers of a process share it, as they share the page cache.
+REPLAYS = Replays()

@@ -1,0 +1,66 @@
+"""A replay demotes the records that it has brought from the disk, and no others."""
+
+import os
+from contextlib import closing
+
+import pytest
+
+from kstore._native.storage import cold_chunks
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.system.disk_reads import CHUNK_BYTES
+from tests.fix_cold import evict
+
+pytestmark = pytest.mark.linux
+
+CHUNKS, WINDOW = 12, 1_000_000
+
+
+@pytest.fixture
+def records(cold_path):
+    with closing(FileRecords(cold_path / "log", writable=True, create=True)) as records:
+        records.append(bytes(CHUNKS * CHUNK_BYTES))
+        evict(cold_path)
+        yield records
+
+
+@pytest.fixture
+def demoted(monkeypatch):
+    chunks, demote_pages = set(), cold_chunks.demote_pages
+
+    def demote(descriptor, position, size):
+        chunks.add(position // CHUNK_BYTES)
+        demote_pages(descriptor, position, size)
+
+    monkeypatch.setattr(cold_chunks, "demote_pages", demote)
+    return chunks
+
+
+def replay(records):
+    with open(os.devnull, "wb") as sink:
+        for position in range(0, records.size_in_bytes, WINDOW):
+            piece = records.slice(position, WINDOW)
+            if not piece.is_cached():
+                piece.warm(0, WINDOW)
+                piece.read_ahead()
+            assert piece.is_cached()
+            assert piece.send_to(sink.fileno(), 0) == piece.size
+
+
+@pytest.mark.parametrize("whole_chunks_within_bytes", [0, cold_chunks.WHOLE_CHUNKS_WITHIN_BYTES])
+def test_only_the_first_replay_demotes_and_spares_new_records(records, demoted, monkeypatch, whole_chunks_within_bytes):
+    monkeypatch.setattr(cold_chunks, "WHOLE_CHUNKS_WITHIN_BYTES", whole_chunks_within_bytes)
+    records.append(bytes(2 * CHUNK_BYTES))
+    replay(records)
+    assert demoted == set(range(CHUNKS))
+    demoted.clear()
+    replay(records)
+    assert not demoted
+
+
+def test_file_that_is_truncated_during_a_replay_causes_no_signal(records):
+    piece = records.slice(0, records.size_in_bytes)
+    piece.warm(0, WINDOW)
+    records.truncate_to(100)
+    piece.warm(2 * CHUNK_BYTES, WINDOW)
+    piece.read_ahead()
+    piece.on_sent(0, piece.size)
