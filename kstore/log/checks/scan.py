@@ -15,7 +15,7 @@ from kstore._native.checks.index_check import OffsetIndexCheck, TimeIndexCheck
 from kstore.errors import CorruptIndexError
 from kstore.log.checks.aborts import index_faults
 from kstore.log.checks.batches import HEAD, OldMessage, find_batch, is_batch_at, read_at
-from kstore.log.checks.direct_file import PIECE, DirectFile, Pace, read_directly
+from kstore.log.checks.direct_file import PIECE, ActiveFile, DirectFile, Pace, read_directly
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, entries_in
 from kstore.log.checks.epochs import wrong_epochs
 from kstore.log.partition.leader_epoch import EpochEntry
@@ -44,6 +44,10 @@ class SegmentInfo(NamedTuple):
     aborted: Sequence[AbortedTxn] | None = None
     log_start_offset: int = 0
 
+    @property
+    def file_type(self) -> type[DirectFile]:
+        return DirectFile if self.is_sealed else ActiveFile
+
     def path(self, suffix: str = LOG_SUFFIX) -> str:
         return f"{self.directory}/{file_name(self.base_offset, suffix)}"
 
@@ -55,7 +59,9 @@ def scan(info: SegmentInfo, pace: Pace, *, chunk_size: int = PIECE) -> ScanResul
         return ScanResult([whole], is_missing=True)
     found = ScanResult()
     faults = found.index_faults
-    contents = {suffix: read_directly(info.path(suffix), pace, found.unreadable) for suffix in INDEX_SUFFIXES}
+    contents = {
+        suffix: read_directly(info.path(suffix), pace, found.unreadable, info.file_type) for suffix in INDEX_SUFFIXES
+    }
     offsets = OffsetIndexCheck(
         entries_in(BytesIO(contents[OFFSET_INDEX_SUFFIX] or b""), OFFSET_ENTRY),
         info.base_offset,
@@ -70,7 +76,7 @@ def scan(info: SegmentInfo, pace: Pace, *, chunk_size: int = PIECE) -> ScanResul
     check = BatchCheck(
         info.base_offset, info.end_offset, lambda *_: None, indexes=(offsets, times), epoch_starts=starts
     )
-    with closing(DirectFile(info.path(), pace)) as file:
+    with closing(info.file_type(info.path(), pace)) as file:
         file.unreadable = found.unreadable
         if not _read_batches(info, file, check, chunk_size):
             return ScanResult()
@@ -82,7 +88,9 @@ def scan(info: SegmentInfo, pace: Pace, *, chunk_size: int = PIECE) -> ScanResul
     found.has_incomplete_index |= None in (contents[OFFSET_INDEX_SUFFIX], contents[TIME_INDEX_SUFFIX])
     if not found.damaged_ranges and (fault := _txn_index_fault(info, contents[TXN_INDEX_SUFFIX] or b"", check)):
         faults[TXN_INDEX_SUFFIX] = fault
-    for suffix in [each for each in faults if read_directly(info.path(each), pace, []) != contents[each]]:
+    for suffix in [
+        each for each in faults if read_directly(info.path(each), pace, [], info.file_type) != contents[each]
+    ]:
         del faults[suffix]
     return found
 

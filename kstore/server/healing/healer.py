@@ -96,7 +96,7 @@ class Healer:
             if not found.unreadable:
                 break
             await sleep(READ_PAUSE_S)
-            if await self.workers.run(is_any_readable, found.unreadable):
+            if await self.workers.run(is_any_readable, found.unreadable, info.file_type):
                 found = await self.workers.run(read)
         return found
 

@@ -22,7 +22,7 @@ from kstore.server.healing.history import HistoryCopy, wait_until
 from kstore.server.healing.peer_replicas import NotNowError, PeerReplicas
 from kstore.server.healing.reports import report_damage, report_repair
 from kstore.server.healing.segment_repair import Refusals, SegmentRepair, seal
-from kstore.server.healing.workers import OutdatedError, Workers
+from kstore.server.healing.workers import OutdatedError, Workers, info_of
 
 logger = logging.getLogger(__name__)
 
@@ -120,7 +120,7 @@ class LogRepair:
         """True if the segment has other bytes now."""
         match step:
             case Step.READ_AGAIN:
-                return await self._workers.run(is_any_readable, found.unreadable)
+                return await self._workers.run(is_any_readable, found.unreadable, info_of(self._log, segment).file_type)
             case Step.ASK_PEERS:
                 await self._attempt(self._decide_doubts(repair, segment, found))
             case Step.SEAL:

@@ -7,8 +7,10 @@ from contextlib import closing
 
 import pytest
 
-from kstore.log.checks.direct_file import DirectFile, is_any_readable
+from kstore.log.checks.direct_file import ActiveFile, DirectFile, is_any_readable
 from kstore.log.segment.health import Place
+from tests.fix_cold import bytes_read, evict, nothing_read_by_this_thread
+from tests.page_cache import cached_pages
 
 CONTENT = bytes(range(251)) * 1000
 
@@ -45,3 +47,28 @@ def test_unreadable_blocks_are_listed_and_can_be_tried_again(tmp_path, monkeypat
         assert file.unreadable == [Place(str(path), 8192)]
         assert not is_any_readable(file.unreadable)
     assert is_any_readable(file.unreadable)
+
+
+@pytest.mark.linux
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_active_file_comes_from_the_disk_and_leaves_the_cache_as_it_was(cold_path, is_cached):
+    (path := cold_path / "file").write_bytes(content := 20 * CONTENT)
+    os.utime(path, (0, 0))
+    evict(cold_path)
+    with path.open("rb") as other, closing(ActiveFile(str(path), lambda _: None)) as file:
+        if is_cached:
+            other.read()
+        pages, before = cached_pages(other.fileno(), 0, len(content)), bytes_read()
+        assert file.read(0, len(content)) == content
+        assert len(content) <= bytes_read() - before < 2 * len(content)
+        assert cached_pages(other.fileno(), 0, len(content)) == pages
+
+
+@pytest.mark.linux
+def test_last_page_of_a_busy_file_stays_cached(cold_path):
+    with (cold_path / "file").open("wb", buffering=0) as writer:
+        writer.write(b"new")
+        os.fsync(writer)
+        os.utime(writer.name)
+    with closing(ActiveFile(writer.name, lambda _: None)) as file, nothing_read_by_this_thread():
+        assert file.read(0, 3) == b"new"
