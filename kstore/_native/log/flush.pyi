@@ -6,6 +6,7 @@ from kstore.log.partition.durability import Durability
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.leader_epoch import EpochWrite
 from kstore.log.partition.log_state import LogState
+from kstore.log.segment.cold_ends import ColdEnds
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.files import Directory, RecordsFile
 from kstore.log.storage.log_dir import LogDir
@@ -23,7 +24,7 @@ class FlushJobCore:
     epochs: EpochWrite | None
     checkpoints: Sequence[Replacement]
     truncated_segment: Segment | None
-    cold_file: FileRecords | None
+    cold_file: FileRecords | ColdEnds | None
     obsolete_snapshot: int
     sealed: Sequence[Segment]
     snapshots: Sequence[int]

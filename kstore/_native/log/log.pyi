@@ -13,6 +13,7 @@ from kstore.errors import KafkaError, NotCachedError
 from kstore.log.partition.append import CheckedBatch
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.leader_epoch import EpochEndOffset
+from kstore.log.segment.cold_ends import ColdEnds
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.transaction_index import AbortedTxn
 
@@ -59,8 +60,10 @@ class LogCore:
     def _update_first_unstable_offset(self) -> None: ...
     def reset_positions(self) -> None: ...
     @property
-    def cold_file(self) -> FileRecords | None: ...
+    def cold_file(self) -> FileRecords | ColdEnds | None: ...
     def check_end(self, now_ms: int) -> int: ...
+    def check_append(self, batch: bytes | bytearray, now_ms: int) -> None: ...
+    def note_cold_indexes(self, is_for_abort: bool = False) -> bool: ...
     def on_end_warmed(self) -> None: ...
     def append_as_leader(
         self,
@@ -102,6 +105,10 @@ class LogCore:
     @abstractmethod
     def wrong_offset_error(self, batch: RecordBatch, next_offset: int, *, is_first: bool) -> KafkaError:
         """The error for a follower's batch that does not continue the log (`damage.py`)."""
+
+    @abstractmethod
+    def find_cold_ends(self, is_for_abort: bool = False) -> ColdEnds | None:
+        """The files to read before a roll or an abort marker, or None if they are cached (`log_state.py`)."""
 
     @abstractmethod
     def index_abort(self, segment: Segment, completed: CompletedTxn) -> None:

@@ -140,6 +140,36 @@ cdef int check_marker(LogCore log, RecordBatch batch) except -1:
     return 0
 
 
+cdef bint has_abort_marker(const uint8_t *data, Py_ssize_t size) except -1:
+    cdef Py_ssize_t batch_size
+    while size > 0:
+        batch_size = size_of_checked(data, size)
+        if ks_load16(data + KS_BATCH_ATTRIBUTES) & KS_CONTROL and ks_load64(data + KS_BATCH_PRODUCER_ID) >= 0:
+            marker_type, _ = RecordBatch(data[:batch_size]).control_record() or (None, None)
+            if marker_type == ABORT_MARKER:
+                return True
+        data += batch_size
+        size -= batch_size
+    return False
+
+
+cdef int check_cached(
+    LogCore log, const uint8_t *data, Py_ssize_t size, int64_t last_offset, int64_t max_timestamp, int64_t now_ms
+) except -1:
+    """`check_end` for valid batches. A roll and an aborted transaction also write to the last pages of indexes."""
+    if not SegmentCore.fits(log._active, size, last_offset, max_timestamp, now_ms):
+        log.note_cold_indexes()
+    elif log._has_aborted and has_abort_marker(data, size):
+        log.note_cold_indexes(is_for_abort=True)
+    return LogCore.check_end(log, now_ms)
+
+
+cdef int check_cached_as_leader(LogCore log, const uint8_t *batch, Py_ssize_t size, int64_t now_ms) except -1:
+    """`check_cached` for a batch that has no offsets yet."""
+    cdef int64_t timestamp = now_ms if log._rules.log_append_time else ks_load64(batch + KS_BATCH_MAX_TIMESTAMP)
+    return check_cached(log, batch, size, log.log_end_offset, timestamp, now_ms)
+
+
 @cython.final
 cdef class LogPosition:
     """Segment and position of the batch that contains an offset, or of the next batch (LogOffsetMetadata.java).
@@ -276,7 +306,7 @@ cdef class LogCore:
 
         The call after that read passes, even if the page is gone again.
         """
-        if not (self.is_end_warmed or 0 <= now_ms - self.end_used_ms < WARM_END_MS):
+        if self.cold_file is None and not (self.is_end_warmed or 0 <= now_ms - self.end_used_ms < WARM_END_MS):
             records = self._active._records
             if isinstance(records, FileRecords) and not (<FileRecords>records).is_end_cached():
                 self.cold_file = records
@@ -284,6 +314,22 @@ cdef class LogCore:
         if self.cold_file is not None:
             raise DiskWaitError(f"the end of {self.topic_partition} is not in the page cache")
         return 0
+
+    def check_append(self, batch, int64_t now_ms):
+        """`check_end` for all pages that a leader needs to append this batch."""
+        cdef Py_buffer view
+        PyObject_GetBuffer(batch, &view, PyBUF_SIMPLE)
+        try:
+            if ks_batch_size(<const uint8_t *>view.buf, view.len) == view.len:  # The append refuses any other.
+                check_cached_as_leader(self, <const uint8_t *>view.buf, view.len, now_ms)
+        finally:
+            PyBuffer_Release(&view)
+
+    def note_cold_indexes(self, bint is_for_abort=False):
+        """Lets the next sync read the last pages of the active indexes, if they are not cached. True if it reads."""
+        if self.cold_file is None and not self.is_end_warmed:
+            self.cold_file = self.find_cold_ends(is_for_abort)
+        return self.cold_file is not None
 
     def on_end_warmed(self):
         self.cold_file, self.is_end_warmed = None, True
@@ -338,7 +384,7 @@ cdef class LogCore:
         cdef BatchMetadata duplicate
         self.begin_plan(append, batch.data, batch.position)
         if not wait:
-            LogCore.check_end(self, now_ms)
+            check_cached_as_leader(self, batch.data, batch.size_in_bytes, now_ms)
         if self._unsynced or leader_epoch != self.leader_epoch_cache.latest_epoch:
             # This comes before the buffer is changed, because the batch is checked again after a DiskWaitError.
             self.prepare_append(leader_epoch, self.log_end_offset, wait)
@@ -429,7 +475,7 @@ cdef class LogCore:
         self.check_replicated(append, <object>records.obj, size, leader_epoch)
         if append.size:
             if not wait:
-                LogCore.check_end(self, now_ms)
+                check_cached(self, append.data, append.size, append.last_offset, append.max_timestamp, now_ms)
             self.prepare_epochs(append, wait)
             # The leader has accepted these batches, maybe before segment.bytes was lowered. If they exceed it, they
             # fill a segment of their own.

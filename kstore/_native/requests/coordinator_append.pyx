@@ -76,7 +76,8 @@ cdef class OwnAppend(Waiter):
         if self.context.flusher.is_syncing(log):
             return True
         try:
-            LogCore.check_end(log, now_ms)
+            if self.batch is not None:
+                log.check_append(self.batch, now_ms)
             if log._unsynced:
                 log.prepare_append(epoch, log.log_end_offset, wait=False)
         except DiskWaitError:

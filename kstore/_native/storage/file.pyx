@@ -13,12 +13,15 @@ from posix.unistd cimport close
 
 from kstore._native.libkstore cimport (
     ks_file_check_cache,
+    ks_file_is_cached,
     ks_file_open_cached,
     ks_file_read,
+    ks_file_warm_end,
 )
 from kstore._native.status cimport raise_status
 
 from kstore._native.storage.new_files import open_file
+from kstore.errors import NotCachedError
 
 cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 
@@ -99,6 +102,30 @@ def check_page_cache(directory, name):
     if status and directory + "/" not in uncached_directories:
         uncached_directories += (directory + "/",)
     return not status
+
+
+def is_end_cached(str path not None):
+    """False if an append to the file would first read from the disk. Errors are left to that append."""
+    cdef FileHandle handle
+    cdef int64_t size, cached
+    try:
+        handle = open_handle(path, READ_FLAGS, False)
+        size = os.lseek(handle.fd, 0, os.SEEK_END)
+    except NotCachedError:
+        return False
+    except OSError:
+        return True
+    with nogil:
+        cached = ks_file_is_cached(handle.fd, size - 1, 1) if size else 1
+    return cached != 0
+
+
+def warm_end(str path not None):
+    """Reads all that an append to the file needs from the disk. Raises OSError."""
+    cdef FileHandle handle = open_handle(path, READ_FLAGS)
+    cdef int64_t size = max(1, os.lseek(handle.fd, 0, os.SEEK_END))
+    with nogil:
+        ks_file_warm_end(handle.fd, size)
 
 
 def modified_ns(path):

@@ -22,6 +22,7 @@ from libc.stdint cimport INT32_MAX, int64_t, uint8_t
 from libc.stdlib cimport free, realloc
 from libc.string cimport memcpy, memmove
 
+from kstore._native.storage.file import is_end_cached
 from kstore.errors import CorruptIndexError, NotCachedError
 
 from kstore._native.libkstore cimport (
@@ -43,6 +44,7 @@ cdef enum:
     BLOCK_BYTES = 512 * 12
     TAIL_BLOCKS = 4  # blocks that stay in memory when the tail is cut
     WRITE_BEHIND = 4096  # maximum size of the entries that wait for a write
+    COLD_WRITE_BEHIND = 256 * 1024  # the same if that write would first read the last page from the disk
     MAX_CACHED_BLOCKS = 4096  # 16 MiB, for 8 GiB of records
 
 cdef int64_t last_version = 0
@@ -237,7 +239,8 @@ cdef class Index:
             # An append must not fail because of its index. Unwritten entries stay in memory, and flush() raises the
             # error.
             try:
-                self.write_pending()
+                if pending >= COLD_WRITE_BEHIND or is_end_cached(self.path):
+                    self.write_pending()
             except OSError:
                 pass
         self.reserve(self._tail_count + 1)  # The steps above may have released the GIL.
@@ -456,6 +459,24 @@ cdef class Index:
     def size_in_bytes(self):
         self.load()
         return (self._tail_first + self._tail_count) * self._entry_size
+
+    @property
+    def has_unwritten_entries(self):
+        return self._loaded and self._written < self._tail_first + self._tail_count
+
+    def copy(self):
+        """A read-only index for another thread, which also has the entries that are only in memory."""
+        cdef Index copy = type(self)(self.path, self.base_offset, self.max_bytes, False)
+        cdef size_t n
+        if self._loaded and self._tail_count:
+            copy.reserve(self._tail_count)
+            memcpy(copy._tail, self._tail, self._tail_count * self._entry_size)
+            for n in range(self._fence_count):
+                copy.add_fence(self._fences[n])
+            copy._tail_first, copy._tail_count = self._tail_first, self._tail_count
+            copy._written, copy._file_size, copy._loaded = self._written, self._file_size, True
+            copy.after_change()
+        return copy
 
     def resize(self, int64_t max_bytes):
         self.max_bytes = max_bytes

@@ -14,6 +14,7 @@ import os
 from collections.abc import Sequence
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.new_files import make_directory
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.bootstrap import QuorumVoter, bootstrap_messages, voter_records
@@ -28,6 +29,7 @@ from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.partition.append import COORDINATOR, LogAppendInfo
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.cold_ends import ColdEnds
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.disk_space import SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import LogDir
@@ -354,6 +356,13 @@ class MetadataLog:
             version = self._quorum.version if self._quorum else int(KRAFT_VERSION in self._control)
             state = QuorumState(self.epoch, node_id, version, (node_id,))
         return None if job is None and state is None else Preparation(self._log, state, job)
+
+    def find_cold_ends(self) -> ColdEnds | None:
+        """The files that a thread should read before the next change or snapshot, or None if they are cached."""
+        active = self._log.segments.active
+        if isinstance(records := active.records_if_open, FileRecords) and not records.is_end_cached():
+            return ColdEnds(active)
+        return self._log.find_cold_ends()
 
     def complete_preparation(self, preparation: Preparation) -> None:
         """Raises KafkaStorageError if it has failed."""

@@ -12,6 +12,7 @@ from typing import Protocol
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.segment.cold_ends import ColdEnds
 from kstore.log.segment.page_cache_warmup import Warmup, warm_page_cache
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.disk_space import NO_SPACE
@@ -33,15 +34,20 @@ class Work(Protocol):
 
 
 class FlushWork:
-    __slots__ = ("flushing", "job", "log")
+    __slots__ = ("cold_ends", "flushing", "job", "log", "segment")
 
     def __init__(self, flushing: set[PartitionLog], log: PartitionLog, job: FlushJob) -> None:
         self.flushing = flushing
         self.log = log
         self.job = job
+        # The flush has left out the entries of the active indexes if their last pages are not cached.
+        self.segment = log.segments.active
+        self.cold_ends = ColdEnds(self.segment) if self.segment.has_unwritten_entries else None
 
     def run(self) -> None:
         self.job.run_evenly()
+        if self.cold_ends is not None:
+            self.cold_ends.warm_end()
 
     def complete(self, now_ms: int) -> None:
         self.flushing.discard(self.log)
@@ -51,6 +57,9 @@ class FlushWork:
         with suppress(KafkaStorageError):  # logged by the log directory
             self.log.complete_flush(self.job, now_ms=now_ms)
             self.log.delete_snapshot_later(obsolete, now_ms)
+            if self.cold_ends is not None and not self.segment.is_removed:
+                with suppress(OSError):  # The entries stay in memory, and the next flush reports the error.
+                    self.segment.flush_indexes()
 
 
 class FlushQueue:

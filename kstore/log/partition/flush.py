@@ -29,7 +29,7 @@ def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: boo
         included = set(segments)
         segments[:0] = [s for s in durability.sealed if log.segments.get(s.base_offset) is s and s not in included]
     for segment in segments:
-        if segment is active and is_awaited:
+        if segment is active and (is_awaited or (not closing and _would_read_indexes(log))):
             segment.txn_index.flush()  # Recovery completes the other indexes from their last entries.
         else:
             segment.flush_indexes()
@@ -41,6 +41,11 @@ def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: boo
         if segment.txn_index.exists and segment.base_offset != durability.txn_index_base:
             durability.txn_index_base = segment.base_offset
             durability.on_names_changed()
+
+
+def _would_read_indexes(log: LogState) -> bool:
+    """True if a broker would wait for the disk to write the active indexes. `FlushWork` then writes them afterwards."""
+    return not log.log_dir.is_of_library and log._active.has_unwritten_entries and log.find_cold_ends() is not None
 
 
 def snapshot_at_end(log: LogState) -> int:

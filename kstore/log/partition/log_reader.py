@@ -6,7 +6,6 @@ another thread (`page_cache_warmup`).
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -114,14 +113,13 @@ def attach_read_warmup(log: LogState, error: NotCachedError, *arguments: Any) ->
 
 def warmup_view(log: LogState) -> LogState:
     """A read-only view of this log as it is now. It opens the files again, so that another thread can read them."""
-    with suppress(OSError):
-        log._active.flush_indexes()  # so that the view finds the index entries that are only in memory
     view = LogState.__new__(type(log))
     for name in VIEW_STATE:
         setattr(view, name, getattr(log, name))
     view.log_dir = DetachedLogDir(log.log_dir.path)
     segments = view.segments = WarmupSegments(log.segments)
     view._active = segments.active
+    view._active.copy_indexes_of(log._active)
     return view
 
 

@@ -17,6 +17,7 @@ from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
 from kstore.log.producers.producer_entry import CompletedTxn
+from kstore.log.segment.cold_ends import ColdEnds, find_cold_ends
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.delay import Delay
 from kstore.model import LONG_MAX
@@ -152,6 +153,9 @@ class LogState(LogCore):
         )
 
     # --- offsets ---
+
+    def find_cold_ends(self, is_for_abort: bool = False) -> ColdEnds | None:
+        return find_cold_ends(self._active, is_for_abort=is_for_abort)
 
     def index_abort(self, segment: Segment, completed: CompletedTxn) -> None:
         self._has_aborted = True

@@ -358,6 +358,8 @@ class PartitionLog(LogState):
             if not self.log_dir.space.is_full:
                 raise NotCachedError(f"the queues and cursors of {self.topic_partition} have to be flushed")
             self.sync_readers()  # On a full disk the caller goes on to unlink the files at once.
+        if not wait and verdict.segments == len(segments):
+            rolling.check_roll_is_cached(self)
         logger.info(
             "%s: deleting %d segments up to offset %d: %d below log start, %d by retention.bytes, %d by retention.ms",
             self.topic_partition,

@@ -7,7 +7,7 @@ not wait: an append has already waited for the sync, and background tasks ask `p
 
 import logging
 
-from kstore.errors import RecordListTooLargeError
+from kstore.errors import NotCachedError, RecordListTooLargeError
 from kstore.log.config import LogConfig
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.log_state import LogState
@@ -30,9 +30,22 @@ def roll_for(log: LogState, size: int, first_offset: int, now_ms: int) -> Segmen
     return roll(log, now_ms=now_ms, expected_next_offset=first_offset)
 
 
+def _may_read(log: LogState) -> bool:
+    """The library has no event loop, and a full disk needs its space at once."""
+    return log.log_dir.is_of_library or log.log_dir.space.is_full
+
+
+def check_roll_is_cached(log: LogState) -> None:
+    """Raises NotCachedError if a roll would read the last pages of the indexes from the disk."""
+    if not _may_read(log) and (cold_ends := log.find_cold_ends()) is not None:
+        error = NotCachedError(f"the indexes of {log.topic_partition} are not in the page cache")
+        error.warmup = cold_ends.warm_end
+        raise error
+
+
 def postpone_roll(log: LogState) -> bool:
-    """True if a roll would wait for the disk. A background task then syncs the log."""
-    if log.durability.truncated_segment is None:
+    """True if a roll would wait for the disk. A background task then syncs the log, or reads its last pages."""
+    if log.durability.truncated_segment is None and (_may_read(log) or not log.note_cold_indexes()):
         return False
     log.log_dir.unsynced_partitions[log.topic_partition] = None
     return True

@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from kstore._native.log.segment import SegmentCore
+from kstore._native.storage.index import OffsetIndex, TimeIndex
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import SegmentHealth
@@ -283,6 +284,19 @@ class SegmentFiles(SegmentCore):
     def write_last_time_entry(self) -> None:
         if self.load_max_timestamp() >= 0:
             self.time_index.maybe_append(self.max_timestamp, self.max_timestamp_offset, skip_full_check=True)
+
+    def indexes_on_disk(self) -> list[OffsetIndex | TimeIndex]:
+        """The open indexes, without those that a test keeps in memory."""
+        return [each for each in (self._offset_index, self._time_index) if isinstance(each, OffsetIndex | TimeIndex)]
+
+    def copy_indexes_of(self, other: "SegmentFiles") -> None:
+        """Lets a read-only copy of a segment find the index entries that are only in memory."""
+        if isinstance(other._offset_index, OffsetIndex) and isinstance(other._time_index, TimeIndex):
+            self._offset_index, self._time_index = other._offset_index.copy(), other._time_index.copy()
+
+    @property
+    def has_unwritten_entries(self) -> bool:
+        return any(index.has_unwritten_entries for index in self.indexes_on_disk())
 
     def flush_indexes(self) -> None:
         """Writes index entries that are only in memory, without fsync."""

@@ -12,7 +12,8 @@ from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from tests.fix_broker import batch, produce_request
-from tests.fix_cold import evict
+from tests.fix_cold import evict, evict_file, nothing_read_by_this_thread
+from tests.log import build
 
 KEY = TopicPartition("quiet", 0)
 
@@ -79,3 +80,23 @@ def test_follower_waits_once_even_if_the_page_is_gone_again(cold_path):
     assert log.segments.active.records.is_end_cached()
     evict(cold_path)
     assert log.append_as_follower(second, now_ms=20_000, wait=False).first_offset == 1
+
+
+def test_abort_marker_waits_for_the_last_page_of_the_transaction_index(cold_path):
+    def aborted(producer_id, offset):
+        data = build.batch(
+            producer_id=producer_id, producer_epoch=0, base_sequence=0, transactional=True, base_offset=offset
+        )
+        return data + build.marker(producer_id, base_offset=offset + 1)
+
+    log = build.open_log(cold_path)
+    log.append_as_follower(aborted(1, 0))
+    evict_file(*cold_path.glob("*.txnindex"))
+    with pytest.raises(DiskWaitError):
+        log.append_as_follower(aborted(2, 2), wait=False)
+    job = log.begin_sync()
+    job.run()
+    log.complete_sync(job)
+    with nothing_read_by_this_thread():
+        log.append_as_follower(aborted(2, 2), wait=False)
+    assert len(log.segments.active.txn_index.entries()) == 2

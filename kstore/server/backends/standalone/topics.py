@@ -189,6 +189,8 @@ class Topics(Catalog):
         if preparation is not None:
             await loop.run_in_executor(None, preparation.run)
             self.metadata.complete_preparation(preparation)
+        if (cold_ends := self.metadata.find_cold_ends()) is not None:
+            await loop.run_in_executor(None, cold_ends.warm_end)
         written = self.metadata.append(records, now_ms=self._clock.now_ms())
         # The logs of new partitions are created afterwards, and must find no checkpoints of deleted ones.
         cleanup = self._replicas.logs.prepare_creation(_new_partitions(self.metadata.image, written.image))
