@@ -17,7 +17,7 @@ from typing import NamedTuple
 from benchmarks.cloud_volume.volume import cloud_volume
 from benchmarks.report import figures_of, report
 from benchmarks.runner import run_pairs
-from benchmarks.side_by_side.brokers import KAFKA_WITH_ZOOKEEPER, peer_title, versions_of
+from benchmarks.side_by_side.brokers import KAFKA_WITH_ZOOKEEPER, begin_scrub, peer_title, versions_of
 from benchmarks.side_by_side.cluster import IDS, Cluster, rotated
 from benchmarks.side_by_side.partitions.clients import JavaClients
 from benchmarks.side_by_side.partitions.loads import LOADS
@@ -55,6 +55,7 @@ class Side:
             self._p99_ms(WARM_UP_S if cluster.is_kafka else LEAD_IN_S)
         with self._connected(topic), ThreadPoolExecutor() as threads:
             self._p99_ms(LEAD_IN_S)
+            begin_scrub(*cluster.brokers.values())
             steady_ms = self._p99_ms(STEADY_S)
             empty = cluster.brokers[IDS[-1]]
             empty.stop()

@@ -1,7 +1,7 @@
 """`make bench NAME=volume`: the waits of a small producer beside a large client, at one broker on a cloud volume.
 
 The small producer sends up to 100 records of 200 bytes a second to 12 partitions. Both clients are librdkafka. Each
-round has a new volume and a new broker, and the sides take turns.
+round has a new volume and a new broker, and the sides take turns. kstore's scrub runs during each measurement.
 """
 
 import multiprocessing
@@ -24,7 +24,7 @@ from benchmarks.cloud_volume.compaction import send
 from benchmarks.cloud_volume.volume import Volume, cloud_volume, local_disk
 from benchmarks.report import figures_of, report
 from benchmarks.runner import KSTORE, run_pairs
-from benchmarks.side_by_side.brokers import KAFKA, Broker, peer_title, running, versions_of
+from benchmarks.side_by_side.brokers import KAFKA, Broker, begin_scrub, peer_title, running, versions_of
 from benchmarks.side_by_side.machine import process_times
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
@@ -32,6 +32,7 @@ from tests.judge.wire_client import WireClient
 LIVE, LIVE_PARTITIONS = "live", 12
 LOCAL = "local"
 RECORD_BYTES = 10_000
+SCRUB_RECORDS = 60_000
 PROCESSES = multiprocessing.get_context("spawn")
 
 
@@ -57,14 +58,17 @@ def run_small_producer(bootstrap: str, pipe: Connection) -> None:
     producer.flush()
     pipe.send("ready")
     reports = []
-    while not pipe.poll(0.01):
+    while not pipe.poll():
+        due = time.monotonic() + 0.01
         producer.produce(
             LIVE,
             bytes(200),
             partition=random.randrange(LIVE_PARTITIONS),
             on_delivery=lambda error, message: reports.append((error, message.latency())),
         )
-        producer.poll(0.005)
+        # A wait ends when its report is polled, so the pause between two records must not be spent elsewhere.
+        while (left_s := due - time.monotonic()) > 0:
+            producer.poll(max(left_s, 0.001))
     producer.flush()
     assert not any(error for error, _ in reports)
     pipe.send(sorted(1000 * seconds for _, seconds in reports))
@@ -93,14 +97,21 @@ class Round:
         """A third of the disk's speed, for longer than one periodic flush. Then the same records from the disk."""
         with self._broker("bulk", 48) as broker:
             with self._measured("steady", broker):
-                self._write(broker, "bulk", 48, bytes_per_s=40e6)
+                self._write(broker, "bulk", 48, self._records, bytes_per_s=40e6)
             self._volume.evict(*broker.log_directory.glob("bulk-*"))
             with self._measured("replay", broker):
                 self._read(broker, "bulk", 48)
 
+    def scrub(self) -> None:
+        """The scrub reads the segments to which a large producer appends."""
+        with self._broker("bulk", 2) as broker:
+            self._write(broker, "bulk", 2, SCRUB_RECORDS // 4, bytes_per_s=80e6)
+            with self._measured("scrub", broker):
+                self._write(broker, "bulk", 2, SCRUB_RECORDS, bytes_per_s=40e6)
+
     def burst(self) -> None:
         with self._broker("burst", 12, {"segment.bytes": "100000000"}) as broker, self._measured("burst", broker):
-            self._write(broker, "burst", 12)
+            self._write(broker, "burst", 12, self._records)
 
     def compaction(self) -> None:
         if not self._table.exists():
@@ -132,22 +143,25 @@ class Round:
     @contextmanager
     def _measured(self, name: str, broker: Broker) -> Iterator[None]:
         with small_producer(broker.bootstrap) as waits_ms:
+            begin_scrub(broker)
             began, cpu_s = time.monotonic(), process_times(broker.pid).total
             yield
             spent = time.monotonic() - began, process_times(broker.pid).total - cpu_s
         self.waits[name] = Waits(waits_ms[len(waits_ms) * 99 // 100], waits_ms[-1], *spent)
 
-    def _write(self, broker: Broker, topic: str, partitions: int, bytes_per_s: float = float("inf")) -> None:
+    def _write(
+        self, broker: Broker, topic: str, partitions: int, records: int, bytes_per_s: float = float("inf")
+    ) -> None:
         producer = Producer(settings_for(broker.bootstrap) | {"linger.ms": 5, "queue.buffering.max.kbytes": 32000})
         value, began = os.urandom(RECORD_BYTES), time.monotonic()
-        for number in range(self._records):
+        for number in range(records):
             if number % 20 == 0:
                 time.sleep(max(0, began + number * RECORD_BYTES / bytes_per_s - time.monotonic()))
                 producer.poll(0)
             send(producer, topic, number % partitions, None, value)
         assert not producer.flush(120)
         stored = sum(path.stat().st_size for path in broker.log_directory.glob(f"{topic}-*/*.log"))
-        assert stored > self._records * RECORD_BYTES, stored
+        assert stored > records * RECORD_BYTES, stored
 
     def _read(self, broker: Broker, topic: str, partitions: int) -> None:
         options = {"group.id": "replay", "enable.auto.commit": False, "fetch.queue.backoff.ms": 5}
@@ -159,7 +173,7 @@ class Round:
 
 
 LOADS: dict[str, Callable[[Round], None]] = {
-    load.__name__: load for load in (Round.steady, Round.burst, Round.compaction, Round.quiet)
+    load.__name__: load for load in (Round.steady, Round.scrub, Round.burst, Round.compaction, Round.quiet)
 }
 CHOICES = {"only": tuple(LOADS)}
 

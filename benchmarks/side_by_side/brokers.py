@@ -2,6 +2,7 @@
 
 import contextlib
 import shutil
+import signal
 import socket
 import struct
 import time
@@ -100,6 +101,13 @@ def running(name: str, directory: Path, overrides: Mapping[str, str] | None = No
     finally:
         broker.kill()
         remove(broker)
+
+
+def begin_scrub(*brokers: Broker) -> None:
+    """Lets kstore begin a round of its scrub, because clients must not notice one. Kafka has no scrub."""
+    for broker in brokers:
+        if isinstance(broker, KstoreServer):
+            broker.signal(signal.SIGUSR1)
 
 
 def remove(broker: Broker) -> None:

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from benchmarks.report import Figure, figure_of
 from benchmarks.runner import COLD_COMPILER_PART, KSTORE, PEER, WarmUp, run_pairs, say
+from benchmarks.side_by_side.brokers import begin_scrub
 from benchmarks.side_by_side.cluster import IDS
 from benchmarks.side_by_side.load import Run, RunOnce, compiler_part, latency_figures, undisturbed
 from benchmarks.side_by_side.partitions.clients import JavaClients, null_brokers
@@ -115,6 +116,7 @@ def search(side: Side, run: RunOnce, max_p99_ms: int) -> Run:
 
     def run_at(rate: int) -> Run:
         side.load = side.load._replace(rate=rate)
+        begin_scrub(*side.cluster.brokers.values())
         found = side.observe(run, SEARCH_RUN_S)
         say(f"{rate:,} records/s: p99 {found.latency_us['p99'] / 1000:.0f} ms")
         return found
