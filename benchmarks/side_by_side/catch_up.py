@@ -15,7 +15,7 @@ from benchmarks.runner import KSTORE, PEER, WarmUp, run_pairs, say
 from benchmarks.side_by_side.bare import copy_seconds
 from benchmarks.side_by_side.cluster import IDS, Cluster, rotated, started
 from benchmarks.side_by_side.load import BATCH_16K, COMMON, load, settle_disk
-from benchmarks.side_by_side.machine import disk_read_bytes, touch_free_memory
+from benchmarks.side_by_side.machine import disk_read_bytes, used_memory
 from benchmarks.side_by_side.sendfile import sendfile_seconds
 from benchmarks.side_by_side.setup import Setup
 
@@ -76,7 +76,6 @@ def measure(setup: Setup, names: Sequence[str]) -> list[Figure]:
         }
         warm_up(clusters[PEER], scale.warm_up_seconds if setup.is_peer_kafka else CHECKOUT_WARM_UP_S)
         warm_up(clusters[KSTORE], KSTORE_WARM_UP_S)
-        touch_free_memory()
         runs = run_pairs(clusters, run, setup.pairs(3, short=1), title=name)
     bare = median(run.bare_seconds / run.sendfile_seconds for of_side in runs.values() for run in of_side)
     multiple = figure_of(name, "times `sendfile`", runs, lambda run: run.seconds / run.sendfile_seconds)
@@ -103,11 +102,15 @@ def follow(cluster: Cluster, topic: str, away: int, records: int, workplace: Pat
     other = next(broker for broker in IDS if broker != away)
     size = cluster.log_bytes(other, topic)
     files = sorted(cluster.brokers[other].log_directory.glob(f"{topic}-*/*.log"))
-    best = sendfile_seconds(files, workplace / "sendfile")
+    memory_bytes = size + size // 5
+    used_memory(memory_bytes).close()
+    reference = sendfile_seconds(files, workplace / "sendfile")
+    used_memory(memory_bytes).close()
     bare = copy_seconds(files, workplace / "bare.log")
     settle_disk()
     before = cluster.log_bytes(away, topic)
     read_before = sum(map(disk_read_bytes, leaders.pids))
+    memory = used_memory(memory_bytes)
     cluster.brokers[away].spawn_only()
     deadline = time.monotonic() + 600
     began = 0.0
@@ -115,10 +118,11 @@ def follow(cluster: Cluster, topic: str, away: int, records: int, workplace: Pat
         done = cluster.log_bytes(away, topic)
         if done > before and not began:
             began = time.monotonic()
+            memory.close()
         if done >= size:
             break
         assert time.monotonic() < deadline, f"the follower of {cluster.name} has {done} of {size} bytes after 600 s"
         time.sleep(0.005)
     seconds = time.monotonic() - began
     cluster.wait_for_isr(topic)
-    return CatchUp(seconds, size - before, best, bare, sum(map(disk_read_bytes, leaders.pids)) - read_before)
+    return CatchUp(seconds, size - before, reference, bare, sum(map(disk_read_bytes, leaders.pids)) - read_before)

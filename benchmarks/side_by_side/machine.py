@@ -4,12 +4,11 @@ import mmap
 import os
 import platform
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 TICKS = os.sysconf("SC_CLK_TCK")
-# This many bytes of memory are left free for other processes.
-LEFT_FREE = 1 << 30
 
 
 class ProcessTimes(NamedTuple):
@@ -53,11 +52,16 @@ def machine_times() -> MachineTimes:
     return MachineTimes(sum(values[:8]) - idle - values[7], values[7], sum(values[:8]))
 
 
-def touch_free_memory() -> None:
-    """Has the host of a virtual machine give it the memory that is free, which costs a first write to it dearly."""
-    free = 1024 * int(Path("/proc/meminfo").read_text().split("MemFree:")[1].split()[0])
-    if free > LEFT_FREE:
-        mmap.mmap(-1, free - LEFT_FREE, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS | mmap.MAP_POPULATE).close()
+def used_memory(size: int) -> mmap.mmap:
+    """Memory that was written to. Close it right before a measurement, whose new pages then come from it.
+
+    The host of a virtual machine may take free memory back within seconds, and its next use costs more than a copy.
+    """
+    memory = mmap.mmap(-1, size - size % mmap.PAGESIZE, mmap.MAP_PRIVATE)
+    with suppress(OSError):
+        memory.madvise(mmap.MADV_HUGEPAGE)  # They are freed in a few milliseconds.
+    memory[:: mmap.PAGESIZE] = bytes(size // mmap.PAGESIZE)
+    return memory
 
 
 def describe() -> dict[str, str]:
