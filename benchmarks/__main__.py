@@ -43,6 +43,9 @@ BENCHMARKS = {
     "idle-workers": Benchmark("idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
     "fixtures": Benchmark("fixtures", "the start of the test fixtures"),
     "volume": Benchmark("cloud_volume.small_producer", "a small producer beside a large client on a cloud volume"),
+    "eviction": Benchmark(
+        "eviction", "the often-read records that stay cached during a replay (2 minutes for each side)"
+    ),
     "volume-cluster": Benchmark("cloud_volume.cluster", "three brokers on cloud volumes, and a catch-up"),
     "compaction": Benchmark("cloud_volume.compaction", "compaction on a cloud volume"),
     "repair": Benchmark("cloud_volume.repair", "the scrub and a repair on cloud volumes (5 minutes)"),

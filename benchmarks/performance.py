@@ -39,7 +39,9 @@ runs on ZooKeeper, so it is compared with Kafka 3.9.1.
 - The cluster has three brokers, three replicas, acks=all, and Java clients with keyed records of 500 bytes in 120
   partitions. The memory is the resident memory of the broker that uses most. Each Kafka broker has a heap of 512 MB in
   the cluster, and of 1 GB in the rows with a single broker.
-- The time for a follower to catch up is divided by the time that a plain `sendfile` needs for the same 2 GB.
+- The time for a follower to catch up is divided by the time that a plain `sendfile` needs for the same 2 GB. Both
+  write into memory that was in use right before.
+- BBR and Cubic are the TCP congestion controls of the broker's sockets. Cubic is the default of Linux.
 - In the row "monitored", each measurement lasts 6 s. In that time a monitor reads the metrics of every broker once, and
   sends the requests that kafka_exporter sends for 20 consumer groups.
 - In the rows about one record for each request and about batches, producers write to a single broker.
@@ -84,7 +86,9 @@ ROWS = (
     Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
     Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s", is_in_readme=True),
     Row("tls-produce-1m", "TLS, batches of 1 MB: CPU per GB", "s", is_in_readme=True),
-    Row("fetch-1k", "fetch from the page cache: CPU per GB", "s", is_in_readme=True),
+    Row("fetch-1k", "fetch from the page cache, BBR: CPU per GB", "s", is_in_readme=True),
+    Row("fetch-cubic", "fetch from the page cache, Cubic: CPU per GB", "s", is_in_readme=True),
+    Row("fetch-disk", "fetch from the disk, BBR: CPU per GB", "s"),
     Row("compaction-seconds", "compaction of 5 million keys: time", "s"),
     Row("compaction-cpu_s", "compaction of 5 million keys: CPU", "s", is_in_readme=True),
     Row("compaction-written_gb", "compaction of 5 million keys: written", "GB"),

@@ -29,6 +29,8 @@ COMMON: dict[str, Any] = {
 }
 BATCH_16K: dict[str, Any] = {"batch__size": 16384, "batch__num__messages": 10000, "linger__ms": 5}
 BATCH_1M: dict[str, Any] = {"batch__size": 1_000_000, "batch__num__messages": 100_000, "linger__ms": 50}
+# librdkafka's consumer would pause for a second whenever its queue is full.
+UNHINDERED_CONSUMER: dict[str, Any] = {"queued__min__messages": 2_000_000, "queued__max__messages__kbytes": 2_000_000}
 
 
 class Run(NamedTuple):

@@ -9,15 +9,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 CHUNK = 1 << 20
-TRIALS = 3
 
 
-def sendfile_seconds(files: Sequence[Path], directory: Path) -> float:
-    """From the first byte to the last that was written on the other side, of the fastest trial."""
-    return min(one_trial(files, directory) for _ in range(TRIALS))
-
-
-def sendfile_cpu(files: Sequence[Path]) -> float:
+def sendfile_cpu(files: Sequence[Path], congestion_control: str) -> float:
     """CPU seconds of a process that sends the files to another one, which reads and forgets them."""
     listener = socket.create_server(("127.0.0.1", 0))
     child = os.fork()
@@ -30,7 +24,9 @@ def sendfile_cpu(files: Sequence[Path]) -> float:
         finally:
             os._exit(0)
     try:
-        with socket.create_connection(listener.getsockname()) as connection:
+        with socket.socket() as connection:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, congestion_control.encode())
+            connection.connect(listener.getsockname())
             before = own_cpu()
             for path in files:
                 with path.open("rb") as file:
@@ -46,7 +42,8 @@ def own_cpu() -> float:
     return used.ru_utime + used.ru_stime
 
 
-def one_trial(files: Sequence[Path], directory: Path) -> float:
+def sendfile_seconds(files: Sequence[Path], directory: Path) -> float:
+    """From the first byte to the last that was written on the other side."""
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     listener = socket.create_server(("127.0.0.1", 0))

@@ -1,17 +1,21 @@
-"""Two loads on one broker: requests with a single record, and a fetch from the page cache.
+"""Loads on one broker: requests with a single record, and fetches from the page cache and from the disk.
 
 Each load prepares both brokers once, and keeps its topic for all pairs.
 """
 
+import os
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
 from statistics import median
 from typing import NamedTuple
 
+from benchmarks.cloud_volume.volume import drop_pages
 from benchmarks.report import Figure, figure_of
 from benchmarks.runner import KSTORE, WarmUp, run_pairs
 from benchmarks.side_by_side.brokers import Broker, produce_error_position, produce_frame, topic, warm_up_seconds
+from benchmarks.side_by_side.congestion import congestion_control
 from benchmarks.side_by_side.load import BATCH_1M, COMMON, Run, RunOnce, latency_figures, load, settle_disk, undisturbed
 from benchmarks.side_by_side.sendfile import sendfile_cpu
 from benchmarks.side_by_side.setup import Setup
@@ -64,20 +68,28 @@ def records_in(broker: Broker, topic_name: str, partitions: int) -> int:
 
 
 @contextmanager
-def fetch(broker: Broker, scale: Scale) -> Iterator[RunOnce]:
+def fetch(broker: Broker, scale: Scale, control: str = "bbr", *, is_cold: bool = False) -> Iterator[RunOnce]:
     """Reads a topic again and again, and sends its segments by `sendfile` as often."""
-    with topic(broker, "fetched") as where:
+    with topic(broker, "fetched") as where, congestion_control(broker, control):
         load("produce", broker, topic=where, records=scale.fetch_records, size=1000, **COMMON, **BATCH_1M)
         settle_disk(SETTLE_S)
         files = sorted((broker.log_directory / f"{where}-0").glob("*.log"))
+
+        def evict() -> None:
+            for path in files if is_cold else ():
+                with path.open("rb") as file:
+                    os.fsync(file)
+                drop_pages(path)
 
         def run(seconds: float) -> Run:
             deadline = time.monotonic() + seconds
             runs: list[Run] = []
             bare = 0.0
             while not runs or time.monotonic() < deadline:
+                evict()
                 runs.append(load("fetch", broker, topic=where, records=scale.fetch_records))
-                bare += sendfile_cpu(files)
+                evict()
+                bare += sendfile_cpu(files, control)
             return merged(runs)._replace(sendfile_cpu=bare)
 
         yield run
@@ -106,6 +118,8 @@ class Workload(NamedTuple):
 WORKLOADS = {
     "single-requests": Workload(single_requests, "us of CPU per request", lambda run: run.cpu_us_per_record, 0.35),
     "fetch-1k": Workload(fetch, "s of CPU per GB", lambda run: run.cpu_per_gb, 0.8),
+    "fetch-cubic": Workload(partial(fetch, control="cubic"), "s of CPU per GB", lambda run: run.cpu_per_gb, 0.6),
+    "fetch-disk": Workload(partial(fetch, is_cold=True), "s of CPU per GB", lambda run: run.cpu_per_gb, 0.9),
 }
 NAMES = tuple(WORKLOADS)
 
@@ -134,4 +148,6 @@ def compare(setup: Setup, name: str, brokers: Mapping[str, Broker]) -> list[Figu
     cpu = figure_of(name, workload.unit, runs, workload.value, workload.goal)
     if bare := [run.sendfile_cpu / run.gigabytes for run in runs[KSTORE] if run.sendfile_cpu]:
         cpu = cpu._replace(limit=f"{median(bare):.2g} s: a bare `sendfile`")
+        rate = figure_of(f"{name}-rate", "MB/s", runs, lambda run: 1000 * run.gigabytes / run.seconds)
+        return [cpu, rate._replace(is_more_better=True)]
     return [cpu, *latency_figures(name, runs)]
