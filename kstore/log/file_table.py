@@ -170,8 +170,8 @@ FILES = {
         ),
         KnownFile(
             CLEANER_NOTES_FILE,
-            "the times at which tombstones and deleted records are due for"
-            " [removal](guarantees.md#7-deleted-data-leaves-the-files)",
+            "the offset below which compaction has left gaps, and the times at which tombstones and deleted"
+            " records are due for [removal](guarantees.md#7-deleted-data-leaves-the-files)",
             "the cleaner reads the log once, and those records wait for another `segment.ms`",
         ),
         KnownFile(

@@ -14,8 +14,8 @@ import pytest
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.storage.file_records import FileRecords
-from kstore.log.checks import batches
-from kstore.log.checks.batches import Damage, walk
+from kstore.log.segment import batch_walk
+from kstore.log.segment.batch_walk import Damage, walk
 from tests.cli.run import Kstore
 from tests.golden.golden import ALL, GOLDEN, KRAFT, GoldenPartition, golden
 from tests.judge.home import KAFKA_4
@@ -280,18 +280,18 @@ def test_incomplete_last_batch_is_reported(kstore: Kstore, tmp_path: Path, kept:
 
 
 def test_batch_larger_than_a_chunk(kstore: Kstore, tmp_path: Path) -> None:
-    large = batch_of(1, bytes(3 * batches.CHUNK))
+    large = batch_of(1, bytes(3 * batch_walk.CHUNK))
     ran = kstore("log", "dump", segment(tmp_path, batch_of(0), large, batch_of(2)), "--json", "--records")
     assert ran.status == 0
     assert [row["size"] for row in ran.rows_of("batch")][1] == len(large)
 
 
 def test_huge_length_is_only_trusted_with_a_valid_crc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(batches, "LARGE_BATCH", 2 * batches.CHUNK)
+    monkeypatch.setattr(batch_walk, "LARGE_BATCH", 2 * batch_walk.CHUNK)
     liar = bytearray(batch_of(1, bytes(100)))
-    struct.pack_into(">i", liar, 8, 5 * batches.CHUNK)
-    good_large = batch_of(3, bytes(3 * batches.CHUNK))
-    file = segment(tmp_path, batch_of(0), liar, batch_of(2), good_large, bytes(5 * batches.CHUNK))
+    struct.pack_into(">i", liar, 8, 5 * batch_walk.CHUNK)
+    good_large = batch_of(3, bytes(3 * batch_walk.CHUNK))
+    file = segment(tmp_path, batch_of(0), liar, batch_of(2), good_large, bytes(5 * batch_walk.CHUNK))
     largest = 0
 
     class Watched:
@@ -310,7 +310,7 @@ def test_huge_length_is_only_trusted_with_a_valid_crc(tmp_path: Path, monkeypatc
     found = list(walk(Watched()))  # type: ignore[arg-type]
     kinds = [item if isinstance(item, str) else type(item).__name__ for _, item in found]
     assert kinds == ["RecordBatch", "Damage", "RecordBatch", "RecordBatch", "Damage"]
-    assert largest <= batches.CHUNK + 64
+    assert largest <= batch_walk.CHUNK + 64
     last = found[-1][1]
     assert isinstance(last, Damage)
     assert last.reason == "zeros to the end of the file"

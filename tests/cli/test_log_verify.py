@@ -156,6 +156,10 @@ def test_compacted_log_has_no_damage(kstore: Kstore, tmp_path: Path) -> None:
     clean(log)
     log.flush(now_ms=NOW)
     assert sum(header.count for file in sorted((tmp_path / "topic-0").glob("*.log")) for header in headers(file)) < 60
+    assert "hole" not in codes(verify(kstore, tmp_path / "topic-0"), "notice")
+    for file in (tmp_path / "topic-0").iterdir():
+        file.touch()
+    (tmp_path / "topic-0" / ".kstore_cleaner").unlink()
     ran = verify(kstore, tmp_path / "topic-0")
     assert (ran.status, codes(ran)) == (0, []), ran.out
     assert "hole" in codes(ran, "notice")

@@ -279,6 +279,8 @@ class MemoryRecords:
     def slice(self, position: int, size: int) -> bytes:
         return self._directory.read_all(self._file, self._name)[position : position + size]
 
+    read = slice
+
     def batch_headers(
         self, start_position: int = 0, end_position: int = -1, *, wait: bool = True
     ) -> Iterator[MemoryHeader]:

@@ -18,7 +18,8 @@ from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
 from kstore.errors import BackupError, ConfigError, CorruptRecordError, KafkaStorageError
 from kstore.log import mapped_appends
 from kstore.log.mapped_appends import BUSY_MS, ROUND_MS, MappedAppends, check_support
-from kstore.log.segment.used_bytes import used_bytes
+from kstore.log.segment.end_verdict import Writer
+from kstore.log.stored_end import find_end
 from tests.cli.run import Kstore
 from tests.log.build import NOW, TP, append, batch, batches_of, checkpoint, crash, create, fill, open_log
 
@@ -171,7 +172,7 @@ def test_kill_at_any_point_of_a_copy_is_no_loss(tmp_path, managers, caplog, rest
         flush_and_checkpoint(manager)
     size = log.segments.active.size
     write_at(tmp_path / FIRST, size, RESTS[rest])
-    assert rest not in ("zeros", "start copied") or used_bytes(FileRecords(tmp_path / FIRST, writable=False)) == size
+    assert find_end(FileRecords(tmp_path / FIRST, writable=False), Writer.LIVE).position == size
     with kstore.Log.open(tmp_path / "topic-0", readonly=True) as reader:
         assert [record.offset for record in reader.read(0)] == [0, 1, 2]
     kill(manager)
@@ -255,7 +256,7 @@ def test_tools_find_no_damage_after_a_kill(tmp_path, managers, capfd, rest):
 def test_dump_finds_no_damage_if_the_writer_passes_the_size_that_it_saw(tmp_path, managers, capfd, monkeypatch):
     log = mapped(create(managers(tmp_path)))
     fill(log, 1)
-    monkeypatch.setattr("kstore.cli.logs.dump.is_active", lambda _: fill(log, 200, value=b"v" * 1000) or True)
+    monkeypatch.setattr("kstore.cli.logs.dump.writer_of", lambda _: fill(log, 200, value=b"v" * 1000) or Writer.LIVE)
     assert Kstore(capfd)("log", "dump", tmp_path / FIRST).status == 0
 
 

@@ -26,26 +26,29 @@ from kstore.cli.logs.rows import (
     record_row,
 )
 from kstore.cli.logs.small_files import ROWS
-from kstore.cli.terminal.output import encode_json, heading, size_text, timestamp_text
+from kstore.cli.terminal.output import encode_json, heading, size_text, timestamp_text, warn
 from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
-from kstore.log.checks.batches import Damage, OldMessage, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, LOCK_FILE, META_PROPERTIES
-from kstore.log.segment.used_bytes import may_end_with_zeros, used_bytes
-from kstore.log.storage.directory import LOG_SUFFIX
+from kstore.log.file_table import LOCK_FILE, META_PROPERTIES, RECOVERY_POINT_CHECKPOINT
+from kstore.log.segment.batch_walk import Damage, OldMessage, walk
+from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
+from kstore.log.storage.directory import LOG_SUFFIX, offset_of
+from kstore.log.stored_end import End, find_end, hide_unused_bytes, writer_of
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
+LOG_DIR_FILES = (META_PROPERTIES, LOCK_FILE, RECOVERY_POINT_CHECKPOINT)
 
 
-def is_active(file: LogFile) -> bool:
-    """True for the active segment of a broker or a program that runs or was killed."""
-    path = Path(file.path).absolute()
-    root = path.parent.parent
-    is_log_dir = (root / META_PROPERTIES).exists() or (root / LOCK_FILE).exists()
-    is_unclean = is_log_dir and not (root / CLEAN_SHUTDOWN_FILE).exists()
-    return is_unclean and path == max(path.parent.glob(f"*{LOG_SUFFIX}"), default=None)
+def end_offset_of(file: LogFile) -> int | None:
+    """The base offset of the next segment, or LONG_MAX for the last one. None for a file that is not part of a log."""
+    directory = Path(file.path).absolute().parent
+    is_in_log_dir = any((directory.parent / name).exists() for name in LOG_DIR_FILES)
+    if file.kind != SEGMENT or file.state or not is_in_log_dir:
+        return None
+    bases = (offset_of(name) for name in os.listdir(directory) if name.endswith(LOG_SUFFIX))
+    return min((base for base in bases if base > file.base_offset), default=LONG_MAX)
 
 
 class DumpOptions(NamedTuple):
@@ -113,10 +116,14 @@ class Dump:
             if not options.as_json:
                 yield BATCH_TITLE + "\n"
             start, size = self._start_position(file), records.size_in_bytes
-            if may_end_with_zeros(size) and is_active(file):
-                records.ignore_from(used_bytes(records, start))
+            directory, end_offset = os.path.dirname(os.path.abspath(file.path)), end_offset_of(file)
+            next_offset, damaged, end = file.base_offset, self.damaged, None
+            if end_offset == LONG_MAX:
+                end = find_end(records, writer := writer_of(directory))
+                hide_unused_bytes(records, end, writer)
             for position, found in walk(records, start):
                 if isinstance(found, RecordBatch):
+                    next_offset = found.next_offset
                     if found.last_offset < options.first_offset:
                         continue
                     if found.base_offset > options.last_offset:
@@ -130,11 +137,16 @@ class Dump:
                     if options.with_records and found.count:
                         yield from self._record_lines(file, position, found)
                 elif isinstance(found, OldMessage):
+                    next_offset = found.offset + 1
                     self.damaged += not found.crc_valid
                     yield self._old_message_line(file, position, found)
                 # A running broker may have been in the middle of the last batch.
                 elif not found.is_tail or os.fstat(records.fileno()).st_size <= size:
                     yield self._damage_line(file, position, found)
+            if self.damaged > damaged or end_offset is None or next_offset > options.last_offset:
+                return
+            if loss := _loss_after(directory, range(next_offset, end_offset), end):
+                yield self._damage_line(file, records.size_in_bytes, Damage(0, loss, True))
         finally:
             records.close()
 
@@ -197,6 +209,16 @@ class Dump:
             ):
                 continue
             yield encode_json(row) + "\n" if options.as_json else small_line(row)
+
+
+def _loss_after(directory: str, missing: range, end: End | None) -> str | None:
+    """Describes the records that are lost after a segment, which has an `end` if it is the last. Warns if unsure."""
+    if end is not None:
+        return end.loss if missing.start < (end.verdict.lost_until or 0) else None
+    gap = judge_stored_gap(directory, missing[-1]) if missing else Gap.LEGITIMATE
+    if gap not in (Gap.LEGITIMATE, Gap.LOST):
+        warn(gap_warning(directory, missing))
+    return gap_warning(directory, missing) if gap is Gap.LOST else None
 
 
 def small_line(row: JsonObject) -> str:

@@ -12,7 +12,7 @@ from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.cli.terminal.output import one_line, terminal_text, timestamp_text
 from kstore.cli.values.internal_topics import Decoded
 from kstore.cli.values.json_lines import put_bytes
-from kstore.log.checks.batches import Damage, OldMessage
+from kstore.log.segment.batch_walk import Damage, OldMessage
 from kstore.model import JsonObject
 
 TIMESTAMP_TYPES = ("CreateTime", "LogAppendTime")

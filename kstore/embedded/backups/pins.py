@@ -11,9 +11,8 @@ from zlib import crc32
 
 from kstore._native.storage.file_records import FileRecords
 from kstore.errors import BackupError
-from kstore.log.dirs.dir_lock import is_locked
-from kstore.log.segment.used_bytes import may_end_with_zeros, used_bytes, used_bytes_after_crash
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
+from kstore.log.stored_end import find_end, writer_of
 
 PATIENCE_S = 30.0
 PAUSE_S = 0.01
@@ -74,13 +73,6 @@ def _tail_crc(file: FileIO, end: int) -> int:
     return crc32(os.pread(file.fileno(), size, end - size))
 
 
-def _has_crashed(segment: str) -> bool:
-    """For a log that is not closed: True if no process has it open either."""
-    with suppress(OSError):
-        return not is_locked(os.path.dirname(os.path.dirname(segment)))
-    return False
-
-
 def list_segments(directory: str) -> list[tuple[str, int]]:
     """Their names and inodes in order, at a time at which none is being replaced."""
     deadline = monotonic() + PATIENCE_S
@@ -101,11 +93,10 @@ class Pins(ExitStack):
         super().__init__()
         self._copied_versions = copied_versions
 
-    def pin(self, directory: str, *, is_closed: bool = False) -> list[Pin]:
+    def pin(self, directory: str) -> list[Pin]:
         """The segments as they were at one moment. Raises ChangedError, FileNotFoundError."""
         listed = list_segments(directory)
-        active = None if is_closed or not listed else listed[-1][0]
-        pins = [self._pin(f"{directory}/{name}", is_active=name == active) for name, _ in listed]
+        pins = [self._pin(f"{directory}/{name}", is_active=name == listed[-1][0]) for name, _ in listed]
         if not pins or list_segments(directory)[: len(listed)] != listed:
             raise ChangedError(f"the segments of {directory} are missing or keep changing")
         return pins
@@ -115,10 +106,10 @@ class Pins(ExitStack):
         status = os.fstat(file.fileno())
         size = status.st_size
         # If the name leads to another file by now, `pin` notices that.
-        if is_active and _has_crashed(path):
-            size = min(size, used_bytes_after_crash(FileRecords(path, writable=False)))
-        elif is_active and may_end_with_zeros(size):
-            size = min(size, used_bytes(FileRecords(path, writable=False)))
+        if is_active:
+            end = find_end(FileRecords(path, writable=False), writer_of(os.path.dirname(path)))
+            status = os.fstat(file.fileno())
+            size = status.st_size if end.is_damaged else end.position  # The copy reports the damage.
         tail_crc = _tail_crc(file, size)
         version = f"{status.st_ino} {size} {status.st_ctime_ns} {tail_crc}"
         if version in self._copied_versions or file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:

@@ -10,11 +10,10 @@ from kstore._native.system import calls
 from kstore.embedded.backups.pins import ChangedError, Pin
 from kstore.embedded.backups.source import SourceLog
 from kstore.errors import KafkaError
-from kstore.log.checks.batches import feed_sound_batches, is_torn_end
-from kstore.log.segment.gap_verdict import may_be_compacted
+from kstore.log.segment.batch_walk import feed_sound_batches
+from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
 from kstore.log.segment.segment_reader import BatchPosition
-from kstore.log.storage.cleaner_notes import read_notes
-from kstore.log.storage.directory import DiskDirectory, offset_of
+from kstore.log.storage.directory import offset_of
 from kstore.model import LONG_MAX
 
 CHUNK_BYTES = 1024 * 1024
@@ -62,9 +61,8 @@ def _check(log: SourceLog, pin: Pin, following: Pin | None, records: FileRecords
 
     check = BatchCheck(pin.base_offset, LONG_MAX if following is None else following.base_offset, report)
     size = feed_sound_batches(records, check, _size_below(records, pin.base_offset, log.end_offset))
-    next_offset, may_be_torn = check.next_offset, following is None and not log.is_closed
-    has_rest = size < records.size_in_bytes and next_offset != log.end_offset
-    if has_rest and not (may_be_torn and is_torn_end(records, size, next_offset)):
+    next_offset = check.next_offset
+    if size < records.size_in_bytes and next_offset != log.end_offset:
         raise damage(pin, f"there is no valid batch at position {size}")
     if check.runs and check.runs[0].first_offset > pin.base_offset:
         _check_gap(log, pin, check.runs[0].first_offset - 1)
@@ -89,12 +87,8 @@ def _size_below(records: FileRecords, base_offset: int, end_offset: int | None) 
 
 
 def _check_gap(log: SourceLog, pin: Pin, missing_offset: int) -> None:
-    # The cleaner's checkpoint lags behind its notes, and those behind the files. kstore and Kafka set the time of a
-    # cleaned segment in whole milliseconds, and `tar` in whole seconds.
-    clean_offset = max(log.clean_offset, read_notes(DiskDirectory(log.path)).clean_offset)
-    nanoseconds = pin.status.st_mtime_ns % 10**9
-    was_rewritten = nanoseconds > 0 and nanoseconds % 10**6 == 0
-    if missing_offset >= log.start_offset and not may_be_compacted(
-        is_compacted=was_rewritten or None, first_offset=missing_offset, clean_offset=clean_offset
-    ):
+    """The source is not a follower, so its own cleaner must have made the gap."""
+    if missing_offset < max(log.start_offset, log.clean_offset):
+        return
+    if judge_stored_gap(log.path, missing_offset) not in (Gap.LEGITIMATE, Gap.MAYBE_REWRITTEN):
         raise damage(pin, f"offset {missing_offset} is missing")

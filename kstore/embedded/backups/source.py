@@ -27,7 +27,7 @@ from kstore.errors import BackupError, CursorError, QueueError
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.file_table import (
-    CLEAN_SHUTDOWN_FILE,
+    CLEANER_NOTES_FILE,
     CLEANER_OFFSET_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
@@ -36,8 +36,9 @@ from kstore.log.file_table import (
     names_in_backup,
 )
 from kstore.log.partition.gaps import lost_segments
-from kstore.log.recoveries import read_flushed_offset
+from kstore.log.segment.end_verdict import flushed_offset_of
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_file, read_offsets
+from kstore.log.storage.cleaner_notes import CleanerNotes, read_notes
 from kstore.log.storage.directory import (
     READER_SUFFIXES,
     SNAPSHOT_SUFFIX,
@@ -46,6 +47,7 @@ from kstore.log.storage.directory import (
     offset_of,
     parse_partition_dir_name,
 )
+from kstore.log.stored_end import writer_of
 from kstore.model import TopicPartition
 
 ROOT_FILES = names_in_backup(Location.LOG_DIR)
@@ -62,7 +64,6 @@ class SourceLog:
     clean_offset: int
     # The log is damaged if it ends before this offset.
     least_end_offset: int
-    is_closed: bool
     # The copy ends here. None: at the last whole batch.
     end_offset: int | None = None
     pins: list[Pin] = field(default_factory=list)
@@ -181,7 +182,7 @@ def _read_checkpoint(path: str) -> Mapping[TopicPartition, int]:
 def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
     checkpoints = LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
     starts, cleaned, flushed = (_read_checkpoint(f"{root}/{name}") for name in checkpoints)
-    is_closed, logs = os.path.exists(f"{root}/{CLEAN_SHUTDOWN_FILE}"), []
+    logs = []
     for name in names:
         if not (segments := list_segments(f"{root}/{name}")):
             raise ChangedError(f"{root}/{name} has no segment", patience_s=3)
@@ -189,8 +190,8 @@ def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
         if lost := lost_segments(directory, directory.names(), starts.get(name, 0)):
             raise ChangedError(f"{root}/{name} has lost the segment at offset {lost[0]}", patience_s=1)
         start = max(starts.get(name, 0), offset_of(segments[0][0]))
-        least_end = max(flushed.get(name, 0), 0 if is_closed else read_flushed_offset(directory.path))
-        logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), least_end, is_closed))
+        least_end = flushed_offset_of(directory.path, flushed.get(name, 0), writer_of(directory.path))
+        logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), least_end))
     return logs
 
 
@@ -199,12 +200,16 @@ def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
         if log.name == METADATA_PARTITION:  # Its snapshots come first, so that none is ahead of the records.
             snapshots = [name for name in os.listdir(log.path) if name.endswith(METADATA_SNAPSHOT_SUFFIX)]
             log.small_files |= {name: Path(log.path, name).read_bytes() for name in snapshots}
-        found = pins.pin(log.path, is_closed=log.is_closed)
+        found = pins.pin(log.path)
         if (base_offset := found[0].base_offset) > log.start_offset:
             raise ChangedError(f"the first records of {log.path} keep being deleted")
         log.pins = [pin for pin in found if log.end_offset is None or pin.base_offset <= log.end_offset]
         # The first producer snapshot knows the producers whose records are deleted.
         log.small_files |= _read_files(log.path, [*PARTITION_FILES, file_name(base_offset, SNAPSHOT_SUFFIX)])
+        # The times in the cleaner's notes may be newer than the pinned files, so only its offset is kept.
+        clean_offset = min(read_notes(DiskDirectory(log.path)).clean_offset, log.pins[-1].base_offset)
+        if clean_offset > log.clean_offset:
+            log.small_files[CLEANER_NOTES_FILE] = CleanerNotes(clean_offset=clean_offset).encode()
     return logs
 
 

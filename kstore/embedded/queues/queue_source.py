@@ -38,6 +38,3 @@ class QueueSource(ReadableLog):
     def _clock(self) -> Clock:
         return SystemClock()
 
-    def _is_compacted(self) -> bool:
-        """False if that is unknown."""
-        return False

@@ -28,6 +28,7 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KstoreError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
 from kstore.log.recoveries import losses_since
+from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, seconds_of
 
@@ -183,7 +184,7 @@ class Cursor:
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
         self._missed.on_start(is_new=place.record_offset < 0 and place.offset == self._log._bounds()[0])
-        progress.on_read = self._on_read
+        progress.on_read, progress.on_gap = self._on_read, self._on_gap
         return place, progress
 
     def _resume(self) -> Place:
@@ -213,6 +214,20 @@ class Cursor:
             raise OffsetOutOfRangeError(f"the log was recovered, but not at offset {offset}, where this read had begun")
         self._note_possible_recovery()
         self._missed.check(offset, wait)
+
+    def _on_gap(self, missing: range, wait: bool) -> None:
+        """Raises CursorError for a certain loss. The log itself warns if the evidence is unclear."""
+        log = self._log
+        if missing.stop <= log._clean_offset():
+            return
+        if not wait:
+            raise NotCachedError("the notes of the cleaner may have to be read from the disk")
+        if judge_stored_gap(log.path, missing[-1], is_compacted=log._is_compacted() or None) is Gap.LOST:
+            seek = command_for(log, self.path, "seek", f"--to {missing.stop}")
+            raise CursorError(
+                f"the cursor {self.path} would skip records. {gap_warning(log.path, missing)}. To continue without"
+                f" them, call cursor.reset({missing.stop}), or run {seek}"
+            )
 
     def _check_place(self) -> None:
         """Raises the CursorError that a read would raise, and changes no file."""

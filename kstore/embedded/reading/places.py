@@ -7,7 +7,6 @@ recoveries have removed only unflushed records that it had read, it continues wh
 
 import logging
 import os
-import re
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -21,6 +20,7 @@ from kstore.embedded.reading.source import Source
 from kstore.errors import CorruptRecordError, KstoreError, OffsetOutOfRangeError
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERIES_FILE
 from kstore.log.recoveries import NO_RECOVERY, Recovery, begin_recoveries, lost_offset, read_recoveries
+from kstore.log.storage.directory import shell_word
 
 
 def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: bool) -> Progress:
@@ -139,9 +139,4 @@ def command_for(log: Source, path: str, verb: str, options: str) -> str:
     (directory, name), suffix = os.path.split(path), ".cursor" if verb == "seek" else ".queue"
     is_named = os.path.realpath(directory) == os.path.realpath(log.path) and name.endswith(suffix)
     reader = name.removesuffix(suffix) if is_named and not name.startswith("-") else path
-    return f"`kstore log {verb} {_quote(log.path)} {_quote(reader)} {options} --execute`"
-
-
-def _quote(text: str) -> str:
-    """As `shlex.quote`, which a cursor must not import."""
-    return text if re.fullmatch(r"[\w@%+=:,./-]+", text, re.ASCII) else "'" + text.replace("'", "'\\''") + "'"
+    return f"`kstore log {verb} {shell_word(log.path)} {shell_word(reader)} {options} --execute`"

@@ -47,6 +47,8 @@ class Progress:
         self.watch = watch
         # Called after each read, with its offset and `wait`.
         self.on_read: Callable[[int, bool], None] | None = None
+        # Called before the reader skips missing offsets at the start of a piece, with them and `wait`.
+        self.on_gap: Callable[[range, bool], None] = lambda missing, wait: None
         self._hold = hold
         self._offset = offset
         self._until = until
@@ -154,6 +156,8 @@ class Progress:
             return buffer
         if first.base_offset > self._offset or self._has_begun:
             check_seam(fetch, self._offset)
+        if first.base_offset > self._offset:
+            self.on_gap(range(self._offset, first.base_offset), wait)
         if first.base_offset > self._offset and len(buffer) < first.size_in_bytes + HEADER_SIZE:
             # The piece compares the batch after a gap with the next header.
             return self._content(fetch(self._offset, first.size_in_bytes + HEADER_SIZE))
@@ -180,5 +184,6 @@ class Progress:
             return False
         if not self._read(wait):
             check_seam(self.log._fetch if wait else self.log._fetch_cached, self._offset)
+            self.on_gap(range(self._offset, end_offset), wait)
             self._offset = end_offset
         return True

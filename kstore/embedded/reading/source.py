@@ -92,6 +92,10 @@ class Source(ABC):
         """Returns the function with which a table appends. Raises ValueError for a log that is only read."""
         raise ValueError(f"put() needs a log that is open for writing, but {self.path} is read-only")
 
+    def _is_compacted(self) -> bool:
+        """True if the log's policy is known to be compaction."""
+        return False
+
     def _retention_ms(self) -> int:
         """The age at which records are deleted. -1 without a limit, or if it is unknown."""
         return -1

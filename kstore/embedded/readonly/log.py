@@ -8,7 +8,7 @@ renamed is read as `.swap`. Records above the high watermark are read, too, beca
 import os
 import time
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
@@ -18,7 +18,6 @@ from kstore._native.library.directory_locks import ByteLocks
 from kstore._native.library.file_lookup import FileLookup, FileTimes
 from kstore._native.library.lookup import Place
 from kstore._native.storage.file_records import FileSlice
-from kstore.embedded.paths.cached_file import CachedFile, changed_ns, is_settled
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.process.wakeup import Wakeup
@@ -31,8 +30,9 @@ from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
 from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
-from kstore.log.segment.used_bytes import may_end_with_zeros
-from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_offsets
+from kstore.log.segment.end_verdict import EndState
+from kstore.log.segment.torn_writes import may_end_with_zeros
+from kstore.log.storage.cached_file import CachedFile, cached_offsets, changed_ns, is_settled
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
     LOG_SUFFIX,
@@ -82,8 +82,8 @@ class LogInFiles(QueueSource, Closable):
         # The time at which a wait has last found new records.
         self._news_s = time.monotonic()
         self._listing = CachedFile(self._path, partial(_list_segments, self._path))
-        self._start_offsets = _checkpoint(os.path.join(root, LOG_START_OFFSET_CHECKPOINT))
-        self._clean_offsets = _checkpoint(os.path.join(root, CLEANER_OFFSET_CHECKPOINT))
+        self._start_offsets = cached_offsets(os.path.join(root, LOG_START_OFFSET_CHECKPOINT))
+        self._clean_offsets = cached_offsets(os.path.join(root, CLEANER_OFFSET_CHECKPOINT))
         self._paths = lru_cache(KNOWN_SEGMENTS)(partial(SegmentPaths, self._path))
 
     @property
@@ -219,20 +219,26 @@ class LogInFiles(QueueSource, Closable):
 
     def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         last_base = LONG_MAX
+        # The segment with `offset`, and the offsets from there on that the read has skipped.
+        gap: tuple[OpenSegment, range] | None = None
 
         def look(names: Names) -> FileSlice | bytes:
-            nonlocal last_base
-            start, last_base = self._start(names), LONG_MAX
+            nonlocal last_base, gap
+            start, last_base, gap = self._start(names), LONG_MAX, None
             if offset < start:
                 raise OffsetOutOfRangeError(f"{self._topic_partition} begins at offset {start} now, not at {offset}")
             for segment in self._segments_from(names, offset):
+                gap = gap[0] if gap else segment, range(offset, segment.base_offset)
                 piece = segment.piece(offset, max_bytes)
                 if piece is not None:
                     last_base = segment.base_offset
                     return piece
             return b""
 
-        return self._look(look, lambda names: names.between(offset, last_base))
+        found = self._look(look, lambda names: names.between(offset, last_base))
+        if gap is not None and gap[1]:
+            gap[0].warn_of_gap(gap[1])
+        return found
 
     def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
         lookup = self._lookup
@@ -249,7 +255,9 @@ class LogInFiles(QueueSource, Closable):
 
         def look(names: Names) -> Record | None:
             # A FileLookup reads to the end of a file, so it would find the batches behind a torn one.
-            is_torn = any(last.is_torn for last in self._segments_from(names, LONG_MAX))
+            is_torn = any(
+                last.end and last.end.verdict.state is EndState.TORN for last in self._segments_from(names, LONG_MAX)
+            )
             if is_settled(time_ns := changed_ns(checkpoint)) and not is_torn:
                 self._replace_lookup(
                     FileLookup(names.bases, self._paths, is_settled, self._start(names), checkpoint, time_ns)
@@ -332,19 +340,6 @@ def _list_segments(directory: str) -> Names:
             files.setdefault(offset_of(entry.name), (SWAP_SUFFIX, entry.inode()))
     files.pop(-1, None)
     return Names(sorted(files), files, len(listed) < ENTRIES_AT_ONCE)
-
-
-@lru_cache(8)
-def _checkpoint(path: str) -> CachedFile[Mapping[TopicPartition, int]]:
-    """The logs of a directory share it, because the file has a line for each of them."""
-
-    def read() -> Mapping[TopicPartition, int]:
-        try:
-            return read_offsets(path)
-        except CorruptCheckpointError:
-            return {}
-
-    return CachedFile(path, read, if_missing={})
 
 
 def open_readonly(path: str) -> ReadonlyLog:

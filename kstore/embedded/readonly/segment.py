@@ -1,36 +1,45 @@
 """One segment that another process may be writing.
 
-An incomplete batch at the end of the last segment is ignored, and so are the zeros ahead of its end. Everywhere
-else, invalid bytes are damage and raise an error.
+The last segment ends where `find_end` says. Invalid bytes before that end are damage, and raise an error.
 """
 
+import logging
+import os
 from contextlib import suppress
 
-from kstore._native.batches.batch import LOG_OVERHEAD, RecordBatch
+from kstore._native.batches.batch import HEADER_SIZE
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import find_record
 from kstore._native.storage.file_records import FileRecords, FileSlice
 from kstore._native.storage.index import TimeIndex
 from kstore.embedded.readonly.positions import Positions
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
+from kstore.log.segment.end_verdict import EndState, Writer
+from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap, repair_hint
 from kstore.log.segment.segment_reader import BatchPosition
-from kstore.log.segment.used_bytes import TORN_BYTES, End, extend, find_end, has_zeros_at, may_end_with_zeros
+from kstore.log.segment.torn_writes import Rest, may_end_with_zeros
+from kstore.log.storage.cached_file import is_settled
 from kstore.log.storage.directory import LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, file_name
+from kstore.log.stored_end import TORN_BYTES, End, extend, find_end, stored_flushed_offset, writer_of
 from kstore.model import LONG_MAX
+
+logger = logging.getLogger(__name__)
 
 
 class SegmentPaths:
     """The files of a segment, and what is known about them between two operations. `suffix` is `.swap` or empty."""
 
     def __init__(self, directory: str, base_offset: int, suffix: str) -> None:
-        self.base_offset = base_offset
+        self.directory, self.base_offset = directory, base_offset
         self.log, offset_index, self.time_index = (
             f"{directory}/{file_name(base_offset, kind)}{suffix}"
             for kind in (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX)
         )
         self.positions = Positions(self.log, offset_index, base_offset)
-        # The end that was last found before zeros.
-        self.known_end: End | None = None
+        # The end that was last found. If it is torn or damaged, the time at which the file had last changed by then.
+        self.known_end: tuple[End | None, int | None] = None, None
+        # The end of the last gap after this segment that was judged.
+        self.judged_offset = 0
 
 
 class OpenSegment:
@@ -40,32 +49,44 @@ class OpenSegment:
         self._paths = paths
         self.base_offset = paths.base_offset
         self._is_last = is_last
-        # False once it is known that the remaining bytes are batches or damage.
-        self._may_end_at_zeros = is_last
-        # True if the file may have valid batches behind its end, which a power cut has left there.
-        self.is_torn = False
-        # The last batch, if the search for the zeros has found it.
-        self._last: BatchPosition | None = None
         self._records = FileRecords(paths.log, writable=False)
-        if is_last and may_end_with_zeros(self._records.size_in_bytes):
-            self._ignore_zeros()
+        # None for a segment that is not the last.
+        self.end = self._find_end() if is_last else None
+        if self.end is not None:
+            self._records.ignore_from(self.end.position)
 
     @property
     def size(self) -> int:
         return self._records.size_in_bytes
 
-    def _ignore_zeros(self) -> None:
-        records, known = self._records, self._paths.known_end
-        if known is None or not self._has_batch(known.last):
-            end = find_end(records, self._position_before_torn_appends())
-        elif not has_zeros_at(records, (end := known).position):
-            end = extend(records, known)
-            if end.last is not None and not has_zeros_at(records, end.position):
-                end = find_end(records, end.last.position)
-        if not end.is_damaged:
-            self._paths.known_end, self._last = end, end.last
-        self._may_end_at_zeros, self.is_torn = False, end.is_torn
-        records.ignore_from(end.position)
+    def _find_end(self) -> End:
+        """Continues from the end that an earlier operation has found, so that it seldom needs a new verdict."""
+        records, paths = self._records, self._paths
+        known, known_ns = paths.known_end
+        is_whole = known is not None and known.verdict.state in (EndState.CLEAN, EndState.SPARE)
+        if known is not None and is_whole and self._has_batch(known.last):
+            if self._ends_at(known.position):
+                return known
+            position = max(known.position, self._position(LONG_MAX) if self.size - known.position > TORN_BYTES else 0)
+            end = extend(records, End(position, known.next_offset))
+            if end.last is not None and self._ends_at(end.position):
+                paths.known_end = end, None
+                return end
+        status = os.fstat(records.fileno())
+        if known is not None and not is_whole and known_ns == status.st_ctime_ns and known.position <= self.size:
+            return known
+        was_settled = is_settled(status.st_ctime_ns) and status.st_size == self.size
+        writer = writer_of(paths.directory)
+        end = find_end(records, writer, self._position_before_torn_appends(writer))
+        if end.loss and end != known:
+            logger.error("%s: %s. %s", paths.directory, end.loss, repair_hint(paths.directory))
+        # A mapped append does not change the time of its file.
+        paths.known_end = end, status.st_ctime_ns if was_settled and writer is not Writer.LIVE else None
+        return end
+
+    def _ends_at(self, position: int) -> bool:
+        """True if no batch has been begun there."""
+        return position == self.size or not self._records.read(position, HEADER_SIZE).strip(b"\0")
 
     def _has_batch(self, batch: BatchPosition | None) -> bool:
         """False if a truncation has removed it."""
@@ -74,9 +95,13 @@ class OpenSegment:
         except (CorruptRecordError, UnsupportedForMessageFormatError, ValueError):
             return False
 
-    def _position_before_torn_appends(self) -> int:
+    def _position_before_torn_appends(self, writer: Writer) -> int:
         """An index entry near the end may point to a torn batch, or to one behind a missing sector."""
+        if writer is Writer.CRASHED:
+            return self._position(stored_flushed_offset(self._paths.directory, writer) - 1)
         position, offset = self._position(LONG_MAX), self.base_offset
+        if not may_end_with_zeros(self.size):
+            return position
         with suppress(CorruptRecordError, UnsupportedForMessageFormatError, StopIteration):
             offset = max(offset, next(self._records.batch_headers(position)).base_offset)
         earlier = (self._position(offset - 2**power) for power in range((offset - self.base_offset).bit_length()))
@@ -89,23 +114,18 @@ class OpenSegment:
         """About `max_bytes`, starting with the first batch that ends at or after `offset`. None if there is none."""
         found = self._search(offset)
         if found is None and self._is_last and self.end_offset() > max(offset, self.base_offset):
-            # The writer has just added the batch, or a damaged length hides it.
-            found = self._search(offset)
-            if found is None:
-                raise CorruptRecordError(f"{self._records.path}: there is no whole batch with offset {offset}")
+            why = f"{self._records.path}: there is no whole batch with offset {offset}"
+            raise CorruptRecordError(f"{why}. {repair_hint(self._paths.directory)}")
         if found is None:
             if not self._is_last:
                 self._check_end()
             return None
         _, _, position, size = found
-        end = min(self._records.size_in_bytes, position + max(size, max_bytes))
-        if self._is_last and self._last is None and end > (last_known := self._position(LONG_MAX)):
-            end = self._whole(max(position, last_known), end)
-        return self._records.slice(position, end - position) if end > position else None
+        return self._records.slice(position, min(self.size - position, max(size, max_bytes)))
 
     def _search(self, offset: int) -> BatchPosition | None:
         """The first batch that ends at or after `offset`."""
-        if (last := self._last) is not None and offset >= last.base_offset:
+        if (end := self.end) and not end.is_damaged and (last := end.last) and offset >= last.base_offset:
             return last if offset <= last.last_offset else None
         position = self._position(offset)
         try:
@@ -113,17 +133,12 @@ class OpenSegment:
             batch = None if found is None else BatchPosition(*found)
             if position == 0 or (batch is not None and batch.base_offset <= offset):
                 return batch
-        except CorruptRecordError as error:
+        except CorruptRecordError:
             if position == 0:
-                self._raise_if_damaged(error)
-                return None
+                raise
         # Search again from the start of the segment, because the index may be incomplete or wrong.
-        try:
-            found = self._records.search_for_offset(offset, 0)
-            return None if found is None else BatchPosition(*found)
-        except CorruptRecordError as error:
-            self._raise_if_damaged(error)
-            return None
+        found = self._records.search_for_offset(offset, 0)
+        return None if found is None else BatchPosition(*found)
 
     def _check_end(self) -> None:
         """Raises CorruptRecordError if this segment, which is not the last, does not end with a whole batch.
@@ -144,56 +159,24 @@ class OpenSegment:
     def _position(self, offset: int) -> int:
         return self._paths.positions.before(offset, self._records)
 
-    def _raise_if_damaged(self, error: CorruptRecordError) -> None:
-        """Raises `error`, except for zeros at the end of the last segment, where nothing was written yet."""
-        position = error.position
-        if not self._may_end_at_zeros or position is None or any(self._records.read(position, LOG_OVERHEAD)):
-            raise error
-
-    def _whole(self, position: int, end: int) -> int:
-        """End position of the last whole batch in [position, end)."""
-        whole = position
-        try:
-            for header in self._records.batch_headers(position, end):
-                whole = header.position + header.size_in_bytes
-        except CorruptRecordError as error:
-            self._raise_if_damaged(error)
-            # Leave out a last batch with an invalid CRC, because in a preallocated file it may still be incomplete.
-            last = self._last_before(position, whole)
-            if last is not None and not last.is_crc_valid():
-                return whole - last.size_in_bytes
-            return whole
-        # An incomplete batch before `end` is ignored by the reader.
-        return end
-
-    def _last_before(self, position: int, end: int) -> RecordBatch | None:
-        last = None
-        for header in self._records.batch_headers(position, end):
-            last = header.position
-        return None if last is None else self._records.read_batch(last)
-
     def end_offset(self) -> int:
-        """The last offset in the segment + 1."""
-        if self._last is not None:
-            return self._last.last_offset + 1
-        return max(self.base_offset, self._end_from(self._position(LONG_MAX)) or self._end_from(0) or 0)
-
-    def _end_from(self, position: int) -> int | None:
-        """The last offset of the last whole batch after `position` + 1. None if there is none."""
-        end_position = self._whole_end(position)
-        end_offset = None
-        if end_position is not None:
-            for header in self._records.batch_headers(position, end_position):
-                end_offset = header.next_offset
+        """The end of the log, for its last segment. It lies behind damaged bytes, so that a read meets them."""
+        assert self.end is not None
+        end_offset = self.end.next_offset
+        if self.end.is_damaged and self.end.verdict.rest not in (Rest.NOTHING, Rest.ZEROS, Rest.CUT_BATCH):
+            end_offset += 1
+            with suppress(CorruptRecordError):
+                for header in self._records.batch_headers(self._position(LONG_MAX)):
+                    end_offset = max(end_offset, header.next_offset)
         return end_offset
 
-    def _whole_end(self, position: int) -> int | None:
-        try:
-            return self._whole(position, self._records.size_in_bytes)
-        except CorruptRecordError:
-            if position == 0:
-                raise
-            return None
+    def warn_of_gap(self, missing: range) -> None:
+        """A read has found none of these offsets at the end of this segment. Warns once, unless they are compacted."""
+        paths = self._paths
+        if paths.judged_offset != missing.stop:
+            paths.judged_offset = missing.stop
+            if judge_stored_gap(paths.directory, missing[-1]) is not Gap.LEGITIMATE:
+                logger.warning("%s", gap_warning(paths.directory, missing))
 
     def offset_for_timestamp(self, timestamp_ms: int, start_offset: int) -> int | None:
         """Offset of the first record from `start_offset` on with this or a later timestamp. None if there is none."""
@@ -203,9 +186,9 @@ class OpenSegment:
             try:
                 found = self._records.search_for_timestamp(timestamp_ms, position, start_offset)
                 return None if found is None else found[1]
-            except CorruptRecordError as error:
+            except CorruptRecordError:
                 if position == 0:
-                    self._raise_if_damaged(error)
+                    raise
         return None
 
     def _position_before(self, timestamp_ms: int) -> int | None:

@@ -14,11 +14,11 @@ from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.checks.index_check import OffsetIndexCheck, TimeIndexCheck
 from kstore.errors import CorruptIndexError
 from kstore.log.checks.aborts import index_faults
-from kstore.log.checks.batches import HEAD, OldMessage, find_batch, is_batch_at, read_at
 from kstore.log.checks.direct_file import PIECE, ActiveFile, DirectFile, Pace, read_directly
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, entries_in
 from kstore.log.checks.epochs import wrong_epochs
 from kstore.log.partition.leader_epoch import EpochEntry
+from kstore.log.segment.batch_walk import HEAD, OldMessage, find_batch, is_batch_at, read_at
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.health import ScanResult, range_of
 from kstore.log.segment.transaction_index import AbortedTxn, parse_aborted

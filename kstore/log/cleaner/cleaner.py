@@ -23,7 +23,7 @@ from kstore.log.cleaner.holds import Holds
 from kstore.log.cleaner.lateness import Deadlines, deadlines_of
 from kstore.log.cleaner.schedule import CleaningQueue, LogSchedule, trimming_task
 from kstore.log.cleaner.small_segments import warn_of_small_segments
-from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, CleaningStats, SyncFailedError
+from kstore.log.cleaner.steps import NOTE, RENAME, SWAP, WAIT, CleaningStats, SyncFailedError
 from kstore.log.cleaner.throttle import Throttle
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.delay import Delay
@@ -104,6 +104,8 @@ class CleaningWork:
                 rewrite.rename()
             if self._cleaner.is_stale(self):
                 self._dropping = True
+            elif self._event == NOTE and rewrite is not None:
+                rewrite.note()
             elif self._event == SWAP and rewrite is not None:
                 rewrite.swap(now_ms)
         except KafkaStorageError as error:

@@ -127,8 +127,9 @@ class LogSchedule:
             self._revisit_ms = earliest_ms if stats.leaves_work else max(earliest_ms, stats.next_horizon)
         log = self.log
         log.first_dirty_offset = max(stats.end_offset, task.first_dirty_offset)
-        notes = log.cleaner_notes._replace(clean_offset=log.first_dirty_offset)
-        log.store_cleaner_notes(notes._replace(next_horizon=self.next_horizon, revisit_ms=self._revisit_ms))
+        if log.first_dirty_offset >= log.cleaner_notes.clean_offset:  # An interrupted cleaning may have come further.
+            notes = log.cleaner_notes.with_clean_offset(log.first_dirty_offset)
+            log.store_cleaner_notes(notes._replace(next_horizon=self.next_horizon, revisit_ms=self._revisit_ms))
 
 
 def trimming_task(log: PartitionLog, now_ms: int) -> Task | None:

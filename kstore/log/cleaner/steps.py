@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 SLICE = "slice"  # there is more to do
+NOTE = "note"  # note how far the next swap reaches, then continue
 SWAP = "swap"  # replace segments by the new ones, then continue
 RENAME = "rename"  # rename the files of the next new segment, then continue
 WAIT = "wait"  # out of file descriptors, or a backup holds the segments: continue later

@@ -31,6 +31,7 @@ from kstore.log.file_table import (
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.recoveries import note_recovery
+from kstore.log.segment.end_verdict import Writer, flushed_offset_of
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
@@ -230,13 +231,15 @@ class LogDirLoader:
         """
         log = self._open(found, marks_gap=self._has_other_replicas)
         high_watermark = found.high_watermark or self._left_behind.get(found.topic_partition, 0)
-        if log.log_end_offset < max(high_watermark, found.recovery_point):
+        writer = Writer.CLOSED if found.clean_shutdown else Writer.CRASHED
+        flushed_offset = flushed_offset_of(found.directory.path, found.recovery_point, writer)
+        if log.log_end_offset < max(high_watermark, flushed_offset):
             logger.error(
                 "%s: records are lost, log_end_offset=%d high_watermark=%d recovery_point=%d",
                 found.topic_partition,
                 log.log_end_offset,
                 high_watermark,
-                found.recovery_point,
+                flushed_offset,
             )
             found.log_dir.record_lost_batches()
             log.recovered_from_crash = True

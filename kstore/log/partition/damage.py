@@ -1,6 +1,7 @@
 """The reaction of a log to damage: it asks for a check, and reads pass over no bytes that were not checked."""
 
 import errno
+import logging
 import os
 from contextlib import suppress
 
@@ -15,11 +16,14 @@ from kstore.errors import (
 )
 from kstore.log.partition.log_state import LogState
 from kstore.log.segment.damaged_range import AwaitsRepairError, DamagedRange, LostRecordsError, UnjudgedGapError
-from kstore.log.segment.gap_verdict import may_be_compacted
+from kstore.log.segment.gap_verdict import Gap, GapFacts, gap_warning, judge_gap
+from kstore.log.segment.page_cache_warmup import WarmupSegments
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segment_reader import BatchPosition
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of
 from kstore.log.storage.files import Directory, RecordsFile
+
+logger = logging.getLogger(__name__)
 
 # The most bytes before a gap that a read checks. Usually the last index entry is a few KB away.
 MAX_CHECKED_BYTES = 4 << 20
@@ -58,12 +62,12 @@ def end_of(log: LogState, segment: Segment) -> int:
 
 def may_have_gaps(log: LogState, segment: Segment, *, has_inner_gaps: bool = False) -> bool:
     """True if compaction is known to explain missing offsets. A copy of a log that was once compacted has them too."""
-    return may_be_compacted(
-        is_compacted=log.config.compact or None,
-        first_offset=segment.base_offset,
-        clean_offset=log.first_dirty_offset,
-        has_inner_gaps=has_inner_gaps,
-    )
+    return not judge_gap(segment.base_offset, _gap_facts(log)._replace(has_inner_gaps=has_inner_gaps)).is_damage
+
+
+def _gap_facts(log: LogState) -> GapFacts:
+    clean_offset = max(log.first_dirty_offset, log.cleaner_notes.clean_offset)
+    return GapFacts(clean_offset=clean_offset, is_compacted=log.config.compact or None)
 
 
 def on_missing_file(log: LogState, records: RecordsFile) -> None:
@@ -111,6 +115,12 @@ def check_gap(log: LogState, segment: Segment, offset: int, found: BatchPosition
         if not segment.health.is_in_doubt:
             request_check(log, segment.base_offset)
         raise UnjudgedGapError(f"{log.topic_partition}: segment {segment.base_offset} ends before offset {offset}")
+    is_warmup = isinstance(log.segments, WarmupSegments)
+    if found is None and not (log.log_dir.is_in_cluster or is_warmup or segment.health.is_gap_reported):
+        missing = range(offset, end_of(log, segment))
+        if missing and segment is not log._active and judge_gap(missing[-1], _gap_facts(log)) is not Gap.LEGITIMATE:
+            segment.health.is_gap_reported = True
+            logger.warning("%s", gap_warning(log.directory.path, missing))
 
 
 def check_truncation(log: LogState, segment: Segment, offset: int) -> None:

@@ -623,6 +623,8 @@ class PartitionLog(LogState):
                 if int(self.directory.read_file(REMOVED_TOMBSTONE_FILE) or b"") >= end_offset:
                     self.directory.delete(REMOVED_TOMBSTONE_FILE)
         self.first_dirty_offset = min(self.first_dirty_offset, self._active.base_offset)
+        if self.cleaner_notes.clean_offset > end_offset:
+            self.store_cleaner_notes(self.cleaner_notes.with_clean_offset(end_offset))
         self.leader_epoch_cache.truncate_from_end(end_offset)
         try:
             rebuild_producer_state(self.producer_state, self.segments, log_start_offset, end_offset, now_ms=now_ms)

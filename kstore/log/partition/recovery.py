@@ -20,12 +20,12 @@ from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.producers.producer_replay import load_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
-from kstore.log.recoveries import read_flushed_offset
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
-from kstore.log.segment.gap_verdict import may_be_compacted
+from kstore.log.segment.end_verdict import EndState, Writer, flushed_offset_of, judge_end
+from kstore.log.segment.gap_verdict import GapFacts, judge_gap
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
-from kstore.log.segment.torn_writes import is_torn_append
+from kstore.log.segment.torn_writes import Rest
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import DELETED_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
@@ -63,7 +63,7 @@ class Recovery:
         self.topic_partition = options.topic_partition
         self.config = options.config
         self.recovery_point = options.recovery_point
-        self.clean_shutdown = options.clean_shutdown
+        self._writer = Writer.CLOSED if options.clean_shutdown else Writer.CRASHED
         self.now_ms = options.now_ms
         self.segments = segments
         self.state = state
@@ -81,8 +81,7 @@ class Recovery:
 
     @cached_property
     def _flushed_offset(self) -> int:
-        """The recovery point may be a minute old. The library also notes each of its flushes."""
-        return max(self.recovery_point, 0 if self.clean_shutdown else read_flushed_offset(self.directory.path))
+        return flushed_offset_of(self.directory.path, self.recovery_point, self._writer)
 
     def rebuild_indexes(self, segment: Segment, log_start_offset: int) -> None:
         """Rebuilds missing or damaged indexes of a segment, up to its first damaged batch."""
@@ -169,7 +168,8 @@ class Recovery:
         """
         if not following or following[0].base_offset <= end_offset:
             return False
-        if may_be_compacted(is_compacted=self.config.compact or None, has_inner_gaps=self._has_gaps):
+        facts = GapFacts(is_compacted=self.config.compact or None, has_inner_gaps=self._has_gaps)
+        if not judge_gap(following[0].base_offset - 1, facts).is_damage:
             if self.log_dir.may_have_lost_pages:
                 self.doubtful_gaps += (range(end_offset, following[0].base_offset),)
             return False
@@ -218,45 +218,45 @@ class Recovery:
             recovered.add(batch)
             position = recovered.position
         state.map_end_offset = max(state.map_end_offset, next_offset)
-        if position < segment.size and self._has_only_spare_zeros(segment, position, next_offset):
-            logger.info(
-                "%s: removing %d zeros after offset %d", self.topic_partition, segment.size - position, next_offset - 1
-            )
-            segment.truncate_at(position)
-            if segment is not self.segments.active:
-                segment.records.flush()  # The log syncs only the truncation of its active segment.
-        removed = segment.size - position
+        removed = 0
+        if position < segment.size:
+            removed = self._end_segment(segment, position, next_offset, error, checked.error, truncate=truncate)
         is_log_end = truncate and (removed or segment is self.segments.active)
         if last_gap and is_log_end and (error or not had_gaps):
             self.doubtful_gaps += (last_gap,)  # No later batch shows whether the offset of the last one is right.
-        if removed:
-            count, last_offset = _count_batches_after(segment, position)
-            is_torn = truncate and self._is_unflushed_and_torn(segment, position, next_offset)
-            reason = TORN if is_torn else error or checked.error or "not a record batch"
-            if count:
-                cause = "it" if is_torn else "the damage"
-                reason = f"{reason}; {count} batches up to offset {last_offset} follow {cause}"
-            logger.log(
-                logging.ERROR if count and not is_torn else logging.WARNING,
-                "%s: segment %d ends at position %d of %d: %s",
-                self.topic_partition,
-                segment.base_offset,
-                position,
-                segment.size,
-                reason,
-            )
-            if truncate:
-                has_wrong_offsets = error is not None and not is_torn
-                was_durable = self._was_durable(segment, position, next_offset, has_wrong_offsets=has_wrong_offsets)
-                if was_durable:
-                    keep_damaged_end(self.directory, segment, position)
-                if was_durable or count or not segment.holds_torn_write(position):
-                    self.log_dir.record_lost_batches()
-                segment.truncate_at(position)
-            else:
-                segment.is_time_confirmed = False
-                self.log_dir.request_check(self.topic_partition, segment.base_offset)
         return removed, next_offset
+
+    def _end_segment(
+        self, segment: Segment, position: int, next_offset: int, wrong_offsets: object, fault: object, *, truncate: bool
+    ) -> int:
+        """Acts on the verdict on the bytes from `position` on. Returns their number, or 0 for spare zeros."""
+        verdict = judge_end(segment.records, position, next_offset, self._writer, self._flushed_offset)
+        size, following = segment.size - position, self.segments.higher(segment.base_offset)
+        is_complete = verdict.lost_until is None if following is None else next_offset == following.base_offset
+        if verdict.rest is Rest.ZEROS and is_complete:
+            logger.info("%s: removing %d zeros after offset %d", self.topic_partition, size, next_offset - 1)
+            segment.truncate_at(position)
+            if following is not None:
+                segment.records.flush()  # The log syncs only the truncation of its active segment.
+            return 0
+        is_torn = truncate and verdict.state is not EndState.DAMAGED
+        reason = TORN if is_torn else wrong_offsets or fault or "not a record batch"
+        count, last_offset = _count_batches_after(segment, position)
+        if count:
+            reason = f"{reason}; {count} batches up to offset {last_offset} follow {'it' if is_torn else 'the damage'}"
+        line, level = "%s: segment %d ends at position %d of %d: %s", logging.WARNING if is_torn else logging.ERROR
+        logger.log(level, line, self.topic_partition, segment.base_offset, position, segment.size, reason)
+        if not truncate:
+            segment.is_time_confirmed = False
+            self.log_dir.request_check(self.topic_partition, segment.base_offset)
+            return size
+        # No checksum covers wrong offsets, so they do not show whether the batch had been flushed.
+        if not is_torn and (verdict.lost_until or wrong_offsets or self._writer is Writer.CLOSED):
+            keep_damaged_end(self.directory, segment, position)
+        if verdict.needs_more_than_kill:
+            self.log_dir.record_lost_batches()
+        segment.truncate_at(position)
+        return size
 
     def _next_odd_batch(self, segment: Segment, recovered: SegmentRecovery, headers: Iterator[Header]) -> Header | None:
         """Recovers the batches before the next one with a gap, wrong offsets or a new leader epoch, and returns that.
@@ -270,17 +270,6 @@ class Recovery:
                 raise
             return None
 
-    def _has_only_spare_zeros(self, segment: Segment, position: int, next_offset: int) -> bool:
-        """True if zeros follow the last batch, and no record is known to belong there (rule zeros-ahead)."""
-        following = self.segments.higher(segment.base_offset)
-        is_complete = next_offset >= self._flushed_offset if following is None else next_offset == following.base_offset
-        return is_complete and segment.holds_only_zeros(position)
-
-    def _is_unflushed_and_torn(self, segment: Segment, position: int, next_offset: int) -> bool:
-        """True if the crash explains why the batch at `position` is invalid, even if valid ones follow it."""
-        is_unflushed = not self.clean_shutdown and next_offset >= self._flushed_offset
-        return is_unflushed and is_torn_append(segment.records, position, next_offset)
-
     def _fits_neighbours(self, segment: Segment, batch: Header, next_offset: int) -> bool:
         """False if damage explains a base offset that is too large for its segment."""
         following = self.segments.higher(segment.base_offset)
@@ -290,16 +279,6 @@ class Recovery:
         if following is not None:
             return following.base_offset > batch.last_offset
         return (batch.base_offset ^ next_offset).bit_count() > 1
-
-    def _was_durable(self, segment: Segment, position: int, next_offset: int, *, has_wrong_offsets: bool) -> bool:
-        """True if the bytes from `position` on had been flushed, so that a crash cannot explain the damage.
-
-        `next_offset` is expected there. Wrong offsets always count as flushed: no checksum covers them, so they do not
-        show how far the log had been flushed.
-        """
-        if next_offset < self._flushed_offset or has_wrong_offsets:
-            return True
-        return self.clean_shutdown and not segment.holds_only_zeros(position)
 
     def remove(self, segments: list[Segment], *, keep_files: bool) -> None:
         """Removes segments whose records are lost. With `keep_files` their `.log` files are kept as `.damaged`."""

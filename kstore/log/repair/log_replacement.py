@@ -29,7 +29,9 @@ class LogReplacement:
         self._aborted: list[AbortedTxn] = []
         self._next_offset = self._bases[0]
         self._now_ms = now_ms
-        self.rewrite = Rewrite(log, list(self._bases), truncations=log.truncations, now_ms=now_ms)
+        self.rewrite = Rewrite(
+            log, list(self._bases), clean_offset=self.end_offset, truncations=log.truncations, now_ms=now_ms
+        )
 
     def add(self, batches: list[RecordBatch]) -> None:
         """Raises CorruptRecordError if the batches are not of this log."""

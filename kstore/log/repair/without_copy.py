@@ -7,9 +7,9 @@ from typing import NamedTuple
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch
 from kstore._native.batches.builder import control_batch, empty_batch
 from kstore.errors import CorruptRecordError
-from kstore.log.checks.batches import HEAD
 from kstore.log.checks.epochs import epoch_at
 from kstore.log.checks.scan import SegmentInfo
+from kstore.log.segment.batch_walk import HEAD
 from kstore.log.segment.damaged_range import DamagedRange
 
 MAGIC = 2

@@ -1,24 +1,109 @@
-"""Decides whether compaction may explain missing offsets. Brokers, recovery, verify, repair and backups all ask here.
+"""Decides whether missing offsets are legitimate. Brokers, recovery, the library and all tools ask here.
 
-The callers differ only in their evidence:
-
-    caller     is_compacted                                      clean offset   inner gaps
-    a broker   by the policy, else unknown: it may have changed  yes            after a scan, those of the segment
-    recovery   the same                                          not read yet   those before the gap
-    verify     by the metadata log or the cleaner's checkpoint   no             those before the gap
-    repair     the same                                          no             those of the segment
-    a backup   by the time of the file, else unknown             yes            none, because it has to judge those too
+The cleaner records how far it has come before it replaces a segment (`cleaner_notes`). A missing record proves little:
+Kafka and release 0.5.0 record only a complete cleaning, and a follower copies the gaps of its leader. So a gap above
+the recorded offset is judged by weaker signs. A repair that gives records up leaves empty batches, and no gap.
 """
 
+import os
+from contextlib import suppress
+from enum import Enum, auto
+from typing import NamedTuple
 
-def may_be_compacted(
-    *, is_compacted: bool | None, first_offset: int = 0, clean_offset: int = -1, has_inner_gaps: bool = False
-) -> bool:
-    """`is_compacted` is False only for a log that was never compacted, and None if that is unknown.
+from kstore.log.file_table import (
+    CLEANER_OFFSET_CHECKPOINT,
+    INCARNATION_FILE,
+    LOG_START_OFFSET_CHECKPOINT,
+    META_PROPERTIES,
+    RECOVERIES_FILE,
+)
+from kstore.log.storage.cached_file import stored_offset
+from kstore.log.storage.cleaner_notes import read_notes
+from kstore.log.storage.directory import LOG_SUFFIX, DiskDirectory, offset_of, shell_word
 
-    The gap begins at or above `first_offset`. The cleaner has worked up to `clean_offset`. Inner gaps lie between two
-    batches of one segment, where a lost file or a lost end leaves none.
+
+class Gap(Enum):
+    LEGITIMATE = auto()
+    # The log is compacted, but nothing shows that the cleaner has reached the gap. A follower may have copied it.
+    MAYBE_COMPACTED = auto()
+    # Only the time of the segment's file points to a cleaner, which may be in its first cleaning.
+    MAYBE_REWRITTEN = auto()
+    # There is no sign of compaction, but the log may have been copied from one that was compacted long ago.
+    UNEXPLAINED = auto()
+    LOST = auto()
+
+    @property
+    def is_damage(self) -> bool:
+        """True if recovery, the scrub, `verify` and `repair` treat the gap as a loss."""
+        return self not in (Gap.LEGITIMATE, Gap.MAYBE_COMPACTED)
+
+
+class GapFacts(NamedTuple):
+    start_offset: int = 0
+    # The cleaner has worked up to this offset.
+    clean_offset: int = -1
+    # None if it is unknown whether the log was ever compacted.
+    is_compacted: bool | None = None
+    # Inner gaps lie between two batches of one segment, where a lost file or a lost end leaves none.
+    has_inner_gaps: bool = False
+    is_rewritten: bool = False
+    # True in a cluster of kstore, whose followers copy gaps that their own cleaner has not made.
+    is_replica: bool = False
+    # True for a single log of the library that was not restored from a backup, so no broker has written it.
+    has_known_history: bool = False
+
+
+def judge_gap(offset: int, facts: GapFacts) -> Gap:
+    """`offset` is the last missing one."""
+    if offset < max(facts.start_offset, facts.clean_offset) or (facts.is_compacted and facts.is_replica):
+        return Gap.LEGITIMATE
+    if facts.has_inner_gaps if facts.is_compacted is None else facts.is_compacted:
+        return Gap.LEGITIMATE if facts.is_rewritten else Gap.MAYBE_COMPACTED
+    if facts.is_rewritten:
+        return Gap.MAYBE_REWRITTEN
+    return Gap.LOST if facts.has_known_history and facts.clean_offset < 0 else Gap.UNEXPLAINED
+
+
+def judge_stored_gap(
+    directory: str, offset: int, *, is_compacted: bool | None = None, has_inner_gaps: bool = False
+) -> Gap:
+    """`judge_gap` with the facts in the files of a partition, and those that its reader has found."""
+    checkpoint = stored_offset(directory, CLEANER_OFFSET_CHECKPOINT)
+    facts = GapFacts(
+        stored_offset(directory, LOG_START_OFFSET_CHECKPOINT),
+        max(checkpoint, read_notes(DiskDirectory(directory)).clean_offset),
+        checkpoint >= 0 or is_compacted,
+        has_inner_gaps,
+        is_replica=os.path.exists(f"{directory}/../{INCARNATION_FILE}"),
+    )
+    if judge_gap(offset, facts) is Gap.LEGITIMATE:  # This saves listing the segments.
+        return Gap.LEGITIMATE
+    is_single = not os.path.exists(f"{directory}/../{META_PROPERTIES}")
+    is_known = is_single and os.path.exists(f"{directory}/{RECOVERIES_FILE}")
+    return judge_gap(offset, facts._replace(is_rewritten=_is_rewritten(directory, offset), has_known_history=is_known))
+
+
+def _is_rewritten(directory: str, offset: int) -> bool:
+    """kstore and Kafka set the time of a cleaned segment in whole milliseconds, and `tar` in whole seconds.
+
+    No cleaner touches the last segment. If that has such a time too, a copy or the file system has rounded them all.
     """
-    if is_compacted is not None:
-        return is_compacted
-    return first_offset < clean_offset or has_inner_gaps
+    with suppress(OSError, IndexError):
+        names = [
+            name for name in DiskDirectory(directory).names() if name.endswith(LOG_SUFFIX) and offset_of(name) >= 0
+        ]
+        own = [name for name in names if offset_of(name) <= offset][-1]
+        own_ns, last_ns = (os.stat(f"{directory}/{name}").st_mtime_ns % 10**9 for name in (own, names[-1]))
+        return own_ns > 0 and own_ns % 10**6 == 0 and (last_ns == 0 or last_ns % 10**6 != 0)
+    return False
+
+
+def repair_hint(directory: str) -> str:
+    return f"`kstore log repair {shell_word(directory)}` shows what a backup can restore (--from) or --give-up removes"
+
+
+def gap_warning(directory: str, missing: range) -> str:
+    return (
+        f"{directory}: offsets {missing.start} to {missing.stop - 1} are missing, and no compaction is known to have"
+        f" removed them. {repair_hint(directory)}"
+    )

@@ -99,6 +99,7 @@ class SegmentHealth:
         "findings",
         "found_ms",
         "is_end_judged",
+        "is_gap_reported",
         "is_missing",
         "rests_until_ms",
         "version",
@@ -114,6 +115,8 @@ class SegmentHealth:
         self.found_ms = -1
         # True once a read may pass the offsets that are missing before the next segment.
         self.is_end_judged = self._is_presumed_sound = False
+        # True once a read has warned of missing offsets at the end, which no other replica can judge.
+        self.is_gap_reported = False
         # The monotonic times of the last scan, and before which no reader gets another one.
         self.checked_ms: int | None = None
         self.rests_until_ms = 0

@@ -36,8 +36,6 @@ class Segment(SegmentFiles):
     find_offset_by_timestamp = segment_reader.find_offset_by_timestamp
     first_batch_timestamp = segment_reader.first_batch_timestamp
     holds_old_message = segment_reader.holds_old_message
-    holds_only_zeros = segment_reader.holds_only_zeros
-    holds_torn_write = segment_reader.holds_torn_write
     largest_timestamp = segment_reader.largest_timestamp
     read_end = segment_reader.read_end
     sound_end = segment_reader.sound_end

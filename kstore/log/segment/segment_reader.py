@@ -11,7 +11,6 @@ from kstore._native.batches.batch import LOG_OVERHEAD
 from kstore._native.checksum import crc32c
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_files import NOT_LOADED, SegmentFiles
-from kstore.log.segment.torn_writes import read_at
 from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.log.storage.files import RecordsFile
 from kstore.model import LONG_MAX, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP
@@ -302,43 +301,27 @@ def holds_old_message(segment: SegmentFiles, position: int) -> bool:
     """
     import zlib
 
-    size = int.from_bytes(read_at(segment.records, position + 8, 4), "big", signed=True)
+    size = int.from_bytes(segment.records.read(position + 8, 4), "big", signed=True)
     position += LOG_OVERHEAD
     end = min(position + max(size, 0), segment.size)
-    if any(read_at(segment.records, position + 4, min(14, end - position - 4))):
+    if any(segment.records.read(position + 4, min(14, end - position - 4))):
         return not _has_crc(segment, position - LOG_OVERHEAD, end)
-    stored = int.from_bytes(read_at(segment.records, position, 4), "big")
+    stored = int.from_bytes(segment.records.read(position, 4), "big")
     crc = 0
     for start in range(position + 4, end, PIECE):
-        crc = zlib.crc32(read_at(segment.records, start, min(PIECE, end - start)), crc)
+        crc = zlib.crc32(segment.records.read(start, min(PIECE, end - start)), crc)
     return crc == stored
 
 
 def _has_crc(segment: SegmentFiles, position: int, end: int) -> bool:
     crc = 0
     for start in range(position + CRC_END, end, PIECE):
-        crc = crc32c(read_at(segment.records, start, min(PIECE, end - start)), crc)
-    return crc.to_bytes(4) == read_at(segment.records, position + CRC_POSITION, CRC_END - CRC_POSITION)
+        crc = crc32c(segment.records.read(start, min(PIECE, end - start)), crc)
+    return crc.to_bytes(4) == segment.records.read(position + CRC_POSITION, CRC_END - CRC_POSITION)
 
 
 def copy_to(segment: SegmentFiles, other: RecordsFile, position: int, size: int) -> None:
     """Appends `size` bytes from `position` on to another file, without checking them. Raises OSError."""
     end = position + size
     for start in range(position, end, PIECE):
-        other.append(read_at(segment.records, start, min(PIECE, end - start)))
-
-
-def holds_only_zeros(segment: SegmentFiles, position: int) -> bool:
-    """True if all bytes from `position` on are zero, as in preallocated space."""
-    return not any(
-        read_at(segment.records, start, min(PIECE, segment.size - start)).strip(b"\0")
-        for start in range(position, segment.size, PIECE)
-    )
-
-
-def holds_torn_write(segment: SegmentFiles, position: int) -> bool:
-    """True if the end of a process can explain the bytes from `position` on: zeros, or the beginning of a batch."""
-    left = segment.size - position
-    if left < LOG_OVERHEAD or holds_only_zeros(segment, position):
-        return True
-    return LOG_OVERHEAD + int.from_bytes(read_at(segment.records, position, LOG_OVERHEAD)[-4:], signed=True) > left
+        other.append(segment.records.read(start, min(PIECE, end - start)))

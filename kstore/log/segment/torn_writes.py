@@ -1,20 +1,21 @@
-"""Tells an append that did not reach the file as a whole from damage (rule zeros-ahead).
+"""Describes the bytes after the last valid batch of a segment, for `end_verdict` (rule zeros-ahead).
 
 A writer that overwrites zeros does not change the size of its file, so the size does not show where a torn append ends.
 After a power cut any of its unflushed sectors may be missing, also before sectors that were written. A missing sector
 still has zeros, from the first batch that is not on the disk to the end of the sector.
 """
 
+import errno
 import os
+from enum import Enum
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD
-from kstore._native.storage.mapped_tail import UNFINISHED
-from kstore.log.file_table import RECOVERY_POINT_CHECKPOINT
-from kstore.log.recoveries import read_flushed_offset
-from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_offsets
-from kstore.log.storage.directory import parse_partition_dir_name
-from kstore.log.storage.files import RecordsFile
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
+from kstore.log.segment.batch_walk import Readable, find_batch, is_large_batch
 
+ZEROS = bytes(16 * 1024)
+SMALLEST_PAGE_BYTES = 4096
 SECTOR_BYTES = 512
 # Its position in the header of a batch.
 LENGTH = slice(8, 12)
@@ -22,13 +23,60 @@ LENGTH = slice(8, 12)
 MAX_SEARCHED_BYTES = 1024 * 1024
 
 
-def is_torn_append(records: RecordsFile, position: int, next_offset: int) -> bool:
-    """True if a kill or a power cut can explain why there is no batch with `next_offset` at `position`.
+class Rest(Enum):
+    NOTHING = "nothing"
+    ZEROS = "zeros"
+    CUT_BATCH = "the start of a batch"
+    UNFINISHED = "an unfinished append"
+    # The last instant of an append of several batches looks like this, and so does one damaged byte.
+    ONLY_MARKED = "whole batches of which the first is marked as unfinished"
+    PARTLY_WRITTEN = "a partly written append"
+    INVALID = "invalid bytes"
 
-    Raises OSError.
-    """
-    size = claimed_end(records, position) - position
-    content = read_at(records, position, min(size, MAX_SEARCHED_BYTES) + SECTOR_BYTES)
+
+def may_end_with_zeros(size: int) -> bool:
+    """True if a file of this size may get records while its size stays."""
+    return size > 0 and size % SMALLEST_PAGE_BYTES == 0
+
+
+def rest_at(records: Readable, position: int, next_offset: int, *, may_lack_sectors: bool) -> Rest:
+    """There is no valid batch with `next_offset` at `position`. Raises OSError."""
+    size = records.size_in_bytes
+    if position >= size:
+        return Rest.NOTHING
+    if (written := start_of_zeros(records)) <= position:
+        return Rest.ZEROS
+    length = int.from_bytes(records.read(position, LOG_OVERHEAD)[LENGTH])
+    end = position + max(LOG_OVERHEAD + (length % (1 << 24) if length >> 24 == UNFINISHED else length), HEADER_SIZE)
+    is_before_zeros = written <= end < size
+    # Kafka may preallocate a file of any size.
+    if (
+        may_lack_sectors
+        or may_end_with_zeros(size)
+        or (is_before_zeros and not _has_damaged_length(records, position, next_offset))
+    ):
+        if _has_unwritten_part(records, position, end - position, next_offset):
+            return Rest.UNFINISHED if end > size or length >> 24 == UNFINISHED else Rest.PARTLY_WRITTEN
+        if length >> 24 == UNFINISHED:
+            return Rest.ONLY_MARKED
+        # Kafka does not mark an append to a preallocated file as unfinished, so a reader may see any part of it.
+        is_kstores = size % PIECE_BYTES == 0 and size - end < PIECE_BYTES + HEADER_SIZE
+        if is_before_zeros and not is_kstores:
+            return Rest.PARTLY_WRITTEN
+    return Rest.CUT_BATCH if end > size and not _has_damaged_length(records, position, next_offset) else Rest.INVALID
+
+
+def _has_damaged_length(records: Readable, position: int, next_offset: int) -> bool:
+    """For a batch that claims more bytes than were written: True if it is whole, or if later batches follow it."""
+    left, later = records.size_in_bytes - position, range(next_offset + 1, next_offset + 2**31)
+    return left >= HEADER_SIZE and (
+        is_large_batch(records, position, left) or find_batch(records, position + HEADER_SIZE, later) >= 0
+    )
+
+
+def _has_unwritten_part(records: Readable, position: int, size: int, next_offset: int) -> bool:
+    """True if the batch, which claims `size` bytes, is marked as unfinished or lacks a sector."""
+    content = records.read(position, min(size, MAX_SEARCHED_BYTES) + SECTOR_BYTES)
     if content[LENGTH][:1] == bytes([UNFINISHED]):
         # One damaged byte can look like this mark too. So if another batch follows, we require a second sign: the base
         # offset, which the writer adds only just before it removes the mark, must still be missing.
@@ -43,23 +91,24 @@ def is_torn_append(records: RecordsFile, position: int, next_offset: int) -> boo
     return any(not content[max(start, 0) : start + SECTOR_BYTES].strip(b"\0") for start in sectors)
 
 
-def claimed_end(records: RecordsFile, position: int) -> int:
-    """The position after the batch at `position`, according to its length, which may be unfinished or missing."""
-    length = int.from_bytes(read_at(records, position, LOG_OVERHEAD)[LENGTH])
-    return position + max(LOG_OVERHEAD + (length % (1 << 24) if length >> 24 == UNFINISHED else length), HEADER_SIZE)
+def start_of_zeros(records: Readable) -> int:
+    """The position from which the file has only zeros. Raises OSError."""
+    size = records.size_in_bytes
+    if isinstance(records, FileRecords):
+        size = min(size, _start_of_last_hole(records.fileno(), size))
+    for end in range(size, 0, -len(ZEROS)):
+        start = max(0, end - len(ZEROS))
+        if not ZEROS.startswith(chunk := records.read(start, end - start)):
+            return start + len(chunk.rstrip(b"\0"))
+    return 0
 
 
-def read_at(records: RecordsFile, position: int, size: int) -> bytes:
-    piece = records.slice(position, size)
-    return piece if isinstance(piece, bytes) else piece.read()
-
-
-def stored_flushed_offset(directory: str) -> int:
-    """The offset below which the files of a partition show that its records were flushed. Raises OSError."""
-    root, name = os.path.split(os.path.abspath(directory))
+def _start_of_last_hole(descriptor: int, size: int) -> int:
+    position = 0
     try:
-        recovery_points = read_offsets(f"{root}/{RECOVERY_POINT_CHECKPOINT}")
-    except CorruptCheckpointError:
-        recovery_points = {}
-    partition = parse_partition_dir_name(name)
-    return max(0 if partition is None else recovery_points.get(partition, 0), read_flushed_offset(directory))
+        while position < size:
+            position = os.lseek(descriptor, os.lseek(descriptor, position, os.SEEK_DATA), os.SEEK_HOLE)
+    except OSError as error:
+        if error.errno == errno.ENXIO:
+            return position
+    return size

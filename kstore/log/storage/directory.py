@@ -17,6 +17,7 @@ The log changes its files only through this class, so that tests can replace it 
 """
 
 import os
+import re
 from contextlib import suppress
 from functools import lru_cache
 from threading import Lock
@@ -298,3 +299,8 @@ def parse_partition_metadata(content: bytes) -> bytes | None:
         return uuid_from_text(topic_id.removeprefix("topic_id: "))
     except ValueError:
         return None
+
+
+def shell_word(text: str) -> str:
+    """Quotes a name for a command in a message. As `shlex.quote`, which the library must not import."""
+    return text if re.fullmatch(r"[\w@%+=:,./-]+", text, re.ASCII) else "'" + text.replace("'", "'\\''") + "'"

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from hashlib import sha256
 
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch
-from kstore.log.cleaner.steps import RENAME, SWAP
+from kstore.log.cleaner.steps import NOTE, RENAME, SWAP
 from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.repair.log_replacement import LogReplacement
@@ -93,7 +93,10 @@ class HistoryCopy:
     async def _switch(self) -> None:
         steps, rewrite = self._history.finish(), self._history.rewrite
         while (step := await self._workers.run(lambda: next(steps, None))) is not None:
-            if step == SWAP:
+            if step == NOTE:
+                self._require_current(0)
+                rewrite.note()
+            elif step == SWAP:
                 self._require_current(0)
                 if not self._is_follower():
                     raise NotNowError("this replica has become the leader")

@@ -16,7 +16,7 @@ import kstore
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.key_offsets import KeyOffsets
 from kstore._native.library.piece import piece_of
-from kstore.embedded.paths import cached_file
+from kstore.log.storage import cached_file
 from tests.cli.run import Kstore
 from tests.embedded.logs import first_segment, flip, open_log, wait_for
 from tests.embedded.reading.test_isolation import Transactions

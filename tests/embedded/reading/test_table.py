@@ -5,7 +5,7 @@ import random
 import pytest
 
 import kstore
-from kstore.embedded.paths.cached_file import changed_ns, is_settled
+from kstore.log.storage.cached_file import changed_ns, is_settled
 from tests.embedded.logs import open_log, wait_for
 from tests.marks import amount
 

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import kstore
-from kstore.embedded.paths import cached_file
 from kstore.embedded.readonly import changes
+from kstore.log.storage import cached_file
 from tests.embedded.logs import fill, open_log
 
 

@@ -304,8 +304,11 @@ def test_the_zeros_of_a_preallocated_file_are_its_end(segments: tuple[kstore.Log
     assert reader.end_offset == 200
     assert values(reader, 150) == [b"%d" % i for i in range(150, 200)]
     assert reader.offset_for_timestamp(NOW + 1991) is None
-    # The bytes of the last batch are still coming.
+    # The bytes of the last batch are still coming, so nothing says that it was flushed.
+    for name in ("../.kafka_cleanshutdown", "../recovery-point-offset-checkpoint", ".kstore_recoveries"):
+        Path(reader.path, name).unlink()
     last.write_bytes(content[:-3] + bytes(100_000))
+    reader = kstore.Log.open(reader.path, readonly=True)
     assert reader.end_offset == 199
     assert values(reader, 190) == [b"%d" % i for i in range(190, 199)]
 

@@ -492,6 +492,8 @@ def test_truncation_waits_while_a_cleaned_segment_is_put_in_place(log: Partition
     fill(log)
     roll(log)
     _, work = begun(log)
+    work.run()  # up to the cleaner's note
+    work.complete(NOW)
     entered, let_go = threading.Event(), threading.Event()
 
     class Gate:

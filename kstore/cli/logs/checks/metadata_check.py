@@ -14,7 +14,7 @@ from kstore.cluster.metadata_log.metadata_replay import MAX_BATCH_BYTES
 from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.cluster.records import ImageBuilder
 from kstore.errors import KafkaError
-from kstore.log.checks.batches import walk
+from kstore.log.segment.batch_walk import walk
 from kstore.model import METADATA_TOPIC
 from kstore.protocol.messages.control_records import decode_control_record
 from kstore.protocol.messages.metadata_records import decode_record

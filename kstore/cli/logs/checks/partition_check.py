@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import TypeVar
 
 from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.checks.segment_check import SETTLE_SECONDS, SETTLE_STEP, LogCheck, SegmentCheck, Situation
+from kstore.cli.logs.checks.segment_check import LogCheck, SegmentCheck, Situation
 from kstore.cli.logs.files import (
     KRAFT_SNAPSHOT,
     LEADER_EPOCHS,
@@ -51,6 +51,9 @@ T = TypeVar("T")
 
 # Maximum number of attempts if a running broker replaces files during the check.
 ATTEMPTS = 5
+# Time that a running broker gets to complete a file.
+SETTLE_SECONDS = 1.0
+SETTLE_STEP = 0.02
 
 LEFT_OVERS = {
     DELETED_SUFFIX: "is waiting to be deleted; the next start removes it",
@@ -162,7 +165,7 @@ class PartitionCheck:
         """Reports missing offsets between two segments."""
         log = self.log
         text = f"offsets {log.end_offset} to {file.base_offset - 1} before this segment are missing"
-        log.report_gap(file.label, text)
+        log.report_gap(file, file.base_offset - 1, text)
         log.producers.has_gaps = True
 
     def _check_aborted(self, file: LogFile, check: SegmentCheck) -> None:

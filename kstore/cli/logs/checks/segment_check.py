@@ -4,8 +4,8 @@
 """
 
 import os
-import time
 from collections.abc import Iterator
+from contextlib import closing
 from functools import partial
 from typing import NamedTuple
 
@@ -19,18 +19,23 @@ from kstore.cli.logs.files import LogFile
 from kstore.cli.terminal.output import count_text, timestamp_text
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import KafkaError
-from kstore.log.checks.batches import UNFINISHED_APPEND, ZEROS, Damage, Found, OldMessage, count_bytes, is_zero, walk
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
-from kstore.log.recoveries import read_flushed_offset
-from kstore.log.segment.gap_verdict import may_be_compacted
-from kstore.log.segment.used_bytes import used_bytes, used_bytes_after_crash
+from kstore.log.segment.batch_walk import (
+    ZEROS,
+    Damage,
+    Found,
+    OldMessage,
+    count_bytes,
+    walk,
+)
+from kstore.log.segment.end_verdict import Writer
+from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
+from kstore.log.segment.torn_writes import Rest
+from kstore.log.stored_end import find_end, hide_unused_bytes, writer_of
 from kstore.model import LONG_MAX
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
 REBUILD = "delete the file while no broker is running, and the next start rebuilds it"
-# Time that a running broker gets to complete the last batch of a log.
-SETTLE_SECONDS = 1.0
-SETTLE_STEP = 0.02
 
 
 class Situation(NamedTuple):
@@ -65,18 +70,16 @@ class LogCheck:
         self.end_offset = -1
         self.has_inner_gaps = False
 
-    def report_gap(self, label: str, text: str) -> None:
-        """Reports missing offsets. They may be the result of compaction, or of a loss of records."""
-        is_compacted = self.situation.is_compacted
-        if not may_be_compacted(is_compacted=is_compacted, has_inner_gaps=self.has_inner_gaps):
-            reason = (
-                ", and this log is not compacted"
-                if is_compacted is False
-                else "; compaction would also have left smaller holes"
-            )
-            self.findings.damaged(label, "hole", text + reason)
-        elif is_compacted is None and not self.situation.is_live:  # The cleaner's checkpoint follows its work.
-            self.findings.note(label, "hole", f"{text}, as after compaction")
+    def report_gap(self, file: LogFile, last_offset: int, text: str) -> None:
+        """Reports missing offsets, unless compaction has removed them."""
+        directory, is_compacted = os.path.dirname(os.path.realpath(file.path)), self.situation.is_compacted
+        gap = judge_stored_gap(directory, last_offset, is_compacted=is_compacted, has_inner_gaps=self.has_inner_gaps)
+        if gap.is_damage and is_compacted is False:
+            self.findings.damaged(file.label, "hole", f"{text}, and this log is not compacted")
+        elif gap.is_damage:
+            self.findings.damaged(file.label, "hole", f"{text}; compaction would also have left smaller holes")
+        elif gap is not Gap.LEGITIMATE and not self.situation.is_live:  # Kafka's checkpoint follows its cleaning.
+            self.findings.note(file.label, "hole", f"{text}, as after compaction")
 
 
 class SegmentCheck:
@@ -108,8 +111,6 @@ class SegmentCheck:
             open_txns=self.log.open_txns,
         )
         progress, before = self.log.progress, self.log.progress.done
-        is_active = self.is_last and not self.log.situation.is_clean
-        flushed_offset = read_flushed_offset(os.path.dirname(self.file.path)) if is_active else 0
         for position, found in self._walk():
             self.end_position = position
             if isinstance(found, RecordBatch):
@@ -121,9 +122,6 @@ class SegmentCheck:
             else:
                 self._old_message(position, found)
             progress.advance(before + self.end_position - progress.done, self.label)
-        if self.end_offset < flushed_offset:
-            text = f"the log ends at offset {self.end_offset}, but was flushed up to {flushed_offset}: records are lost"
-            self.findings.damaged(self.label, "torn", text, self.end_position)
         if not self._old_messages:
             for label, index in indexes.items():
                 index.end(self.end_offset, self.end_position)
@@ -145,43 +143,25 @@ class SegmentCheck:
         self.findings.damaged(label, kind, f"{text}; {REBUILD}")
 
     def _walk(self) -> Iterator[tuple[int, Found]]:
-        """All batches. If a running broker is still writing the last one, waits until it is complete."""
-        position = 0
-        waited = 0.0
-        while True:
-            records = FileRecords(self.file.path, writable=False)
-            size = records.size_in_bytes
-            torn: tuple[int, Damage] | None = None
-            spare: Damage | None = None
-            try:
-                if self.is_last and not self.log.situation.is_clean:
-                    spare = self._ignore_zeros(records, position)
-                for at, found in walk(records, position):
-                    if isinstance(found, Damage) and found.is_tail and self.is_last and self.log.situation.is_live:
-                        torn = at, found
-                        break
-                    yield at, found
-            finally:
-                records.close()
-            if torn is None:
-                if spare is not None and not self.log.situation.is_live:
-                    yield size - spare.size, spare
+        """All batches and damaged bytes. For the last segment it then reports the verdict on the end."""
+        with closing(FileRecords(self.file.path, writable=False)) as records:
+            if not self.is_last:
+                yield from walk(records)
                 return
-            position = torn[0]
-            if os.stat(self.file.path).st_size == size:
-                if waited >= SETTLE_SECONDS:
-                    yield torn
-                    return
-                time.sleep(SETTLE_STEP)
-                waited += SETTLE_STEP
+            size, writer = records.size_in_bytes, writer_of(os.path.dirname(self.file.path))
+            end = find_end(records, writer)
+            hide_unused_bytes(records, end, writer)
+            yield from walk(records)
+            if self.end_offset < (end.verdict.lost_until or 0) and writer is not Writer.CLOSED:
+                self.findings.damaged(self.label, "torn", f"{end.loss}", self.end_position)
+            elif records.size_in_bytes < size and writer is not Writer.LIVE:
+                self._note_unused(end.position, size - end.position, end.verdict.rest)
 
-    def _ignore_zeros(self, records: FileRecords, position: int) -> Damage | None:
-        """Lets the last segment end before its zeros and its torn appends, and returns these."""
-        size = records.size_in_bytes
-        end = used_bytes(records, position) if self.log.situation.is_live else used_bytes_after_crash(records)
-        spare = Damage(size - end, ZEROS if is_zero(records, end) else UNFINISHED_APPEND, True)
-        records.ignore_from(end)
-        return spare if end < size else None
+    def _note_unused(self, position: int, size: int, rest: Rest) -> None:
+        self.log.producers.has_gaps = True
+        what = rest.value if rest is Rest.ZEROS else f"zeros and {Rest.UNFINISHED.value}"
+        text = f"{count_bytes(size)} of {what} after the last batch; the next start removes them"
+        self.findings.note(self.label, "preallocated", text, position)
 
     # --- batches, damage and old messages ---
 
@@ -252,19 +232,11 @@ class SegmentCheck:
         except KafkaError as error:
             self.findings.damaged(self.label, "records", f"the batch at offset {batch.base_offset}: {error}", position)
 
-    def _is_spare(self, damage: Damage) -> bool:
-        """True for an end of the segment in which no record belongs (rule zeros-ahead)."""
-        if self.is_last:
-            return damage.reason in (ZEROS, UNFINISHED_APPEND)
-        return damage.reason == ZEROS and self.end_offset == self.next_base_offset
-
     def _damage(self, position: int, damage: Damage) -> None:
         self.log.producers.has_gaps = True
         situation = self.log.situation
-        if damage.is_tail and not situation.is_clean and self._is_spare(damage):
-            what = "zeros" if damage.reason == ZEROS else f"zeros and {damage.reason}"
-            text = f"{count_bytes(damage.size)} of {what} after the last batch; the next start removes them"
-            self.findings.note(self.label, "preallocated", text, position)
+        if damage.reason == ZEROS and not situation.is_clean and self.end_offset == self.next_base_offset:
+            self._note_unused(position, damage.size, Rest.ZEROS)  # A crash came right after the roll.
             return
         if damage.is_tail and self.is_last and not situation.is_clean:
             advice = "" if situation.is_live else "; the next start removes it"
@@ -298,5 +270,6 @@ class SegmentCheck:
             )
         if (gaps := self.batches.gaps - self._deleted_gaps) > 0:
             self.log.has_inner_gaps = True
-            self.log.report_gap(self.label, f"offsets are missing at {count_text(gaps, 'place')} inside the segment")
+            text = f"offsets are missing at {count_text(gaps, 'place')} inside the segment"
+            self.log.report_gap(self.file, self.batches.last_gap_offset, text)
         self.findings.end_of_file(self.label)

@@ -10,13 +10,13 @@ from kstore._native.batches.batch import RecordBatch
 from kstore.cli.logs.repair.lost_markers import lost_markers
 from kstore.cli.logs.repair.stored import StoredLog
 from kstore.cli.terminal.errors import UsageError
-from kstore.log.checks.batches import LARGE_BATCH
 from kstore.log.checks.direct_file import DirectFile, Pace
 from kstore.log.checks.scan import SegmentInfo
 from kstore.log.repair.patch import Patch
 from kstore.log.repair.without_copy import fillers, with_new_header
+from kstore.log.segment.batch_walk import LARGE_BATCH
 from kstore.log.segment.damaged_range import DamagedRange
-from kstore.log.segment.gap_verdict import may_be_compacted
+from kstore.log.segment.gap_verdict import judge_stored_gap
 from kstore.log.segment.health import Place, range_of
 from kstore.log.storage.directory import TXN_INDEX_SUFFIX
 from kstore.model import LONG_MAX
@@ -66,6 +66,7 @@ class Planner:
         self._patches = patches
         self._may_give_up = may_give_up
         self._has_gaps = bool(log.is_compacted)
+        self._has_inner_gaps = False
         self._steps: list[Step] = []
 
     def plan(self, segment: SegmentInfo, pace: Pace) -> SegmentPlan:
@@ -73,18 +74,21 @@ class Planner:
         if found.damaged_ranges and self._has_outgrown_checkpoint(segment, found.damaged_ranges[-1]):
             segment = segment._replace(end_offset=LONG_MAX, is_sealed=False)
             found = self._log.scan(segment, pace)
-        if self._backup is not None and not segment.is_sealed and segment.base_offset < self._log.flushed_offset:
+        if not segment.is_sealed and segment.base_offset < self._log.flushed_offset:
             flushed = segment._replace(end_offset=self._log.flushed_offset, is_sealed=True)
             if (cut := self._log.scan(flushed, pace)).missing_end is not None:
                 segment, found = flushed, cut
-        self._has_gaps = may_be_compacted(is_compacted=self._log.is_compacted or None, has_inner_gaps=found.has_gaps)
-        torn_position = self._log.torn_position(segment) if found.damaged_ranges else LONG_MAX
+        self._has_inner_gaps |= found.has_gaps
+        self._has_gaps = found.has_gaps or not self._is_loss(segment.end_offset - 1, has_inner_gaps=False)
         for damaged in found.damaged_ranges:
-            if damaged.position < torn_position:
+            if not self._log.is_unused(segment, damaged):
                 self._plan_range(segment, damaged)
         doubts = [range_of(run) for run in found.doubtful_runs]
-        if found.missing_end is not None and not self._has_gaps:
-            doubts.append(found.missing_end)
+        if (missing := found.missing_end) is not None:
+            if self._is_log_end(segment, missing) or self._is_loss(missing.end_offset - 1, self._has_inner_gaps):
+                self._plan_range(segment, missing)
+            elif not self._has_gaps:
+                doubts.append(missing)
         self._steps += [step for doubt in doubts if (step := self._from_backup(segment, doubt)) is not None]
         steps = sorted(self._steps[first:], key=lambda step: step.damaged)
         self._require_same_history([step.damaged for step in steps if step.action not in (Action.HEADER, Action.DROP)])
@@ -93,11 +97,16 @@ class Planner:
         has_index_fault = bool(found.index_faults) and segment.is_sealed
         return SegmentPlan(self._log, segment, steps, has_index_fault, knows_transactions, frozenset(found.unreadable))
 
+    def _is_loss(self, offset: int, has_inner_gaps: bool) -> bool:
+        path, is_compacted = self._log.directory.path, self._log.is_compacted
+        return judge_stored_gap(path, offset, is_compacted=is_compacted, has_inner_gaps=has_inner_gaps).is_damage
+
     def _plan_range(self, segment: SegmentInfo, damaged: DamagedRange) -> None:
-        # After a crash the next start removes a torn end, so only its flushed records count.
+        # After a crash nothing shows which offsets the end had beyond the flushed ones.
         if is_torn := damaged.end_offset == LONG_MAX:
-            damaged = damaged._replace(end_offset=self._log.flushed_offset)
+            damaged = damaged._replace(end_offset=max(damaged.first_offset, self._log.flushed_offset))
             if not damaged.has_records_from(self._log.start_offset):
+                self._steps.append(self._without_copy(segment, damaged))
                 return
         step = self._with_new_header(segment, damaged) or self._from_backup(segment, damaged)
         if step is None and (part := self._start_from_backup(segment, damaged)) is not None:

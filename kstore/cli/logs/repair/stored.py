@@ -5,6 +5,7 @@ import os
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
+from functools import cached_property
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
@@ -13,21 +14,20 @@ from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.files import directory_names, is_partition_dir
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptIndexError
-from kstore.log.checks.batches import walk
 from kstore.log.checks.direct_file import Pace
 from kstore.log.checks.scan import SegmentInfo, scan
 from kstore.log.file_table import (
     CLEAN_SHUTDOWN_FILE,
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
-    RECOVERY_POINT_CHECKPOINT,
 )
 from kstore.log.partition.gaps import removed_segments
 from kstore.log.partition.leader_epoch import LeaderEpochCache
-from kstore.log.recoveries import read_flushed_offset
+from kstore.log.segment.batch_walk import walk
+from kstore.log.segment.damaged_range import DamagedRange
+from kstore.log.segment.end_verdict import Writer
 from kstore.log.segment.health import ScanResult
 from kstore.log.segment.transaction_index import parse_aborted
-from kstore.log.segment.used_bytes import find_end
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from kstore.log.storage.directory import (
     LOG_SUFFIX,
@@ -39,19 +39,21 @@ from kstore.log.storage.directory import (
     parse_partition_metadata,
     partition_dir_name,
 )
+from kstore.log.stored_end import End, find_end, stored_flushed_offset
 from kstore.model import LONG_MAX
 
 
 class StoredLog:
     """The last segment ends at LONG_MAX, unless a clean stop has stored its end. Methods raise OSError."""
 
-    def __init__(
-        self, path: str, *, start_offset: int, flushed_offset: int, is_clean: bool, is_compacted: bool | None
-    ) -> None:
+    def __init__(self, path: str, *, start_offset: int, is_compacted: bool | None) -> None:
         self.directory = DiskDirectory(path)
         self.name = os.path.basename(path)
         self.start_offset = start_offset
-        self.flushed_offset = flushed_offset if is_clean else max(flushed_offset, read_flushed_offset(path))
+        # The command itself holds the lock while it repairs, so a live writer counts as a crashed one.
+        is_clean = os.path.exists(os.path.join(os.path.dirname(path), CLEAN_SHUTDOWN_FILE))
+        self._writer = Writer.CLOSED if is_clean else Writer.CRASHED
+        self.flushed_offset = flushed_offset = stored_flushed_offset(path, self._writer)
         self.is_compacted = is_compacted
         self.topic_id = parse_partition_metadata(self.directory.read_file(PARTITION_METADATA) or b"")
         epochs = LeaderEpochCache(self.directory)
@@ -67,15 +69,20 @@ class StoredLog:
             for base, end in zip(bases, [*bases[1:], end_offset], strict=False)
         ]
 
-    def torn_position(self, segment: SegmentInfo) -> int:
-        """The next start removes the bytes from here on, because a crash has torn an unflushed append there."""
-        if segment.is_sealed:
-            return LONG_MAX
+    def is_unused(self, segment: SegmentInfo, damaged: DamagedRange) -> bool:
+        """True for spare zeros and a torn append, which the next start removes."""
+        if segment.base_offset == self.segments[-1].base_offset and (end := self._end) and not end.is_damaged:
+            # A running writer may have completed the last batch since the scan.
+            is_unflushed_end = damaged.end_offset == LONG_MAX and damaged.first_offset >= self.flushed_offset
+            return damaged.position >= end.position or is_unflushed_end
+        return False
+
+    @cached_property
+    def _end(self) -> End | None:
         # The scan has the reasons for a missing file or a block that cannot be read.
-        with suppress(OSError), closing(FileRecords(segment.path(), writable=False)) as records:
-            if (end := find_end(records, 0)).is_torn:
-                return end.position
-        return LONG_MAX
+        with suppress(OSError), closing(FileRecords(self.segments[-1].path(), writable=False)) as records:
+            return find_end(records, self._writer)
+        return None
 
     def scan(self, segment: SegmentInfo, pace: Pace) -> ScanResult:
         """It also judges the transaction index of a sealed segment."""
@@ -132,15 +139,8 @@ def stored_logs(path: str) -> dict[str, StoredLog]:
     facts = DirectoriesCheck(Findings(io.StringIO()), Progress("", 0, enabled=False))
     facts.read_metadata(root)
     starts = facts.read_offsets(root, LOG_START_OFFSET_CHECKPOINT)
-    is_clean = os.path.exists(os.path.join(root, CLEAN_SHUTDOWN_FILE))
-    flushed = facts.read_offsets(root, RECOVERY_POINT_CHECKPOINT)
     for name in directory_names(root) if root == path else [os.path.basename(os.path.realpath(path))]:
         if (key := parse_partition_dir_name(name)) is not None and name == partition_dir_name(key):
-            logs[name] = StoredLog(
-                os.path.join(root, name),
-                start_offset=starts.get(key, 0),
-                flushed_offset=flushed.get(key, 0),
-                is_clean=is_clean,
-                is_compacted=facts.is_compacted(root, key),
-            )
+            start_offset, is_compacted = starts.get(key, 0), facts.is_compacted(root, key)
+            logs[name] = StoredLog(os.path.join(root, name), start_offset=start_offset, is_compacted=is_compacted)
     return logs

@@ -28,7 +28,7 @@ from kstore.model import LONG_MAX
 class Cleaning:
     """Compacts one log step by step: call `next_slice` until it is done, and then `stats` has the results.
 
-    The caller carries out the steps SWAP and RENAME of `rewrite`.
+    The caller carries out the steps NOTE, SWAP and RENAME of `rewrite`.
     """
 
     def __init__(self, log: PartitionLog, task: Task, config: CleanerConfig, *, slice_size: int, now_ms: int) -> None:
@@ -116,7 +116,10 @@ class Cleaning:
     ) -> Generator[str, None, int]:
         """Replaces a group of segments, and returns its new size."""
         old = [source.base_offset for source in members]
-        self.rewrite = Rewrite(self._log, old, truncations=self.truncations, now_ms=self.now_ms)
+        clean_offset = -1 if self.task.only_trims else min(group.end_offset, self._planning.end_offset)
+        self.rewrite = Rewrite(
+            self._log, old, clean_offset=clean_offset, truncations=self.truncations, now_ms=self.now_ms
+        )
         with closing(self.rewrite) as rewrite:
             if self._unflushed:
                 rewrite.sync_segments(self._unflushed)

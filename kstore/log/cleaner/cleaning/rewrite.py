@@ -1,6 +1,7 @@
 """The files that replace one group of segments, and the order of their steps.
 
     .cleaned     while they are written
+    (NOTE)       the owner notes that gaps are legitimate up to their end, and the note is synced
     .swap        when they are complete and durable; after a crash the next start does the remaining steps
     (SWAP)       the owner replaces the old segments by them, and renames the old files to `.deleted`
     (RENAME)     when these renames are durable, the owner removes the suffix `.swap`
@@ -17,7 +18,8 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from kstore._native.batches.batch import RecordBatch
-from kstore.log.cleaner.steps import RENAME, SWAP, WAIT, CleaningAbortedError, SyncFailedError
+from kstore.log.cleaner.steps import NOTE, RENAME, SWAP, WAIT, CleaningAbortedError, SyncFailedError
+from kstore.log.file_table import CLEANER_NOTES_FILE
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.swaps import withdraw_swaps
@@ -34,11 +36,12 @@ UNWRITTEN_BYTES = 8 << 20
 class Rewrite:
     """`old` has the base offsets of the segments that `new` replace. Methods raise OSError."""
 
-    def __init__(self, log: PartitionLog, old: list[int], *, truncations: int, now_ms: int) -> None:
+    def __init__(self, log: PartitionLog, old: list[int], *, clean_offset: int, truncations: int, now_ms: int) -> None:
         self._log = log
         self._directory = log.directory
         self._writeback = log.log_dir.writeback
         self._truncations = truncations
+        self._clean_offset = clean_offset
         self._now_ms = now_ms
         self._is_in_place = self._has_sync_failed = False
         self._renamed = 0
@@ -46,6 +49,9 @@ class Rewrite:
         self.new: list[Segment] = []
 
     # --- in the thread that owns the log ---
+
+    def note(self) -> None:
+        self._log.store_cleaner_notes(self._log.cleaner_notes.with_clean_offset(self._clean_offset))
 
     def swap(self, now_ms: int) -> None:
         self._is_in_place = True  # first, because the next start completes a partial swap
@@ -84,6 +90,9 @@ class Rewrite:
             segment.txn_index.extend([txn for txn in aborted if txn.last_offset >= segment.base_offset])
             aborted = [txn for txn in aborted if txn.last_offset < segment.base_offset]
             self._make_durable(segment, modified_ms)
+        if self._clean_offset > self._log.cleaner_notes.clean_offset:
+            yield NOTE
+            self.sync_files([CLEANER_NOTES_FILE])  # The sync of the name `.swap` covers its name too.
         while self._log.log_dir.keeps_segments:
             yield WAIT
         if len(self.new) > 1:

@@ -2,8 +2,13 @@
 
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import lru_cache
 from typing import Generic, TypeVar
+
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_offsets
+from kstore.log.storage.directory import parse_partition_dir_name
+from kstore.model import TopicPartition
 
 Content = TypeVar("Content")
 
@@ -49,3 +54,27 @@ class CachedFile(Generic[Content]):
         content = self._load()
         self._cached = (version, content, cached == (version, content, False)) if was_settled else None
         return content
+
+
+@lru_cache(12)
+def cached_offsets(path: str) -> CachedFile[Mapping[TopicPartition, int]]:
+    """An offset checkpoint. The logs of a directory share it, because the file has a line for each of them."""
+
+    def read() -> Mapping[TopicPartition, int]:
+        try:
+            return read_offsets(path)
+        except CorruptCheckpointError:
+            return {}
+
+    return CachedFile(path, read, if_missing={})
+
+
+def stored_offset(directory: str, checkpoint: str) -> int:
+    """The entry of the partition in `directory` in a checkpoint of its log directory. -1 if it cannot be read."""
+    root, name = os.path.split(os.path.abspath(directory))
+    if (partition := parse_partition_dir_name(name)) is None or name != str(partition):
+        return -1
+    try:
+        return cached_offsets(f"{root}/{checkpoint}").get().get(partition, -1)
+    except PermissionError:
+        return -1

@@ -206,14 +206,3 @@ def feed_sound_batches(records: Readable, check: BatchCheck, end: int) -> int:
                 break
         position += size
     return position
-
-
-def is_torn_end(records: Readable, position: int, next_offset: int) -> bool:
-    """True for preallocated space and for the start of a batch. A damaged length would hide acknowledged records."""
-    remaining = records.size_in_bytes - position
-    if remaining < HEADER_SIZE or is_zero(records, position):
-        return True
-    _, length, _, _ = HEAD.unpack(records.read(position, HEAD.size))
-    if LOG_OVERHEAD + length <= remaining or is_large_batch(records, position, remaining):
-        return False
-    return find_batch(records, position + HEADER_SIZE, range(next_offset + 1, next_offset + 2**31)) < 0

@@ -1,0 +1,117 @@
+"""Finds the end of a log in its files, for all readers that do not own it. Another process may be writing it.
+
+The bytes before that end do not change any more. Zeros and a torn append lie behind the end. Damage lies before it, so
+that the reader finds it.
+"""
+
+import os
+from contextlib import suppress
+from typing import NamedTuple
+
+from kstore._native.library.lookup import sparse_positions
+from kstore._native.storage.file_records import FileRecords
+from kstore._native.storage.mapped_tail import PIECE_BYTES
+from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
+from kstore.log.dirs.dir_lock import is_locked
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERY_POINT_CHECKPOINT
+from kstore.log.segment.end_verdict import EndState, EndVerdict, Writer, flushed_offset_of, judge_end
+from kstore.log.segment.segment_reader import BatchPosition
+from kstore.log.segment.torn_writes import Rest, start_of_zeros
+from kstore.log.storage.cached_file import stored_offset
+from kstore.log.storage.directory import LOG_SUFFIX, offset_of
+
+CHUNK_BYTES = 16 * 1024
+# A writer adds zeros only shortly after a flush, so while a file has zeros its unflushed appends lie in this end of it.
+TORN_BYTES = 2 * PIECE_BYTES
+
+
+class End(NamedTuple):
+    """The end of a series of valid batches, the offset that belongs there, and the last batch if there is one."""
+
+    position: int
+    next_offset: int
+    last: BatchPosition | None = None
+    verdict: EndVerdict = EndVerdict(EndState.CLEAN, Rest.NOTHING)
+
+    @property
+    def loss(self) -> str | None:
+        """Describes the missing flushed records, if there are any."""
+        if (lost_until := self.verdict.lost_until) is None:
+            return None
+        return f"the log ends at offset {self.next_offset}, but was flushed up to {lost_until}: records are lost"
+
+    @property
+    def is_damaged(self) -> bool:
+        """If damaged bytes follow the valid batches, `position` lies behind them."""
+        return self.verdict.state is EndState.DAMAGED
+
+
+def writer_of(directory: str) -> Writer:
+    """The state of the last writer of the partition in `directory`."""
+    root = os.path.dirname(os.path.abspath(directory))
+    with suppress(OSError):
+        if is_locked(root):
+            return Writer.LIVE
+    return Writer.CLOSED if os.path.exists(f"{root}/{CLEAN_SHUTDOWN_FILE}") else Writer.CRASHED
+
+
+def stored_flushed_offset(directory: str, writer: Writer) -> int:
+    """Raises OSError."""
+    return flushed_offset_of(directory, max(stored_offset(directory, RECOVERY_POINT_CHECKPOINT), 0), writer)
+
+
+def find_end(records: FileRecords, writer: Writer, position: int | None = None) -> End:
+    """Judges the last segment of a log. The caller may know a `position` before which none is torn. Raises OSError."""
+    directory, name = os.path.split(os.path.abspath(records.path))
+    if position is None:
+        known = () if writer is Writer.CRASHED else sparse_positions(records, 0, PIECE_BYTES)[:-1]
+        position = max((each for _, each in known if each <= records.size_in_bytes - TORN_BYTES), default=0)
+    end = extend(records, End(position, offset_of(name)))
+    if end.last is None and position > 0:
+        return find_end(records, writer, 0)  # Only a valid batch shows which offset belongs at the end.
+    verdict = judge_end(records, end.position, end.next_offset, writer, stored_flushed_offset(directory, writer))
+    if verdict.state is not EndState.DAMAGED:
+        return end._replace(verdict=verdict)
+    # The writer may have completed the batch since it was read, or have appended and flushed further ones.
+    if (again := extend(records, end)) != end:
+        return again
+    if _is_outdated(records, directory, name):
+        verdict = judge_end(records, end.position, end.next_offset, Writer.LIVE, 0)
+    if verdict.state is EndState.DAMAGED:
+        end = end._replace(position=_end_of_damage(records, end.position))
+    return end._replace(verdict=verdict)
+
+
+def hide_unused_bytes(records: FileRecords, end: End, writer: Writer) -> None:
+    """For `verify` and `dump`, which show damaged bytes, and also a batch that a crash has cut short."""
+    is_cut = end.verdict.rest is Rest.CUT_BATCH and writer is not Writer.LIVE
+    if not (is_cut or (end.is_damaged and writer is Writer.CLOSED)):
+        records.ignore_from(end.position)
+
+
+def extend(records: FileRecords, end: End) -> End:
+    """Moves an end past the valid batches that follow it. Raises OSError."""
+    last, next_offset = None, end.next_offset
+    with suppress(UnsupportedForMessageFormatError):  # A missing sector may have had the magic byte.
+        for header in records.check(end.position, chunk_size=CHUNK_BYTES):
+            if header.base_offset < next_offset:  # The CRC does not cover the base offset.
+                break
+            last, next_offset = header, header.next_offset
+    if last is None:
+        return end
+    found = BatchPosition(last.base_offset, last.last_offset, last.position, last.size_in_bytes)
+    return End(found.position + found.size, next_offset, found)
+
+
+def _end_of_damage(records: FileRecords, position: int) -> int:
+    """The end of the last batch if the lengths lead to the zeros, and otherwise the size of the file."""
+    with suppress(CorruptRecordError, UnsupportedForMessageFormatError):
+        for header in records.batch_headers(position):
+            position = header.position + header.size_in_bytes
+    return position if position >= start_of_zeros(records) else records.size_in_bytes
+
+
+def _is_outdated(records: FileRecords, directory: str, name: str) -> bool:
+    """True if the file has another size by now, or is no longer the last segment."""
+    last_offset = max((offset_of(each) for each in os.listdir(directory) if each.endswith(LOG_SUFFIX)), default=-1)
+    return last_offset != offset_of(name) or os.fstat(records.fileno()).st_size != records.size_in_bytes
