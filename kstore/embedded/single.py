@@ -106,7 +106,7 @@ def lead_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
     log = logs.get_or_create(next(iter(logs.logs), ONLY), now_ms=now_ms)
     # A new epoch after a crash lets other readers detect lost records (KIP-320).
     epoch = max(log.latest_epoch, 0) + log.recovered_from_crash
-    begin_recoveries(log.directory.path, epoch)  # Read-only workers cannot begin it.
+    begin_recoveries(log.directory.path, epoch, log.log_end_offset)  # Read-only workers cannot begin it.
     return lead(log, epoch)
 
 

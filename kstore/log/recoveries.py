@@ -78,9 +78,9 @@ def losses_since(recoveries: Sequence[Recovery], known_id: int, end_offset: int)
     return []
 
 
-def begin_recoveries(directory: str, leader_epoch: int) -> None:
+def begin_recoveries(directory: str, leader_epoch: int, end_offset: int = 0) -> None:
     if not read_recoveries(directory):
-        _add(directory, [], Kind.BEGIN, 0, leader_epoch)
+        _add(directory, [], Kind.BEGIN, end_offset, leader_epoch)
         fsync_directory(directory)
 
 

@@ -5,6 +5,7 @@ that the reader finds it.
 """
 
 import os
+import time
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -20,7 +21,10 @@ from kstore.log.segment.torn_writes import Rest, start_of_zeros
 from kstore.log.storage.cached_file import stored_offset
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of
 
-CHUNK_BYTES = 16 * 1024
+# Most searches meet zeros within the smaller chunk.
+CHUNK_BYTES, LARGE_CHUNK_BYTES = 16 * 1024, 1024 * 1024
+# Time that a running writer gets to complete a file.
+SETTLE_SECONDS, SETTLE_STEP = 1.0, 0.02
 # A writer adds zeros only shortly after a flush, so while a file has zeros its unflushed appends lie in this end of it.
 TORN_BYTES = 2 * PIECE_BYTES
 
@@ -40,15 +44,20 @@ class End(NamedTuple):
             return None
         return f"the log ends at offset {self.next_offset}, but was flushed up to {lost_until}: records are lost"
 
+    def doubt(self, writer: Writer) -> str | None:
+        """A warning if a sector is missing, because a disk may also have lost it after an unrecorded flush."""
+        if self.is_damaged or self.verdict.rest is not Rest.PARTLY_WRITTEN or writer is Writer.LIVE:
+            return None
+        return f"the log ends at offset {self.next_offset}, before an append that a power cut seems to have torn"
+
     @property
     def is_damaged(self) -> bool:
         """If damaged bytes follow the valid batches, `position` lies behind them."""
         return self.verdict.state is EndState.DAMAGED
 
 
-def writer_of(directory: str) -> Writer:
-    """The state of the last writer of the partition in `directory`."""
-    root = os.path.dirname(os.path.abspath(directory))
+def writer_of(root: str) -> Writer:
+    """The state of the last writer of a log directory."""
     with suppress(OSError):
         if is_locked(root):
             return Writer.LIVE
@@ -83,8 +92,11 @@ def find_end(records: FileRecords, writer: Writer, position: int | None = None) 
 
 
 def hide_unused_bytes(records: FileRecords, end: End, writer: Writer) -> None:
-    """For `verify` and `dump`, which show damaged bytes, and also a batch that a crash has cut short."""
-    is_cut = end.verdict.rest is Rest.CUT_BATCH and writer is not Writer.LIVE
+    """For `verify` and `dump`, which show damaged bytes, and also a batch that stays cut short."""
+    is_cut, deadline = end.verdict.rest is Rest.CUT_BATCH, time.monotonic() + SETTLE_SECONDS
+    while is_cut and writer is Writer.LIVE and time.monotonic() < deadline:
+        time.sleep(SETTLE_STEP)
+        is_cut = os.fstat(records.fileno()).st_size == records.size_in_bytes
     if not (is_cut or (end.is_damaged and writer is Writer.CLOSED)):
         records.ignore_from(end.position)
 
@@ -92,8 +104,9 @@ def hide_unused_bytes(records: FileRecords, end: End, writer: Writer) -> None:
 def extend(records: FileRecords, end: End) -> End:
     """Moves an end past the valid batches that follow it. Raises OSError."""
     last, next_offset = None, end.next_offset
+    chunk_size = CHUNK_BYTES if records.size_in_bytes - end.position <= TORN_BYTES else LARGE_CHUNK_BYTES
     with suppress(UnsupportedForMessageFormatError):  # A missing sector may have had the magic byte.
-        for header in records.check(end.position, chunk_size=CHUNK_BYTES):
+        for header in records.check(end.position, chunk_size=chunk_size):
             if header.base_offset < next_offset:  # The CRC does not cover the base offset.
                 break
             last, next_offset = header, header.next_offset

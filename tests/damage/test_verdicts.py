@@ -17,6 +17,8 @@ from kstore.log.cleaner.cleaning.rewrite import Rewrite
 from kstore.log.file_table import CLEANER_NOTES_FILE, RECOVERIES_FILE, RECOVERY_POINT_CHECKPOINT
 from kstore.log.segment.end_verdict import CASES, EndState, Reach, Writer
 from kstore.log.segment.torn_writes import Rest
+from kstore.log.storage.cleaner_notes import read_notes
+from kstore.log.storage.directory import DiskDirectory
 from kstore.log.stored_end import find_end, writer_of
 
 RECORDS, BATCH = 20, 1070
@@ -62,6 +64,8 @@ def read(path, caplog, records=iter, **options):
 
 def statuses(path):
     tools = {name: command(name, path) for name in ("verify", "dump", "repair")}
+    path.with_name("link-0").symlink_to(path / "log-0")
+    assert command("verify", path.with_name("link-0")) == tools["verify"]
     return tools | {"backup": min(command("backup", path, path.with_name("backup")), 1)}
 
 
@@ -114,7 +118,7 @@ def test_every_reader_follows_the_verdict_on_the_end(tmp_path, caplog, name, end
     has_lost_flushed = ending != "unflushed" and records < RECORDS
     state = DAMAGED if has_lost_flushed else UNFLUSHED_STATES.get(rest, TORN)
 
-    end = find_end(FileRecords(segment, writable=False), writer_of(segment.parent))
+    end = find_end(FileRecords(segment, writable=False), writer_of(path))
     assert (end.verdict.state, end.next_offset) == (state, records)
     # `verify` and `dump` have always shown a batch that is cut short, and scripts rely on their exit status.
     shows, refuses = int(state is DAMAGED or rest is Rest.CUT_BATCH), int(state is DAMAGED)
@@ -125,15 +129,26 @@ def test_every_reader_follows_the_verdict_on_the_end(tmp_path, caplog, name, end
     if state is DAMAGED:
         assert {readonly.sign, writable.sign} <= {"ERROR", "CorruptRecordError"}
     else:
-        assert readonly == read(tmp_path / "backup", caplog, readonly=True) == Seen(records)
+        assert readonly.sign == ("WARNING" if rest is Rest.PARTLY_WRITTEN else "")
+        assert read(tmp_path / "backup", caplog, readonly=True) == Seen(records)
         assert writable.sign in ("", "WARNING")
 
 
-def test_zeros_in_a_closed_log_without_its_checkpoint_are_damage(tmp_path):
+def test_zeros_in_a_closed_log_without_its_checkpoint_are_damage(tmp_path, caplog):
     (segment,) = write(path := tmp_path / "data")
     segment.write_bytes(CHANGES["zeros for batches"].apply(segment.read_bytes()))
     (path / RECOVERY_POINT_CHECKPOINT).unlink()
     assert set(statuses(path).values()) == {1}
+    assert (read(path, caplog, readonly=True), read(path, caplog)) == (Seen(17, "ERROR"), Seen(17, "ERROR"))
+
+
+@pytest.mark.parametrize("name", ["batches missing", "zeros for batches", "cut short", "inner page missing"])
+def test_loss_under_a_running_writer_is_reported(tmp_path, caplog, name):
+    (segment,) = write(path := tmp_path / "data")
+    with kstore.Log.open(path, background=False):
+        segment.write_bytes(CHANGES[name].apply(segment.read_bytes()))
+        assert set(statuses(path).values()) == {1}
+        assert read(path, caplog, readonly=True).sign in ("ERROR", "CorruptRecordError")
 
 
 @pytest.mark.parametrize("segment_bytes", [100, 10_000])
@@ -193,6 +208,7 @@ def test_readers_warn_and_continue_if_the_history_is_unknown(tmp_path, caplog, c
     assert statuses(path) == {"verify": 1, "dump": 0, "repair": 1, "backup": 1}
     assert "offsets 5 to 9 are missing" in capsys.readouterr().err
     assert read(path, caplog, by_cursor, readonly=True) == Seen(15, "WARNING")
+    assert read(path, caplog, by_cursor) == Seen(15, "WARNING")
 
 
 @pytest.fixture
@@ -222,7 +238,15 @@ def test_interrupted_compaction_of_another_release_only_causes_a_warning(interru
     assert read(interrupted, caplog, by_cursor, readonly=True) == Seen(18, "WARNING")
 
 
-def test_segment_that_is_lost_above_the_compacted_part_is_reported(interrupted, caplog):
-    remove(sorted(interrupted.glob("log-0/*.log"))[2])
-    assert command("backup", interrupted, interrupted.with_name("backup")) != 0
-    assert read(interrupted, caplog, by_cursor, readonly=True) == Seen(13, "WARNING")
+@pytest.mark.parametrize("lost", [1, 2])
+def test_segment_that_is_lost_above_the_compacted_part_is_reported(interrupted, caplog, lost):
+    with kstore.Log.open(interrupted, cleanup_policy="compact", background=False):
+        (interrupted / "cleaner-offset-checkpoint").write_text("0\n1\nlog 0 5\n")
+        remove(sorted(interrupted.glob("log-0/*.log"))[lost])
+        assert read(interrupted, caplog, by_cursor, readonly=True) == Seen(13, "WARNING")
+
+
+def test_truncation_lowers_the_offset_below_which_gaps_are_legitimate(interrupted):
+    with kstore.Log.open(interrupted, cleanup_policy="compact", background=False) as log:
+        log.truncate_to(2)
+        assert read_notes(DiskDirectory(log.path)).clean_offset == 2

@@ -10,7 +10,8 @@ row too, and the dump continues after it.
 
 import os
 from collections.abc import Iterator
-from pathlib import Path
+from functools import lru_cache
+from itertools import pairwise
 from typing import NamedTuple, TextIO
 
 from kstore._native.batches.batch import RecordBatch
@@ -41,14 +42,12 @@ BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
 LOG_DIR_FILES = (META_PROPERTIES, LOCK_FILE, RECOVERY_POINT_CHECKPOINT)
 
 
-def end_offset_of(file: LogFile) -> int | None:
-    """The base offset of the next segment, or LONG_MAX for the last one. None for a file that is not part of a log."""
-    directory = Path(file.path).absolute().parent
-    is_in_log_dir = any((directory.parent / name).exists() for name in LOG_DIR_FILES)
-    if file.kind != SEGMENT or file.state or not is_in_log_dir:
-        return None
-    bases = (offset_of(name) for name in os.listdir(directory) if name.endswith(LOG_SUFFIX))
-    return min((base for base in bases if base > file.base_offset), default=LONG_MAX)
+def end_offsets_in(directory: str) -> dict[int, int]:
+    """The base offset after each base offset, and LONG_MAX after the last one. Empty outside of a log directory."""
+    if not any(os.path.exists(f"{directory}/../{name}") for name in LOG_DIR_FILES):
+        return {}
+    bases = sorted(offset_of(name) for name in os.listdir(directory) if name.endswith(LOG_SUFFIX))
+    return dict(pairwise([*bases, LONG_MAX]))
 
 
 class DumpOptions(NamedTuple):
@@ -67,6 +66,7 @@ class Dump:
         self.out = out
         self.options = options
         self.damaged = 0
+        self._end_offsets_in = lru_cache(1)(end_offsets_in)
 
     def file(self, file: LogFile) -> None:
         """Prints one file. A file that cannot be read becomes a damage row."""
@@ -111,16 +111,15 @@ class Dump:
 
     def _batch_lines(self, file: LogFile) -> Iterator[str]:
         options = self.options
-        records = FileRecords(file.path, writable=False)
+        records = FileRecords(os.path.realpath(file.path), writable=False)
         try:
             if not options.as_json:
                 yield BATCH_TITLE + "\n"
             start, size = self._start_position(file), records.size_in_bytes
-            directory, end_offset = os.path.dirname(os.path.abspath(file.path)), end_offset_of(file)
-            next_offset, damaged, end = file.base_offset, self.damaged, None
-            if end_offset == LONG_MAX:
-                end = find_end(records, writer := writer_of(directory))
-                hide_unused_bytes(records, end, writer)
+            directory, next_offset, damaged = os.path.dirname(records.path), file.base_offset, self.damaged
+            is_segment = file.kind == SEGMENT and not file.state
+            end_offset = self._end_offsets_in(directory).get(file.base_offset) if is_segment else None
+            end = _end_of(records, start) if end_offset == LONG_MAX else None
             for position, found in walk(records, start):
                 if isinstance(found, RecordBatch):
                     next_offset = found.next_offset
@@ -209,6 +208,16 @@ class Dump:
             ):
                 continue
             yield encode_json(row) + "\n" if options.as_json else small_line(row)
+
+
+def _end_of(records: FileRecords, start: int) -> End:
+    """Judges the last segment of a log, and lets it end there."""
+    writer = writer_of(os.path.dirname(os.path.dirname(records.path)))
+    end = find_end(records, writer, start or None)
+    hide_unused_bytes(records, end, writer)
+    if doubt := end.doubt(writer):
+        warn(f"{records.path}: {doubt}")
+    return end
 
 
 def _loss_after(directory: str, missing: range, end: End | None) -> str | None:

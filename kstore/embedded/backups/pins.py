@@ -107,7 +107,7 @@ class Pins(ExitStack):
         size = status.st_size
         # If the name leads to another file by now, `pin` notices that.
         if is_active:
-            end = find_end(FileRecords(path, writable=False), writer_of(os.path.dirname(path)))
+            end = find_end(FileRecords(path, writable=False), writer_of(os.path.dirname(os.path.dirname(path))))
             status = os.fstat(file.fileno())
             size = status.st_size if end.is_damaged else end.position  # The copy reports the damage.
         tail_crc = _tail_crc(file, size)

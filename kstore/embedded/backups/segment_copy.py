@@ -90,5 +90,5 @@ def _check_gap(log: SourceLog, pin: Pin, missing_offset: int) -> None:
     """The source is not a follower, so its own cleaner must have made the gap."""
     if missing_offset < max(log.start_offset, log.clean_offset):
         return
-    if judge_stored_gap(log.path, missing_offset) not in (Gap.LEGITIMATE, Gap.MAYBE_REWRITTEN):
+    if judge_stored_gap(log.path, missing_offset) not in (Gap.LEGITIMATE, Gap.BEING_COMPACTED, Gap.MAYBE_REWRITTEN):
         raise damage(pin, f"offset {missing_offset} is missing")

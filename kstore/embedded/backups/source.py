@@ -182,7 +182,7 @@ def _read_checkpoint(path: str) -> Mapping[TopicPartition, int]:
 def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
     checkpoints = LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
     starts, cleaned, flushed = (_read_checkpoint(f"{root}/{name}") for name in checkpoints)
-    logs = []
+    writer, logs = writer_of(root), []
     for name in names:
         if not (segments := list_segments(f"{root}/{name}")):
             raise ChangedError(f"{root}/{name} has no segment", patience_s=3)
@@ -190,7 +190,7 @@ def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
         if lost := lost_segments(directory, directory.names(), starts.get(name, 0)):
             raise ChangedError(f"{root}/{name} has lost the segment at offset {lost[0]}", patience_s=1)
         start = max(starts.get(name, 0), offset_of(segments[0][0]))
-        least_end = flushed_offset_of(directory.path, flushed.get(name, 0), writer_of(directory.path))
+        least_end = flushed_offset_of(directory.path, flushed.get(name, 0), writer)
         logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), least_end))
     return logs
 

@@ -37,4 +37,3 @@ class QueueSource(ReadableLog):
 
     def _clock(self) -> Clock:
         return SystemClock()
-

@@ -64,7 +64,7 @@ class OpenSegment:
         records, paths = self._records, self._paths
         known, known_ns = paths.known_end
         is_whole = known is not None and known.verdict.state in (EndState.CLEAN, EndState.SPARE)
-        if known is not None and is_whole and self._has_batch(known.last):
+        if known is not None and is_whole and (known.position == 0 or self._has_batch(known.last)):
             if self._ends_at(known.position):
                 return known
             position = max(known.position, self._position(LONG_MAX) if self.size - known.position > TORN_BYTES else 0)
@@ -76,10 +76,13 @@ class OpenSegment:
         if known is not None and not is_whole and known_ns == status.st_ctime_ns and known.position <= self.size:
             return known
         was_settled = is_settled(status.st_ctime_ns) and status.st_size == self.size
-        writer = writer_of(paths.directory)
+        writer = writer_of(os.path.dirname(paths.directory))
         end = find_end(records, writer, self._position_before_torn_appends(writer))
-        if end.loss and end != known:
-            logger.error("%s: %s. %s", paths.directory, end.loss, repair_hint(paths.directory))
+        if end.is_damaged and (known is None or not known.is_damaged):
+            what = end.loss or f"the log is damaged at offset {end.next_offset}"
+            logger.error("%s: %s. %s", paths.directory, what, repair_hint(paths.directory))
+        elif end != known and (doubt := end.doubt(writer)):
+            logger.warning("%s: %s", paths.directory, doubt)
         # A mapped append does not change the time of its file.
         paths.known_end = end, status.st_ctime_ns if was_settled and writer is not Writer.LIVE else None
         return end

@@ -141,6 +141,7 @@ class PartitionLog(LogState):
         )
         loaded = load(options)
         log = cls(options, loaded)
+        log._lower_cleaner_notes()
         if loaded.is_new or loaded.recovered_from_crash:
             # A process that was killed may not have synced the files that it created.
             log.durability.require_own_name(log_dir)
@@ -253,6 +254,11 @@ class PartitionLog(LogState):
             self.cleaner_notes = notes
             self.note_change()
             write_notes(self.directory, notes)
+
+    def _lower_cleaner_notes(self) -> None:
+        """After a truncation or a recovery, the notes must not excuse a gap among the records that follow."""
+        if self.cleaner_notes.clean_offset > self.log_end_offset:
+            self.store_cleaner_notes(self.cleaner_notes.with_clean_offset(self.log_end_offset))
 
     def replace_segments(self, base_offsets: list[int], new: list[Segment], *, now_ms: int) -> None:
         """Replaces segments by `new`, whose files are durable and named `.swap`.
@@ -623,8 +629,7 @@ class PartitionLog(LogState):
                 if int(self.directory.read_file(REMOVED_TOMBSTONE_FILE) or b"") >= end_offset:
                     self.directory.delete(REMOVED_TOMBSTONE_FILE)
         self.first_dirty_offset = min(self.first_dirty_offset, self._active.base_offset)
-        if self.cleaner_notes.clean_offset > end_offset:
-            self.store_cleaner_notes(self.cleaner_notes.with_clean_offset(end_offset))
+        self._lower_cleaner_notes()
         self.leader_epoch_cache.truncate_from_end(end_offset)
         try:
             rebuild_producer_state(self.producer_state, self.segments, log_start_offset, end_offset, now_ms=now_ms)

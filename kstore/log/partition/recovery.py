@@ -234,7 +234,8 @@ class Recovery:
         size, following = segment.size - position, self.segments.higher(segment.base_offset)
         is_complete = verdict.lost_until is None if following is None else next_offset == following.base_offset
         if verdict.rest is Rest.ZEROS and is_complete:
-            logger.info("%s: removing %d zeros after offset %d", self.topic_partition, size, next_offset - 1)
+            level = logging.INFO if verdict.state is EndState.SPARE or following is not None else logging.WARNING
+            logger.log(level, "%s: removing %d zeros after offset %d", self.topic_partition, size, next_offset - 1)
             segment.truncate_at(position)
             if following is not None:
                 segment.records.flush()  # The log syncs only the truncation of its active segment.

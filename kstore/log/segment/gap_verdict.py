@@ -15,8 +15,8 @@ from kstore.log.file_table import (
     INCARNATION_FILE,
     LOG_START_OFFSET_CHECKPOINT,
     META_PROPERTIES,
-    RECOVERIES_FILE,
 )
+from kstore.log.recoveries import read_recoveries
 from kstore.log.storage.cached_file import stored_offset
 from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import LOG_SUFFIX, DiskDirectory, offset_of, shell_word
@@ -24,6 +24,8 @@ from kstore.log.storage.directory import LOG_SUFFIX, DiskDirectory, offset_of, s
 
 class Gap(Enum):
     LEGITIMATE = auto()
+    # The log is compacted, and a cleaner has rewritten the segment. It may not have recorded that yet.
+    BEING_COMPACTED = auto()
     # The log is compacted, but nothing shows that the cleaner has reached the gap. A follower may have copied it.
     MAYBE_COMPACTED = auto()
     # Only the time of the segment's file points to a cleaner, which may be in its first cleaning.
@@ -35,7 +37,7 @@ class Gap(Enum):
     @property
     def is_damage(self) -> bool:
         """True if recovery, the scrub, `verify` and `repair` treat the gap as a loss."""
-        return self not in (Gap.LEGITIMATE, Gap.MAYBE_COMPACTED)
+        return self not in (Gap.LEGITIMATE, Gap.BEING_COMPACTED, Gap.MAYBE_COMPACTED)
 
 
 class GapFacts(NamedTuple):
@@ -49,7 +51,7 @@ class GapFacts(NamedTuple):
     is_rewritten: bool = False
     # True in a cluster of kstore, whose followers copy gaps that their own cleaner has not made.
     is_replica: bool = False
-    # True for a single log of the library that was not restored from a backup, so no broker has written it.
+    # True if the library has itself appended these records to a single log, so they were not copied from elsewhere.
     has_known_history: bool = False
 
 
@@ -58,7 +60,7 @@ def judge_gap(offset: int, facts: GapFacts) -> Gap:
     if offset < max(facts.start_offset, facts.clean_offset) or (facts.is_compacted and facts.is_replica):
         return Gap.LEGITIMATE
     if facts.has_inner_gaps if facts.is_compacted is None else facts.is_compacted:
-        return Gap.LEGITIMATE if facts.is_rewritten else Gap.MAYBE_COMPACTED
+        return Gap.BEING_COMPACTED if facts.is_rewritten else Gap.MAYBE_COMPACTED
     if facts.is_rewritten:
         return Gap.MAYBE_REWRITTEN
     return Gap.LOST if facts.has_known_history and facts.clean_offset < 0 else Gap.UNEXPLAINED
@@ -79,7 +81,7 @@ def judge_stored_gap(
     if judge_gap(offset, facts) is Gap.LEGITIMATE:  # This saves listing the segments.
         return Gap.LEGITIMATE
     is_single = not os.path.exists(f"{directory}/../{META_PROPERTIES}")
-    is_known = is_single and os.path.exists(f"{directory}/{RECOVERIES_FILE}")
+    is_known = is_single and any(first.end_offset <= offset for first in read_recoveries(directory)[:1])
     return judge_gap(offset, facts._replace(is_rewritten=_is_rewritten(directory, offset), has_known_history=is_known))
 
 

@@ -10,7 +10,7 @@ from kstore.log.segment.gap_verdict import Gap, GapFacts, judge_gap
     [
         (GapFacts(start_offset=11), Gap.LEGITIMATE),
         (GapFacts(clean_offset=11, is_compacted=False), Gap.LEGITIMATE),
-        (GapFacts(is_compacted=True, is_rewritten=True), Gap.LEGITIMATE),
+        (GapFacts(is_compacted=True, is_rewritten=True), Gap.BEING_COMPACTED),
         (GapFacts(is_compacted=True, clean_offset=10), Gap.MAYBE_COMPACTED),
         (GapFacts(has_inner_gaps=True, has_known_history=True), Gap.MAYBE_COMPACTED),
         (GapFacts(is_rewritten=True, has_known_history=True), Gap.MAYBE_REWRITTEN),

@@ -4,7 +4,6 @@ import io
 import os
 
 from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.checks.lock_owner import process_using
 from kstore.cli.logs.checks.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
 from kstore.cli.logs.checks.partition_check import PartitionCheck, check_partition
 from kstore.cli.logs.checks.segment_check import Situation
@@ -14,7 +13,6 @@ from kstore.cluster.image import ClusterImage
 from kstore.errors import ConfigError, CorruptRecordError
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.log.file_table import (
-    CLEAN_SHUTDOWN_FILE,
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
@@ -23,6 +21,8 @@ from kstore.log.file_table import (
     Location,
     names_in,
 )
+from kstore.log.segment.end_verdict import Writer
+from kstore.log.storage.cached_file import stored_offset
 from kstore.log.storage.checkpoint_file import read_offsets
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
@@ -30,6 +30,7 @@ from kstore.log.storage.directory import (
     STRAY_DIR_SUFFIX,
     parse_partition_dir_name,
 )
+from kstore.log.stored_end import writer_of
 from kstore.model import TopicPartition, uuid_to_text
 
 SIDE_DIRS = {
@@ -67,10 +68,8 @@ class DirectoriesCheck:
         """Checks one log directory. Raises OSError."""
         self._findings.checked["directories"] += 1
         self._check_owner(path)
-        is_live = process_using(path) is not None
-        is_clean = not is_live and os.path.exists(os.path.join(path, CLEAN_SHUTDOWN_FILE))
-        starts = self.read_offsets(path, LOG_START_OFFSET_CHECKPOINT)
-        flushed = _recovery_points(path, self._progress)
+        writer = writer_of(path)
+        is_live, is_clean = writer is Writer.LIVE, writer is Writer.CLOSED
         checks: dict[TopicPartition, PartitionCheck] = {}
         deleted: set[TopicPartition] = set()
         for name in directory_names(path):
@@ -84,8 +83,7 @@ class DirectoriesCheck:
                 if not (side == DELETE_DIR_SUFFIX and (is_live or is_clean)):  # That takes file.delete.delay.ms.
                     self._findings.note(label, "side-directory", SIDE_DIRS[side])
                 continue
-            known = self.is_compacted(path, partition)
-            situation = Situation(is_live, is_clean, known, starts.get(partition, 0), flushed.get(partition, 0))
+            situation = _situation_of(label, writer, self.is_compacted(path, partition))
             try:
                 check = check_partition(label, label, self._findings, self._progress, situation)
             except (FileNotFoundError, NotADirectoryError):
@@ -241,14 +239,11 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     discarded = Findings(io.StringIO())
     above = DirectoriesCheck(discarded, progress)
     above.read_metadata(root)
-    is_live = process_using(root) is not None
-    is_clean = not is_live and os.path.exists(os.path.join(root, CLEAN_SHUTDOWN_FILE))
-    known = above.is_compacted(root, partition)
-    start = above.read_offsets(root, LOG_START_OFFSET_CHECKPOINT).get(partition, 0)
-    situation = Situation(is_live, is_clean, known, start, _recovery_points(root, progress).get(partition, 0))
-    check_partition(path, path, findings, progress, situation)
+    situation = _situation_of(f"{root}/{name}", writer_of(root), above.is_compacted(root, partition))
+    check_partition(f"{root}/{name}", path, findings, progress, situation)
 
 
-def _recovery_points(root: str, progress: Progress) -> dict[TopicPartition, int]:
-    """The entries of the checkpoint. A damaged file has none, and is reported with the other checkpoints."""
-    return DirectoriesCheck(Findings(io.StringIO()), progress).read_offsets(root, RECOVERY_POINT_CHECKPOINT)
+def _situation_of(directory: str, writer: Writer, is_compacted: bool | None) -> Situation:
+    """A damaged checkpoint has no entries here, and is reported with the other checkpoints."""
+    names = LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
+    return Situation(writer, is_compacted, *(max(stored_offset(directory, name), 0) for name in names))

@@ -45,15 +45,13 @@ from kstore.log.storage.directory import (
     file_name,
     parse_partition_metadata,
 )
+from kstore.log.stored_end import SETTLE_SECONDS, SETTLE_STEP
 from kstore.model import LONG_MAX, uuid_to_text
 
 T = TypeVar("T")
 
 # Maximum number of attempts if a running broker replaces files during the check.
 ATTEMPTS = 5
-# Time that a running broker gets to complete a file.
-SETTLE_SECONDS = 1.0
-SETTLE_STEP = 0.02
 
 LEFT_OVERS = {
     DELETED_SUFFIX: "is waiting to be deleted; the next start removes it",

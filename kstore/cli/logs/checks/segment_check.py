@@ -31,7 +31,7 @@ from kstore.log.segment.batch_walk import (
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
 from kstore.log.segment.torn_writes import Rest
-from kstore.log.stored_end import find_end, hide_unused_bytes, writer_of
+from kstore.log.stored_end import find_end, hide_unused_bytes
 from kstore.model import LONG_MAX
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
@@ -41,11 +41,18 @@ REBUILD = "delete the file while no broker is running, and the next start rebuil
 class Situation(NamedTuple):
     """Information about the partition from outside its segments."""
 
-    is_live: bool = False  # a broker uses the directory
-    is_clean: bool = False  # after a clean shutdown
-    is_compacted: bool | None = None  # None: unknown
-    log_start_offset: int = 0  # from the checkpoint
-    recovery_point: int = 0  # from the checkpoint
+    writer: Writer
+    is_compacted: bool | None  # None: unknown
+    log_start_offset: int  # from the checkpoint
+    recovery_point: int  # from the checkpoint
+
+    @property
+    def is_live(self) -> bool:
+        return self.writer is Writer.LIVE
+
+    @property
+    def is_clean(self) -> bool:
+        return self.writer is Writer.CLOSED
 
 
 class EpochRun(NamedTuple):
@@ -72,7 +79,7 @@ class LogCheck:
 
     def report_gap(self, file: LogFile, last_offset: int, text: str) -> None:
         """Reports missing offsets, unless compaction has removed them."""
-        directory, is_compacted = os.path.dirname(os.path.realpath(file.path)), self.situation.is_compacted
+        directory, is_compacted = os.path.dirname(file.path), self.situation.is_compacted
         gap = judge_stored_gap(directory, last_offset, is_compacted=is_compacted, has_inner_gaps=self.has_inner_gaps)
         if gap.is_damage and is_compacted is False:
             self.findings.damaged(file.label, "hole", f"{text}, and this log is not compacted")
@@ -148,11 +155,11 @@ class SegmentCheck:
             if not self.is_last:
                 yield from walk(records)
                 return
-            size, writer = records.size_in_bytes, writer_of(os.path.dirname(self.file.path))
+            size, writer = records.size_in_bytes, self.log.situation.writer
             end = find_end(records, writer)
             hide_unused_bytes(records, end, writer)
             yield from walk(records)
-            if self.end_offset < (end.verdict.lost_until or 0) and writer is not Writer.CLOSED:
+            if self.end_offset < (end.verdict.lost_until or 0):
                 self.findings.damaged(self.label, "torn", f"{end.loss}", self.end_position)
             elif records.size_in_bytes < size and writer is not Writer.LIVE:
                 self._note_unused(end.position, size - end.position, end.verdict.rest)

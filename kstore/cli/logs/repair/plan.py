@@ -79,7 +79,8 @@ class Planner:
             if (cut := self._log.scan(flushed, pace)).missing_end is not None:
                 segment, found = flushed, cut
         self._has_inner_gaps |= found.has_gaps
-        self._has_gaps = found.has_gaps or not self._is_loss(segment.end_offset - 1, has_inner_gaps=False)
+        if found.damaged_ranges or found.doubtful_runs or found.missing_end:
+            self._has_gaps = found.has_gaps or not self._is_loss(segment.end_offset - 1, has_inner_gaps=False)
         for damaged in found.damaged_ranges:
             if not self._log.is_unused(segment, damaged):
                 self._plan_range(segment, damaged)
