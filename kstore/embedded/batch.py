@@ -14,7 +14,6 @@ The program's threads change the state only by single assignments and by `BatchC
 anywhere, and a signal handler may use the batch.
 """
 
-import os
 import sys
 import threading
 import time
@@ -30,6 +29,7 @@ from kstore._native.library.batching import BatchCore, Filling, PendingCore
 from kstore._native.library.encoder import Encoder
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
+from kstore._native.system import calls
 from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.threads import is_exiting, join, start_thread
@@ -356,7 +356,7 @@ class Batch(BatchCore):
         """With one core, or if no thread can be started, the writer continues alone."""
         if self._helper is None or not self._helper.is_alive():
             self._helper = None
-            if _count_cores() > 1 and not self._has_no_writer():
+            if calls.available_cores() > 1 and not self._has_no_writer():
                 with suppress(RuntimeError):
                     self._helper = start_thread("kstore-compress", self._help, lambda: None, awaited_by=self._host)
             self._may_use_helper = self._helper is not None
@@ -369,10 +369,6 @@ class Batch(BatchCore):
 
     def _may_build_ahead(self) -> bool:
         return len(self._unwritten) - len(self._unbuilt) <= HELPER_LEAD
-
-
-def _count_cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def _call(callback: Callable[[], object]) -> None:

@@ -25,7 +25,7 @@ VALUES = [bytes([number]) * batch_module.BATCH_BYTES for number in range(3 * bat
 
 @pytest.fixture
 def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[kstore.Log]:
-    monkeypatch.setattr(batch_module, "_count_cores", lambda: 2)
+    monkeypatch.setattr(batch_module.calls, "available_cores", lambda: 2)
     with kstore.Log.open(tmp_path, compression="lz4", background=False) as log:
         yield log
 
