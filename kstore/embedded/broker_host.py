@@ -234,7 +234,7 @@ class BrokerHost(Guard):
             info, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
             self.app.context.effects.deliver(effects)
             self.app.context.effects.end_turn()
-            return info, partition.log.must_flush or len(partition.log.durability.sealed) >= MAX_UNFLUSHED_SEGMENTS
+            return info, partition.log.must_flush or partition.log.unflushed_segments >= MAX_UNFLUSHED_SEGMENTS
 
         info, must_flush = self.call_locked(do)
         if must_flush:

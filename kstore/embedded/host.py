@@ -141,7 +141,7 @@ def _has_time_limit(log: PartitionLog) -> bool:
 
 
 def _has_unflushed_segment(log: PartitionLog) -> bool:
-    return bool(log.durability.sealed) and log.recovery_point < log.log_end_offset
+    return bool(log.unflushed_segments) and log.recovery_point < log.log_end_offset
 
 
 def _has_zeros(log: PartitionLog) -> bool:

@@ -92,7 +92,7 @@ def _has_same_source(partition: Partition, mark: CopyMark) -> bool:
 def _begin_copy(partition: Partition, high_watermark: int) -> None:
     log, mark = partition.log, CopyMark(partition.leader_id, partition.leader_epoch, high_watermark)
     needs_mark = _is_added(partition) or (log.config.compact and log.log_end_offset < high_watermark)
-    if needs_mark and log.durability.is_blocking:
+    if needs_mark and log.awaits_directory_sync:
         # After a power cut, removed segments must not be back beside the new mark.
         raise DiskWaitError(f"{log.topic_partition} has to wait for the disk")
     log.set_copy_mark(mark if needs_mark else None)

@@ -90,7 +90,7 @@ def test_interrupt_of_an_fsync_leaves_the_log_usable(tmp_path: Path, monkeypatch
             patch.setattr(FlushJob, "run", interrupt)
             log.flush()
         assert log.flushed_offset == 0
-        assert log._partition.log.durability.sealed
+        assert log._partition.log.unflushed_segments
         log.flush()
         assert log.flushed_offset == 5
 

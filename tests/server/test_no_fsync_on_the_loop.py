@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from kstore._native.requests.coordinator_append import CoordinatorAppend
+from kstore.log.partition.durability import Change
 from kstore.log.partition.flush_job import FlushJob
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
@@ -90,7 +91,7 @@ def test_snapshots_of_earlier_flushes_are_unlinked_in_a_thread(start_broker: Sta
 
 
 async def append_as_coordinator(app: App) -> list[int]:
-    app.context.replicas.get("internal", 0).log._require_names()
+    app.context.replicas.get("internal", 0).log.sync_before_append(Change.NAMES)
     done = asyncio.Event()
     appends = [CoordinatorAppend(app.context, 1, 30_000, on_done=done.set) for _ in range(3)]
     for append in appends:

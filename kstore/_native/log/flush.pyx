@@ -31,7 +31,7 @@ cdef class FlushJobCore:
     def __init__(self, LogCore log not None, int64_t offset):
         self.directory = log.directory
         self.log_dir = log.log_dir
-        self.durability = log.durability
+        self.durability = log._durability
         self.truncations = log._truncations
         self.offset = offset
         self.records = []
@@ -78,7 +78,7 @@ def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is
     cdef int64_t offset = end_offset if up_to is None else min(<int64_t>up_to, end_offset)
     if offset <= log.recovery_point and not closing:
         return None
-    durability, state, epochs = log.durability, log.producer_state, log.leader_epoch_cache
+    durability, state, epochs = log._durability, log.producer_state, log.leader_epoch_cache
     cdef SegmentCore active = log._active
     cdef FlushJobCore job = log._job_type(log, offset)
     cdef bint is_due = not is_awaited or offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT
@@ -119,7 +119,7 @@ cdef bint may_add_zeros(LogCore log) except -1:
 def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
     """Raises the recovery point after a job has run. Raises KafkaStorageError if the job has failed."""
     if job.error is not None:
-        log.durability.sealed[:0] = job.sealed
+        log._durability.sealed[:0] = job.sealed
         log.producer_state.snapshots.unsynced[:0] = job.snapshots
     if job.error is not None or job.epochs is not None or job.truncated_segment is not None:
         log.complete_sync(job)

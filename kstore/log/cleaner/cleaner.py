@@ -272,7 +272,7 @@ class LogCleaner:
         try:
             return function(log, *times)
         except DiskWaitError:
-            log.log_dir.unsynced_partitions[log.topic_partition] = None
+            log.sync_soon()
         except KafkaStorageError:
             pass  # logged by the log directory
         except OSError as error:

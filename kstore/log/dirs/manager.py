@@ -10,7 +10,6 @@ import os
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
-from itertools import islice
 from typing import TYPE_CHECKING
 
 from kstore._native.storage.file import count_opened_files
@@ -347,7 +346,7 @@ class LogManager(LogTable):
             self._to_release = list(self.logs.values())
             count = len(self._to_release)
             # A sealed segment stays open until it is flushed, and its flush may have failed for lack of a descriptor.
-            self._to_flush.add(log for log in self._to_release if log.durability.sealed)
+            self._to_flush.add(log for log in self._to_release if log.unflushed_segments)
         for log_dir in self.dirs:
             log_dir.needs_descriptors = False
         for _ in range(min(count, len(self._to_release))):
@@ -360,8 +359,7 @@ class LogManager(LogTable):
         """Syncs the files of new partitions, so that their first appends do not wait for it, and new epochs."""
         work: list[Work] = []
         for log_dir in self.live_dirs:
-            for topic_partition in list(islice(log_dir.unsynced_partitions, self.SYNCS_PER_TICK)):
-                del log_dir.unsynced_partitions[topic_partition]
+            for topic_partition in log_dir.take_syncs(self.SYNCS_PER_TICK):
                 log = self.logs.get(topic_partition)
                 with isolated("%s: first sync", topic_partition):
                     try:
@@ -399,7 +397,7 @@ class LogManager(LogTable):
     @property
     def has_pending_flushes(self) -> bool:
         """True while `continue_flushes` has logs left."""
-        return bool(self._to_flush) or any(log_dir.unsynced_partitions for log_dir in self.live_dirs)
+        return bool(self._to_flush) or any(log_dir.has_requested_syncs for log_dir in self.live_dirs)
 
     def continue_flushes(self) -> list[Work]:
         """Begins the next flushes and syncs that are due."""
@@ -408,7 +406,7 @@ class LogManager(LogTable):
             if self.logs.get(log.topic_partition) is not log:
                 continue
             if log in self.flushing:
-                if log.durability.sealed:
+                if log.unflushed_segments:
                     # The running flush may have begun before the last roll.
                     log.log_dir.unflushed_partitions.append(log.topic_partition)
                 continue

@@ -4,11 +4,26 @@ Changes of names in the directory are counted. A job notes the count when it beg
 directory is fsynced. So a change during a job is not lost, and two jobs do not sync the same change twice.
 """
 
+from enum import Enum, auto
 from threading import Lock
 
 from kstore.log.segment.segment import Segment
-from kstore.log.storage.log_dir import LogDir
 from kstore.log.storage.offset_checkpoint import Replacement
+
+
+class Change(Enum):
+    """The changes that must be durable before the next append (`LogState.sync_before_append`)."""
+
+    # The leader epochs. The append waits only if their file still has entries of removed records.
+    EPOCHS = auto()
+    # Renames and deletions, so that old segments do not reappear beside new records after a crash.
+    NAMES = auto()
+    # The names, the topic id and the mark of a copy (rule topic-id-before-append).
+    IDENTITY = auto()
+    # The identity, and the name of the directory itself.
+    OWN_NAME = auto()
+    # The cut of the active segment.
+    TRUNCATION = auto()
 
 
 class Durability:
@@ -74,19 +89,3 @@ class Durability:
         """Makes the next flush sync the directory."""
         self.changes += 1
         self.end_offset = -1
-
-    def require_names(self) -> None:
-        """Holds back appends and truncations until the directory is synced."""
-        self.on_names_changed()
-        self.required_change = self.changes
-
-    def require_identity(self) -> None:
-        """Holds back appends until the topic id is durable (rule topic-id-before-append)."""
-        self.require_names()
-        self.identity_change = self.changes
-
-    def require_own_name(self, log_dir: LogDir) -> None:
-        """As `require_identity`, for a directory whose own name may not be durable either."""
-        log_dir.partition_dirs_created += 1
-        self.name_number = log_dir.partition_dirs_created
-        self.require_identity()

@@ -17,7 +17,7 @@ from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX
 
 def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
     """Adds the files of the segments that are not durable. Raises OSError."""
-    active, durability = log._active, log.durability
+    active, durability = log._active, log._durability
     if log.recovery_point >= active.base_offset and not durability.sealed:
         segments = [active]
     else:
@@ -71,7 +71,7 @@ def flush(log: LogState, *, now_ms: int) -> None:
 
 def abandon_flush(log: LogState, job: FlushJob) -> bool:
     """Leaves the work of an interrupted job to the next flush. False if the job may have half replaced a file."""
-    log.durability.sealed[:0] = job.sealed
+    log._durability.sealed[:0] = job.sealed
     log.producer_state.snapshots.unsynced[:0] = job.snapshots
     return not job.is_writing
 
@@ -100,7 +100,7 @@ def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | Non
     No append waits for new epochs, so a job that is awaited leaves them out. Raises KafkaStorageError.
     """
     log.log_dir.check()
-    durability = log.durability
+    durability = log._durability
     job = FlushJob(log, 0)
     job.cold_file = log.cold_file
     if with_new_epochs or durability.has_stale_epochs:
@@ -130,7 +130,7 @@ def complete_sync(log: LogState, job: FlushJob) -> None:
     if job.epochs is not None:
         log.leader_epoch_cache.complete_write(job.epochs)
     if job.truncated_segment is not None and job.truncations == log._truncations:
-        log.durability.truncated_segment = None
+        log._durability.truncated_segment = None
         with suppress(OSError):  # A mark that stays costs the next start one fsync.
             log.directory.delete(TRUNCATION_MARK)
 
@@ -151,7 +151,7 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     An append calls it if `_unsynced` is set or the epoch is not the latest one. After it has returned, it does not
     wait for later epochs of the same append. Raises KafkaStorageError, and without `wait` DiskWaitError.
     """
-    epochs, durability = log.leader_epoch_cache, log.durability
+    epochs, durability = log.leader_epoch_cache, log._durability
     log._unsynced = True
     if leader_epoch >= 0:
         # An attempt that had to wait for the disk may have recorded the epochs of later batches.
@@ -165,4 +165,4 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     log._unsynced = False
     if epochs.dirty:
         # Recovery rebuilds the new epoch from its records, so no append waits for the file.
-        log.log_dir.unsynced_partitions[log.topic_partition] = None
+        log.sync_soon()

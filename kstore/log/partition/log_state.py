@@ -12,7 +12,7 @@ from kstore.errors import OffsetOutOfRangeError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import LOG_START_OFFSET_CHECKPOINT
 from kstore.log.partition.append import AppendRules
-from kstore.log.partition.durability import Durability
+from kstore.log.partition.durability import Change, Durability
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.loading import LoadedLog
@@ -25,13 +25,13 @@ from kstore.model import LONG_MAX
 
 class LogState(LogCore):
     __slots__ = (
+        "_durability",
         "_first_dirty_offset",
         "_truncations",
         "cleaner_notes",
         "copy_mark",
         "directory",
         "doubtful_gaps",
-        "durability",
         "flush_delay",
         "future_segments",
         "gap_offset",
@@ -80,7 +80,7 @@ class LogState(LogCore):
         # The wait for `flush.ms` since then (`dirs/manager.py`).
         self.flush_delay: Delay | None = None
         # Changed by `flush`, `rolling` and `partition_log`.
-        self.durability = Durability(loaded.log_end_offset if loaded.is_durable else -1)
+        self._durability = Durability(loaded.log_end_offset if loaded.is_durable else -1)
         # True if the next append must call `prepare_append`, also in the same leader epoch. Only that clears it.
         self._unsynced = True
 
@@ -104,7 +104,7 @@ class LogState(LogCore):
         self.doubtful_gaps = loaded.doubtful_gaps
         # Set while a follower lacks a part of the old records (rule one-source).
         self.copy_mark = loaded.copy_mark
-        self.durability.has_copy_mark = loaded.copy_mark is not None
+        self._durability.has_copy_mark = loaded.copy_mark is not None
         # How often the log began again in this process. A future replica has the number of the records that it copies.
         self.generation = 0
 
@@ -198,3 +198,44 @@ class LogState(LogCore):
     def epoch_end_offset(self, leader_epoch: int) -> EpochEndOffset:
         """The largest epoch not above `leader_epoch`, and its end offset; (-1, -1) if unknown."""
         return self.leader_epoch_cache.end_offset_for(leader_epoch, self.log_end_offset)
+
+    # --- pending syncs ---
+
+    def sync_before_append(self, change: Change) -> None:
+        """Holds back the next append until the change is durable. Truncations wait for changed names too."""
+        self._unsynced, durability = True, self._durability
+        if change is Change.TRUNCATION:
+            durability.truncated_segment = self._active
+        elif change is not Change.EPOCHS:
+            durability.on_names_changed()
+            durability.required_change = durability.changes
+        if change in (Change.IDENTITY, Change.OWN_NAME):
+            durability.identity_change = durability.changes
+        if change is Change.IDENTITY:
+            self.sync_soon()
+        elif change is Change.OWN_NAME:
+            self.log_dir.partition_dirs_created += 1
+            durability.name_number = self.log_dir.partition_dirs_created
+
+    def sync_soon(self, *, rewrites_epochs: bool = False) -> None:
+        """Lets the background work sync new epochs, and everything that the next append would wait for."""
+        self._durability.has_stale_epochs |= rewrites_epochs
+        self.log_dir.request_sync(self.topic_partition)
+
+    def on_names_changed(self) -> None:
+        """Makes the next flush sync the directory."""
+        self._durability.on_names_changed()
+
+    @property
+    def awaits_directory_sync(self) -> bool:
+        return self._durability.is_blocking
+
+    @property
+    def unflushed_segments(self) -> int:
+        """The number of segments that were sealed since the last flush."""
+        return len(self._durability.sealed)
+
+    def failure_after_syncs(self) -> str | None:
+        """Waits for a running sync, which may get the only report of a lost page. Any thread may call it."""
+        with self._durability.lock:
+            return self.log_dir.failure

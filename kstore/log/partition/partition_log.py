@@ -26,6 +26,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.partition import damage, flush, log_reader, rolling
 from kstore.log.partition.damage import UnexpectedAppendOffsetError
+from kstore.log.partition.durability import Change
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.gaps import NO_GAP
@@ -144,16 +145,16 @@ class PartitionLog(LogState):
         log._lower_cleaner_notes()
         if loaded.is_new or loaded.recovered_from_crash:
             # A process that was killed may not have synced the files that it created.
-            log.durability.require_own_name(log_dir)
+            log.sync_before_append(Change.OWN_NAME)
         if loaded.has_unsynced_truncation:
-            log.durability.truncated_segment = log._active
+            log.sync_before_append(Change.TRUNCATION)
         if loaded.is_new or loaded.has_unsynced_truncation:
-            log_dir.unsynced_partitions[topic_partition] = None
+            log.sync_soon()
         if topic_id is not None:
             log.assign_topic_id(topic_id)
         if log_dir.space.was_refused:
             # The next flush writes the index entries for which recovery found no space.
-            log.durability.sealed = [each for each in log.segments if each.is_writable and each is not log._active]
+            log._durability.sealed = [each for each in log.segments if each.is_writable and each is not log._active]
         if loaded.recovered_from_crash and log.must_flush:
             # The records may be in the page cache only, and `flush.messages` hides them until they are on the disk.
             with suppress(KafkaStorageError):  # logged by the log directory; a background flush tries it again
@@ -178,29 +179,27 @@ class PartitionLog(LogState):
         """Raises KafkaStorageError."""
         assert self.topic_id is not None
         content = format_partition_metadata(uuid_to_text(self.topic_id))
-        self.durability.require_identity()
-        self.log_dir.unsynced_partitions[self.topic_partition] = None
-        self._unsynced = True
+        self.sync_before_append(Change.IDENTITY)
         if self.log_end_offset > 0:
             # A job replaces the file with an fsync, because a torn file beside records would count as damage.
-            self.durability.topic_id_file = content
+            self._durability.topic_id_file = content
             return
         try:
             self.directory.replace_file(PARTITION_METADATA, content, sync=False)
         except OSError as error:
-            self.durability.topic_id_file = content  # The first append waits for another attempt.
+            self._durability.topic_id_file = content  # The first append waits for another attempt.
             raise self.log_dir.io_error(f"writing partition metadata of {self.topic_partition}", error) from error
 
     def assign_epoch_start_offset(self, leader_epoch: int, offset: int) -> None:
         """Records the epoch of a newly elected leader (rule epoch-before-append)."""
         if self.leader_epoch_cache.assign(leader_epoch, offset):
-            self._unsynced = True
+            self.sync_before_append(Change.EPOCHS)
 
     def copy_epochs_from(self, other: LogState) -> None:
         """Copies the leader epochs of `other`, which has the same records. The records alone do not show an epoch in
         which nothing was appended."""
         if self.leader_epoch_cache.replace_entries(other.leader_epoch_cache.entries):
-            self._unsynced = True
+            self.sync_before_append(Change.EPOCHS)
 
     def copy_state_from(self, other: LogState) -> None:
         """Copies everything but the records, which are the same, from another log. Raises OSError."""
@@ -230,10 +229,8 @@ class PartitionLog(LogState):
         except OSError as error:
             raise self.log_dir.io_error(f"marking the copy of {self.topic_partition}", error) from error
         self.copy_mark = mark
-        self.durability.has_copy_mark = mark is not None
-        self.durability.require_identity()
-        self.log_dir.unsynced_partitions[self.topic_partition] = None
-        self._unsynced = True
+        self._durability.has_copy_mark = mark is not None
+        self.sync_before_append(Change.IDENTITY)
 
     def require_full_copy(self, end_offset: int) -> None:
         """Notes that the log loses old records below `end_offset`. Raises KafkaStorageError."""
@@ -285,7 +282,7 @@ class PartitionLog(LogState):
         self._remove_suffix(new)
 
     def _remove_suffix(self, segment: Segment) -> None:
-        self.durability.on_names_changed()
+        self.on_names_changed()
         try:
             segment.change_suffix("")
         except OSError as error:
@@ -297,8 +294,8 @@ class PartitionLog(LogState):
         Raises KafkaStorageError, and without `wait` DiskWaitError.
         """
         unfinished = [segment for segment in self.segments if segment.suffix]
-        if unfinished and self.durability.changes > self.durability.synced:
-            self._require_names()
+        if unfinished and self._durability.changes > self._durability.synced:
+            self.sync_before_append(Change.NAMES)
             wait_for_disk(self, wait)
         for segment in unfinished:
             self._remove_suffix(segment)
@@ -313,7 +310,7 @@ class PartitionLog(LogState):
         with self.rewrite_lock:
             self._truncations += 1
             if any(name.endswith(SWAP_SUFFIX) for name in self.directory.names()):
-                self._require_names()
+                self.sync_before_append(Change.NAMES)
                 withdraw_swaps(self.directory, self.directory.sync)
 
     # --- retention and truncation ---
@@ -421,7 +418,7 @@ class PartitionLog(LogState):
         """Removes segments. Their files are renamed now and unlinked later, because readers may use them."""
         names: list[str] = []
         self.note_change()
-        self.durability.on_names_changed()
+        self.on_names_changed()
         try:
             for segment in segments:
                 self.segments.remove(segment)
@@ -506,7 +503,7 @@ class PartitionLog(LogState):
         if offset >= self.log_end_offset:
             # Remove an epoch without records, which is left if this broker led and appended nothing.
             self.leader_epoch_cache.truncate_from_end(self.log_end_offset)
-            self._unsynced = True
+            self.sync_before_append(Change.EPOCHS)
             return False
         if self.segments.first.base_offset > offset:
             self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
@@ -526,7 +523,7 @@ class PartitionLog(LogState):
             if above:
                 # The later segments must be gone for good before this one is cut, or a crash would leave a gap.
                 self._remove_segments(above, now_ms)
-                self._require_names()
+                self.sync_before_append(Change.NAMES)
                 try:
                     self._truncate(above[0].base_offset, now_ms)
                 except CorruptRecordError:
@@ -544,7 +541,7 @@ class PartitionLog(LogState):
             if active.health.is_missing:
                 for name in set(active.file_names()).difference(self.directory.names()):
                     self.directory.write_file(name, b"")
-                self.durability.on_names_changed()
+                self.on_names_changed()
             active.become_writable()
             active.truncate_to(offset, now_ms)
             active.set_roll_limits(self.config.segment_bytes, self.config.max_segment_ms)
@@ -579,7 +576,7 @@ class PartitionLog(LogState):
             self.producer_state.truncate_fully_and_start_at(offset)
         except OSError as error:
             raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
-        self._require_names()
+        self.sync_before_append(Change.NAMES)
         self._after_truncation(offset, log_start_offset, now_ms)
 
     def _prepare_truncation(self, end_offset: int, log_start_offset: int, wait: bool) -> None:
@@ -605,22 +602,15 @@ class PartitionLog(LogState):
         }
         checkpoints = self.log_dir.checkpoints
         lowered = [checkpoints[name].begin_lowering(self.topic_partition, limit) for name, limit in limits.items()]
-        self.durability.checkpoints = [replacement for replacement in lowered if replacement is not None]
-        if self.durability.checkpoints or self.durability.is_blocking:
+        self._durability.checkpoints = [replacement for replacement in lowered if replacement is not None]
+        if self._durability.checkpoints or self._durability.is_blocking:
             wait_for_disk(self, wait)
 
-    def _require_names(self) -> None:
-        """Makes appends wait until renames and deletions are durable, so that old segments do not reappear beside new
-        records after a crash."""
-        self.durability.require_names()
-        self._unsynced = True
-
     def _after_truncation(self, end_offset: int, log_start_offset: int, now_ms: int) -> None:
-        self._unsynced = True  # The epoch file may have stale entries now.
         self.note_change()
-        self.durability.on_names_changed()
-        self.durability.txn_index_base = -1
-        self.durability.truncated_segment = self._active
+        self.on_names_changed()
+        self._durability.txn_index_base = -1
+        self.sync_before_append(Change.TRUNCATION)
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)
@@ -668,7 +658,7 @@ class PartitionLog(LogState):
     def _is_durable(self) -> bool:
         """True if a clean shutdown has nothing to flush, because no file has changed since the last one."""
         return (
-            self.durability.end_offset == self.log_end_offset
+            self._durability.end_offset == self.log_end_offset
             and not self._active.has_rebuilt_indexes
             and not self.producer_state.snapshots.unsynced
             and not self.leader_epoch_cache.has_changed_below(self.log_end_offset)
@@ -682,15 +672,15 @@ class PartitionLog(LogState):
         """
         self.recovery_point = closed.recovery_point
         self.note_change()
-        self.durability.on_names_changed()
-        if closed.durability.is_blocking:
-            self.durability.require_identity()
-        if closed.durability.truncated_segment is not None:
-            self.durability.truncated_segment = self._active
-        self.log_dir.unsynced_partitions[self.topic_partition] = None
+        self.on_names_changed()
+        if closed._durability.is_blocking:
+            self.sync_before_append(Change.IDENTITY)
+        if closed._durability.truncated_segment is not None:
+            self.sync_before_append(Change.TRUNCATION)
+        self.sync_soon()
         if job is not None:
             sealed = [self.segments.get(segment.base_offset) for segment in job.sealed]
-            self.durability.sealed[:0] = [segment for segment in sealed if segment is not None]
+            self._durability.sealed[:0] = [segment for segment in sealed if segment is not None]
             self.producer_state.snapshots.unsynced[:0] = job.snapshots
 
     def close(self) -> None:

@@ -45,9 +45,9 @@ def check_roll_is_cached(log: LogState) -> None:
 
 def postpone_roll(log: LogState) -> bool:
     """True if a roll would wait for the disk. A background task then syncs the log, or reads its last pages."""
-    if log.durability.truncated_segment is None and (_may_read(log) or not log.note_cold_indexes()):
+    if log._durability.truncated_segment is None and (_may_read(log) or not log.note_cold_indexes()):
         return False
-    log.log_dir.unsynced_partitions[log.topic_partition] = None
+    log.sync_soon()
     return True
 
 
@@ -62,7 +62,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
             f"{log.topic_partition}: cannot roll to offset {new_offset}, below the active segment's"
             f" {active.base_offset}"
         )
-    if log.durability.truncated_segment is not None:
+    if log._durability.truncated_segment is not None:
         wait_for_disk(log, wait=True)
     try:
         active.records.trim()  # first, because only the last segment may end with zeros (rule zeros-ahead)
@@ -73,7 +73,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
                     log.topic_partition,
                     file_name(new_offset, suffix),
                 )
-        log.durability.on_names_changed()
+        log.on_names_changed()
         segment = create_segment(log.directory, new_offset, log.config, now_ms)
     except OSError as error:
         raise log.log_dir.io_error(f"rolling a segment of {log.topic_partition}", error) from error
@@ -83,7 +83,7 @@ def roll(log: LogState, *, now_ms: int, expected_next_offset: int = 0) -> Segmen
         # Index entries that could not be written stay in memory. The next flush writes them.
         log.log_dir.io_error(f"sealing a segment of {log.topic_partition}", error)
     log.segments.add(segment)
-    log.durability.sealed.append(active)
+    log._durability.sealed.append(active)
     log._active = segment
     log.note_change()
     # Write a producer snapshot at the new base offset, so that recovery can start there.

@@ -110,7 +110,7 @@ class NewIndexes:
     def install(self) -> None:
         log, segment = self._log, self._segment
         segment.reopen()
-        log.durability.on_names_changed()
+        log.on_names_changed()
         if self._with_aborts and not self._new.txn_index.exists:
             segment.txn_index.reset()
         for name in self._new.file_names()[1:]:

@@ -8,6 +8,7 @@ I/O, and the broker checks it regularly.
 import errno
 import logging
 import os
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore._native.log.fields import LogDirCore
@@ -90,8 +91,8 @@ class DeletedFiles(NamedTuple):
 
 
 class LogDir(LogDirCore):
-    """One log directory. Partitions leave work for the background tasks here: `unsynced_partitions` have a topic id or
-    leader epochs to sync, `unflushed_partitions` have a sealed segment or hidden records to flush, and
+    """One log directory. Partitions leave work for the background tasks here: `request_sync` is for a topic id or
+    leader epochs, `unflushed_partitions` have a sealed segment or hidden records to flush, and
     `files_to_unlink` are deleted after a delay.
 
     `partition_dirs_synced` is the number of partition directories that existed at the last fsync of this directory.
@@ -103,6 +104,7 @@ class LogDir(LogDirCore):
     __slots__ = (
         "_deletions",
         "_rarely",
+        "_to_sync",
         "change_readers",
         "checkpoints",
         "files_to_unlink",
@@ -120,7 +122,6 @@ class LogDir(LogDirCore):
         "path",
         "to_check",
         "unflushed_partitions",
-        "unsynced_partitions",
     )
 
     def __init__(self, path: str) -> None:
@@ -138,7 +139,7 @@ class LogDir(LogDirCore):
         self.has_single_log = False
         # The segments that a broker has to check, by partition and base offset.
         self.to_check: dict[tuple[TopicPartition, int], None] = {}
-        self.unsynced_partitions: dict[TopicPartition, None] = {}
+        self._to_sync: dict[TopicPartition, None] = {}
         self.partition_dirs_created = 0
         self.partition_dirs_synced = 0
         self.unflushed_partitions: list[TopicPartition] = []
@@ -173,6 +174,19 @@ class LogDir(LogDirCore):
         """Counts an append if the disk is congested. True if the writer has to wait before its next one."""
         writeback = self.writeback
         return writeback is not None and writeback.is_congested and writeback.writers.charge(writer, size)
+
+    def request_sync(self, topic_partition: TopicPartition) -> None:
+        self._to_sync[topic_partition] = None
+
+    @property
+    def has_requested_syncs(self) -> bool:
+        return bool(self._to_sync)
+
+    def take_syncs(self, count: int) -> list[TopicPartition]:
+        taken = list(islice(self._to_sync, count))
+        for topic_partition in taken:
+            del self._to_sync[topic_partition]
+        return taken
 
     def request_check(self, topic_partition: TopicPartition, base_offset: int) -> None:
         self.to_check[topic_partition, base_offset] = None

@@ -109,7 +109,7 @@ class Healer:
         elif not os.path.exists(info.path(OFFSET_INDEX_SUFFIX)):
             # An index without its segment shows the loss to the next start, and to `kstore log repair`.
             log.directory.write_file(file_name(segment.base_offset, OFFSET_INDEX_SUFFIX), b"")
-            log.durability.on_names_changed()
+            log.on_names_changed()
         return info.is_sealed and segment.size > 0
 
     def _take(self, log: PartitionLog, segment: Segment, found: ScanResult, *, is_sealed: bool) -> None:

@@ -103,7 +103,7 @@ class LogRepair:
         try:
             log.finish_replacements(wait=False)  # A cleaning may have ended before its last renames.
         except DiskWaitError:
-            log.log_dir.unsynced_partitions[log.topic_partition] = None
+            log.sync_soon()
             raise
         health = segment.health
         if segment not in self.open_segments() or (found := health.findings) is None:

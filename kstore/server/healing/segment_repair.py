@@ -149,7 +149,7 @@ class SegmentRepair:
         except BaseException:
             await self._workers.run(directory.delete, name + CLEANED_SUFFIX)
             raise
-        self._log.durability.on_names_changed()
+        self._log.on_names_changed()
 
     async def _find_patch(self, damaged: DamagedRange, refusals: Refusals) -> Patch | None:
         """Batches with all their records are the same on each replica, so those may come from several."""

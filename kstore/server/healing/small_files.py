@@ -40,8 +40,7 @@ async def check_log_files(context: Context, workers: Workers, log: PartitionLog)
         if name in snapshots:
             log.delete_snapshot_later(snapshots[name], context.clock.now_ms())
         elif name == LEADER_EPOCH_CHECKPOINT:
-            log.durability.has_stale_epochs = True
-            log.log_dir.unsynced_partitions[log.topic_partition] = None
+            log.sync_soon(rewrites_epochs=True)
         else:
             log.write_topic_id()
         _report(context, f"{log.directory.path}/{name}", fault)

@@ -87,7 +87,7 @@ class ReplicaMove:
 
     async def _step(self, source: PartitionLog, copy: PartitionLog) -> bool:
         """Copies one piece, or replaces the replica by the copy. Returns False when the move is complete."""
-        if not copy.durability.is_blocking:
+        if not copy.awaits_directory_sync:
             try:
                 return await self._try_step(source, copy)
             except DiskWaitError:

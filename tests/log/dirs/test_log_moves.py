@@ -498,9 +498,9 @@ def test_topic_id_of_a_replica_that_moved_without_records_is_made_durable(manage
     moved = manager.moves.complete(TP, NOW)
     jobs = [work.job for work in manager.tick(NOW, 0) if hasattr(work, "job")]
     assert [job.directory for job in jobs] == [moved.directory]
-    assert moved.durability.is_identity_unsynced
+    assert moved._durability.is_identity_unsynced
     jobs[0].run()
-    assert not moved.durability.is_identity_unsynced
+    assert not moved._durability.is_identity_unsynced
 
 
 @pytest.mark.parametrize("then", ["goes on", "is stopped", "is killed after a flush"])

@@ -20,6 +20,7 @@ from kstore.errors import (
     TopicAuthorizationError,
 )
 from kstore.log.partition.append import COORDINATOR
+from kstore.log.partition.durability import Change
 from kstore.log.partition.flush_job import FlushJob
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -477,7 +478,7 @@ def test_late_offset_commit_does_not_follow_a_marker_that_waits_for_the_disk(sta
     log = broker.call(lambda app: app.context.replicas.get("__consumer_offsets", 0).log)
     release, run = threading.Event(), FlushJob.run
     monkeypatch.setattr(FlushJob, "run", lambda job: (job.directory is log.directory and release.wait(30), run(job)))
-    broker.call(lambda _: log._require_names())
+    broker.call(lambda _: log.sync_before_append(Change.NAMES))
     assert producer.end(commit=False) == NONE
     with ThreadPoolExecutor() as threads:
         late = threads.submit(commit_offset, producer, "g", 9)

@@ -161,9 +161,8 @@ class Rewrite:
         """A flush or the writeback may have got the report of a lost page first."""
         if self._writeback is not None:
             self._writeback.wait_for_errors()
-        with self._log.durability.lock:
-            if self._log.log_dir.failure is not None:
-                raise OSError(errno.EIO, self._log.log_dir.failure)
+        if (failure := self._log.failure_after_syncs()) is not None:
+            raise OSError(errno.EIO, failure)
 
     def sync_names(self) -> None:
         self._sync(self._directory.sync)
