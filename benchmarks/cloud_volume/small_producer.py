@@ -32,7 +32,7 @@ from tests.judge.wire_client import WireClient
 LIVE, LIVE_PARTITIONS = "live", 12
 LOCAL = "local"
 RECORD_BYTES = 10_000
-SCRUB_RECORDS = 60_000
+SCRUB_RECORDS = 120_000
 PROCESSES = multiprocessing.get_context("spawn")
 
 
@@ -103,11 +103,11 @@ class Round:
                 self._read(broker, "bulk", 48)
 
     def scrub(self) -> None:
-        """The scrub reads the segments to which a large producer appends."""
+        """The scrub reads the segments to which a large producer appends, at almost the speed of the disk."""
         with self._broker("bulk", 2) as broker:
-            self._write(broker, "bulk", 2, SCRUB_RECORDS // 4, bytes_per_s=80e6)
+            self._write(broker, "bulk", 2, SCRUB_RECORDS // 8, bytes_per_s=80e6)
             with self._measured("scrub", broker):
-                self._write(broker, "bulk", 2, SCRUB_RECORDS, bytes_per_s=40e6)
+                self._write(broker, "bulk", 2, SCRUB_RECORDS, bytes_per_s=110e6)
 
     def burst(self) -> None:
         with self._broker("burst", 12, {"segment.bytes": "100000000"}) as broker, self._measured("burst", broker):
