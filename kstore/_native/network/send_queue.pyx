@@ -23,7 +23,6 @@ from kstore._native.network.sockets cimport KS_NO_SIGNAL, KS_SEND_MORE, MSG_DONT
 from kstore._native.status cimport raise_status
 from kstore._native.system_clock cimport now_ns
 
-from contextlib import suppress
 from functools import partial
 from os import strerror
 
@@ -38,8 +37,6 @@ cdef enum:
     JOINED = 64 * 1024
     # Bytes of a file that are checked to be in the page cache, and then sent. The check takes some microseconds.
     WARM_WINDOW = 1024 * 1024
-    # The next slice lies within so many parts. It is read while a cold one is sent. More would fill the disk's queue.
-    PARTS_AHEAD = 3
     # Not a SendResult: the socket has taken bytes, and may take more.
     KEEP_SENDING = -2
 
@@ -158,8 +155,7 @@ cdef class SendQueue:
         part = self.parts[self.index]
         warmed = loop.run_in_executor(threads, part.warm, self.position, WARM_WINDOW)
         if threads is not None:
-            following = self.parts[self.index + 1 : self.index + PARTS_AHEAD]
-            warmed.add_done_callback(partial(threads.submit, read_ahead, part, following))
+            warmed.add_done_callback(partial(start_read_ahead, threads, part))
         return warmed
 
     # TLS
@@ -231,13 +227,10 @@ cdef class SendQueue:
         return 0
 
 
-def read_ahead(part, list following, _warmed):
-    """Runs in a thread after `part` was warmed, so that the disk works while the loop sends."""
-    part.read_ahead()
-    with suppress(OSError):  # The error returns when that slice is sent.
-        for part in following:
-            if type(part) is not bytes and not part.is_warm(0, WARM_WINDOW):
-                part.warm(0, WARM_WINDOW)
+def start_read_ahead(threads, part, warmed):
+    """Lets the disk work while the loop sends the window that was warmed."""
+    if not warmed.cancelled() and warmed.exception() is None and warmed.result() is True:
+        threads.submit(part.read_ahead)
 
 
 cdef Py_ssize_t memory_of(object response) except -1:

@@ -13,20 +13,20 @@ from collections import OrderedDict
 from kstore._native.system.disk_reads import CHUNK_BYTES, demote_pages, find_cold_chunks, load_pages
 
 MAX_FILES = 4096
-# A file is read in whole chunks if less than this was loaded since its last load. A consumer of very many partitions
+# A file is read in whole chunks if less than this was loaded since its last load. A consumer of many partitions
 # returns to each so late that the rest of a chunk might be evicted by then.
-WHOLE_CHUNKS_WITHIN_BYTES = 128 << 20
+WHOLE_CHUNKS_WITHIN_BYTES = 16 << 20
 # The same for reading ahead. Only a few files get that at a time, so that the disk's queue stays short.
 READ_AHEAD_WITHIN_BYTES = 4 * CHUNK_BYTES
 READ_AHEAD_BYTES = 4 * CHUNK_BYTES
-# The kernel's own read-ahead rarely makes larger pages than this.
-LARGE_PAGE_BYTES = 512 << 10
+# Smaller sends share a demotion, and smaller reads at random positions get no whole chunk.
+LARGE_BYTES = 512 << 10
 
 
 class ColdChunks:
     """The chunks of one file that were not cached, and have not been sent since."""
 
-    __slots__ = ("ahead", "is_cold", "loaded", "loaded_at", "page_bytes", "size")
+    __slots__ = ("ahead", "is_cold", "loaded", "loaded_at", "size")
 
     def __init__(self) -> None:
         self.is_cold = bytearray()
@@ -36,30 +36,19 @@ class ColdChunks:
         self.loaded_at = -WHOLE_CHUNKS_WITHIN_BYTES
         # The position from which to read ahead, or 0.
         self.ahead = 0
-        # The kernel demotes a large page only as a whole.
-        self.page_bytes = LARGE_PAGE_BYTES
 
     def on_sent(self, descriptor: int, position: int, end: int) -> None:
-        if position // LARGE_PAGE_BYTES == end // LARGE_PAGE_BYTES and end < self.size:
+        if position // LARGE_BYTES == end // LARGE_BYTES and end < self.size:
             return
         # The next fetch searches the last batches again, and repeats one that was cut. So a chunk stays in use until
         # a send begins after it. A reader of few files can afford to wait for one more.
         is_cold, current = self.is_cold, position // CHUNK_BYTES
         first_in_use = current - 1 if self.ahead else current
         for chunk in range(max(0, current - 2), min((end - 1) // CHUNK_BYTES + 1, len(is_cold))):
-            if not is_cold[chunk]:
-                continue
-            start, is_done = chunk * CHUNK_BYTES, chunk < first_in_use or end >= self.size
-            is_cold[chunk] = not is_done
-            if self.page_bytes < CHUNK_BYTES:
-                self._demote(descriptor, max(start, position - 1), min(start + CHUNK_BYTES, end))
-            elif is_done or not self.ahead:  # The half-sent chunks of many partitions add up.
-                self._demote(descriptor, start, start + CHUNK_BYTES)
-
-    def _demote(self, descriptor: int, position: int, end: int) -> None:
-        if position < end:
-            position -= position % self.page_bytes
-            demote_pages(descriptor, position, end + -end % self.page_bytes - position)
+            is_done = chunk < first_in_use or end >= self.size
+            if is_cold[chunk] and (is_done or not self.ahead):  # The half-sent chunks of many partitions add up.
+                demote_pages(descriptor, chunk * CHUNK_BYTES, CHUNK_BYTES)
+                is_cold[chunk] = not is_done
 
 
 class Replays:
@@ -71,8 +60,8 @@ class Replays:
         # The paths and chunks that threads are loading now.
         self.loading: list[tuple[str, int]] = []
 
-    def load(self, path: str, descriptor: int, position: int, end: int) -> None:
-        """Brings at least this range into the page cache. Raises OSError."""
+    def load(self, path: str, descriptor: int, position: int, end: int) -> bool:
+        """Brings at least this range into the page cache. True if `read_ahead` should follow. Raises OSError."""
         file = self.files.get(path) or self._add(path)
         last_chunk = (end - 1) // CHUNK_BYTES
         if end > file.size or not any(file.is_cold[last_chunk : last_chunk + 1]):
@@ -83,15 +72,16 @@ class Replays:
         if position not in loaded or end - 1 not in loaded:
             loaded = file.loaded = self._plan(file, position, end)
         self.load_range(path, descriptor, loaded.start, loaded.stop)
+        return file.ahead > 0
 
     def _plan(self, file: ColdChunks, position: int, end: int) -> range:
         """Chooses the positions to load now, and those to read ahead."""
         distance = self.loaded_bytes - file.loaded_at
         size = end - position
         is_sequential = file.loaded.start <= position <= file.loaded.stop + READ_AHEAD_BYTES
-        if distance < WHOLE_CHUNKS_WITHIN_BYTES and (is_sequential or size >= LARGE_PAGE_BYTES):
+        if distance < WHOLE_CHUNKS_WITHIN_BYTES and (is_sequential or size >= LARGE_BYTES):
             position, end = position - position % CHUNK_BYTES, end + -end % CHUNK_BYTES
-            size = file.page_bytes = CHUNK_BYTES
+            size = CHUNK_BYTES
         file.ahead = end if is_sequential and distance < READ_AHEAD_WITHIN_BYTES and end < file.size else 0
         file.loaded_at = self.loaded_bytes = self.loaded_bytes + size
         return range(position, min(end, file.size))

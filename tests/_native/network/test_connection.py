@@ -429,9 +429,6 @@ class Slice:
         self.warmed.append((sent, most))
         self.cold_from = sent + most
 
-    def read_ahead(self):
-        pass
-
     def send_to(self, fd, sent, most):
         assert sent + most <= max(self.cold_from, 0), "cold bytes would make the loop wait"
         with socket.socket(fileno=socket.dup(fd)) as sock:
