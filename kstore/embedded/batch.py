@@ -348,7 +348,7 @@ class Batch(BatchCore):
         while filling.data is None:
             if filling.error is not None:
                 raise filling.error
-            if not self._build_next():
+            if not (self._may_build_ahead() and self._build_next()):
                 self._progress.wait_without_lock(lambda: filling.data is not None or filling.error is not None)
         return filling.data
 

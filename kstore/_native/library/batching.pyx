@@ -27,11 +27,13 @@ cdef enum:
 
 cdef enum:
     # A smaller value is copied at once, because keeping its object alive would cost more than the copy does.
-    SMALLEST_HELD_BYTES = 512
+    SMALLEST_HELD_BYTES = 8192
     # The same for a value that the program keeps anyway, for example in a list.
     SMALLEST_KEPT_BYTES = 256
     # Such a value has more references than the argument and one variable.
     CALL_REFERENCES = 2
+    # One held value makes the writer copy all of its batch again. So a lone one among small values is not held.
+    KEPT_IN_A_ROW = 4
 
 
 @cython.final
@@ -81,6 +83,7 @@ cdef class BatchCore:
     cdef public Filling _filling
     cdef public object _writer
     cdef public bint _holds_values
+    cdef Py_ssize_t _kept_in_a_row
     cdef public double _linger_s
     cdef public Py_ssize_t _limit, _surely_fits, _max_waiting
     cdef public type _pending_type
@@ -160,6 +163,8 @@ cdef class BatchCore:
         """
         cdef Filling filling
         cdef bint is_kept = type(value) is bytes and Py_REFCNT(value) > CALL_REFERENCES
+        self._kept_in_a_row = self._kept_in_a_row + 1 if is_kept and size_of(value) >= SMALLEST_KEPT_BYTES else 0
+        cdef bint holds = self._kept_in_a_row >= KEPT_IN_A_ROW
         cdef int64_t timestamp = self._encoder.timestamp_of(timestamp_ms, self._encoder.now_ms())
         cdef bytes key_bytes = bytes_of("key", key), value_bytes = bytes_of("value", value)
         if not_before is not None:
@@ -180,7 +185,7 @@ cdef class BatchCore:
                 pending._filling = filling
                 pending._index = filling.builder._count
                 if filling.builder._held is not None:
-                    filling.builder._held.smallest_bytes = SMALLEST_KEPT_BYTES if is_kept else SMALLEST_HELD_BYTES
+                    filling.builder._held.smallest_bytes = SMALLEST_KEPT_BYTES if holds else SMALLEST_HELD_BYTES
                 filling.builder.add_next(timestamp, key_bytes, value_bytes, pairs)
             else:
                 pending._filling = self.begin_filling(filling, timestamp, key_bytes, value_bytes, pairs)

@@ -82,7 +82,10 @@ def exchange(one: str, other: str) -> bool:
 
 def available_cores() -> int:
     """Leaves out the cores that this process may not use, for example after `taskset`."""
-    return len(os.sched_getaffinity(0))
+    try:
+        return len(os.sched_getaffinity(0))
+    except OSError:  # A sandbox may forbid the call.
+        return 1
 
 
 def umask() -> int:
