@@ -5,7 +5,6 @@
 #if !KS_PORTABLE
 
 #include <linux/futex.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <sys/syscall.h>
 #include <sys/vfs.h>
@@ -20,6 +19,7 @@ enum {
     FAULT_AROUND_BYTES = 64 << 10,
     /* The kernel shortens the advice to read to the disk's read-ahead, which is this by default. */
     ADVICE_BYTES = 128 << 10,
+    PLAIN_READS = 64,
 };
 
 static int64_t smaller(int64_t one, int64_t other) {
@@ -41,15 +41,16 @@ static bool touch(uint8_t *page) {
     return syscall(SYS_futex, page, FUTEX_CMP_REQUEUE_PRIVATE, 0, 0L, page, 0) >= 0 || errno == EAGAIN;
 }
 
-/* The position of the first page of a mapping that is not cached, from `start` on. `size` if there is none.
- */
+/* The position of the first page of a mapping that is not known to be cached, from `start` on. `size` if
+ * there is none. */
 static int64_t first_missing(uint8_t *memory, int64_t start, int64_t size) {
     unsigned char cached[MAX_CHUNK_PAGES];
     int64_t page = sysconf(_SC_PAGESIZE);
-    if (start < size && mincore(memory + start, (size_t)(size - start), cached) == 0)
-        for (int64_t number = 0; start + number * page < size; number++)
-            if (!(cached[number] & 1))
-                return start + number * page;
+    if (start < size && mincore(memory + start, (size_t)(size - start), cached) != 0)
+        return start;
+    for (int64_t number = 0; start + number * page < size; number++)
+        if (!(cached[number] & 1))
+            return start + number * page;
     return size;
 }
 
@@ -98,7 +99,8 @@ int64_t ks_load_pages(int fd, int64_t position, int64_t size) {
     if (memory == NULL)
         return -errno;
     int64_t at = first_missing(memory, 0, size);
-    if (at == 0 && size == KS_CHUNK_BYTES) {
+    /* With larger pages, a huge page is far larger than a chunk. */
+    if (at == 0 && size == KS_CHUNK_BYTES && page == KS_CHUNK_BYTES / MAX_CHUNK_PAGES) {
         load_huge_page(fd, position);
         at = first_missing(memory, 0, size);
     }
@@ -142,10 +144,13 @@ int64_t ks_find_cold_chunks(int fd, int64_t size, uint8_t *is_cold) {
 }
 
 ssize_t ks_read_unlocked(int fd, uint8_t *data, size_t size, int64_t position) {
-    /* A process with logs on tmpfs or an overlay would otherwise make two calls for each read. */
-    static atomic_bool is_unsupported;
-    if (is_unsupported)
+    /* A file on tmpfs or an overlay would otherwise need two calls for each read. The first call is tried
+     * again now and then, because the descriptor may belong to another file by then. */
+    static _Thread_local int unsupported_fd, plain_reads;
+    if (fd == unsupported_fd && plain_reads > 0) {
+        plain_reads--;
         return pread(fd, data, size, position);
+    }
     ssize_t count = ks_read_cached(fd, data, size, position);
     if (count > 0)
         return count;
@@ -155,22 +160,22 @@ ssize_t ks_read_unlocked(int fd, uint8_t *data, size_t size, int64_t position) {
             (void)ks_load_pages(fd, position, (int64_t)size);
         }
     } else if (count < 0) {
-        if (errno != EOPNOTSUPP && errno != ENOSYS && errno != EPERM)
-            return count;
-        is_unsupported = true;
+        unsupported_fd = fd;
+        plain_reads = PLAIN_READS;
     }
     /* This also confirms the end of the file, which Linux 5.9 and 5.10 may report too early (readv(2)). */
     return pread(fd, data, size, position);
 }
 
+/* True if the kernel does not tell, so that the scrub drops the pages. */
 bool ks_has_cached_pages(int fd, int64_t chunk) {
     unsigned char cached[MAX_CHUNK_PAGES] = {0}, any = 0;
     uint8_t *memory = map(fd, chunk * KS_CHUNK_BYTES, KS_CHUNK_BYTES);
     if (memory == NULL)
-        return false;
-    if (mincore(memory, KS_CHUNK_BYTES, cached) == 0)
-        for (size_t number = 0; number < sizeof cached; number++)
-            any |= cached[number];
+        return true;
+    any = mincore(memory, KS_CHUNK_BYTES, cached) != 0;
+    for (size_t number = 0; number < sizeof cached; number++)
+        any |= cached[number];
     munmap(memory, KS_CHUNK_BYTES);
     return any & 1;
 }

@@ -12,7 +12,7 @@ enum { KS_CHUNK_BYTES = 2 << 20 };
 /* Replaces pread, and fails like it. */
 ssize_t ks_read_unlocked(int fd, uint8_t *data, size_t size, int64_t position);
 
-/* True if it is known that a page of the chunk with this number is in the page cache. */
+/* False if it is known that no page of the chunk with this number is in the page cache. */
 bool ks_has_cached_pages(int fd, int64_t chunk);
 
 /* Brings a range within one chunk into the page cache, without a copy.

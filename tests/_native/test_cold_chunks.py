@@ -1,11 +1,13 @@
 """A replay demotes the records that it has brought from the disk, and no others."""
 
+import errno
 import os
 from contextlib import closing
 
 import pytest
 
 from kstore._native.storage import cold_chunks
+from kstore._native.storage.cold_chunks import Replays
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.system.disk_reads import CHUNK_BYTES
 from tests.fix_cold import evict
@@ -64,3 +66,18 @@ def test_file_that_is_truncated_during_a_replay_causes_no_signal(records):
     piece.warm(2 * CHUNK_BYTES, WINDOW)
     piece.read_ahead()
     piece.on_sent(0, piece.size)
+
+
+def test_bad_sector_does_not_stop_the_readers_of_its_neighbours(tmp_path, monkeypatch):
+    def load_pages(descriptor, position, end):
+        if position <= 100_000 < end:
+            raise OSError(errno.EIO, "bad sector")
+
+    monkeypatch.setattr("kstore._native.storage.cold_chunks.load_pages", load_pages)
+    (path := tmp_path / "file").write_bytes(bytes(200_000))
+    replays = Replays()
+    with path.open() as file:
+        for position in (0, 10_000, 110_000):
+            replays.load(str(path), file.fileno(), position, position + 10_000)
+        with pytest.raises(OSError, match="bad sector"):
+            replays.load(str(path), file.fileno(), 95_000, 105_000)

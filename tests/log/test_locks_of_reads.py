@@ -3,13 +3,13 @@
 import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from multiprocessing import get_context
 
 import pytest
 
-from benchmarks.cloud_volume.volume import cloud_volume
+from benchmarks.cloud_volume.volume import cloud_volume, run
 from kstore._native.storage.file_records import FileRecords
 from kstore.log.checks.scan import SegmentInfo, scan
+from tests.fix_broker import batch
 from tests.judge.java import wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.fuse, pytest.mark.linux]
@@ -31,13 +31,12 @@ def look_up(records):
 
 @pytest.fixture(scope="module", params=["ext4", "xfs"])
 def volume(request):
-    if os.geteuid() != 0 or not os.path.exists("/usr/include/fuse3"):
-        pytest.skip("the model of a volume needs root and `tests/setup/prepare.py fuse`")
     with cloud_volume(1, request.param) as volume:
         yield volume
 
 
-def append_during(read, volume):
+@pytest.mark.parametrize("read", [scrub, replay, look_up])
+def test_append_continues_while_a_read_waits_for_the_disk(volume, read):
     (directory := volume.path / read.__name__).mkdir()
     with closing(FileRecords(directory / f"{0:020}.log", writable=True, create=True)) as records:
         records.append(bytes(8 * MIB))
@@ -53,10 +52,22 @@ def append_during(read, volume):
         reading.result()
 
 
-@pytest.mark.parametrize("read", [scrub, replay, look_up])
-def test_append_continues_while_a_read_waits_for_the_disk(volume, read):
-    # In a new process, because one that has read a log on tmpfs no longer avoids the lock (`ks_read_unlocked`).
-    process = get_context("spawn").Process(target=append_during, args=(read, volume))
-    process.start()
-    process.join()
-    assert process.exitcode == 0
+def test_scrub_finds_damage_on_the_disk_below_an_intact_cached_page(tmp_path):
+    image, disk, value = tmp_path / "image", tmp_path / "disk", os.urandom(100)
+    image.write_bytes(bytes(8 * MIB))
+    disk.mkdir()
+    run("mkfs.ext4", "-q", image)
+    run("mount", "-o", "loop", image, disk)
+    try:
+        size = (segment := disk / f"{0:020}.log").write_bytes(batch(value))
+        os.utime(segment, (0, 0))
+        run("sync", "-f", disk)
+        info = SegmentInfo(str(disk), 0, 1, size, is_sealed=False, epochs=[])
+        assert not scan(info, lambda _: None).damaged_ranges
+        with image.open("r+b") as file:
+            file.seek(file.read().index(value))
+            file.write(bytes(100))
+        assert value in segment.read_bytes()
+        assert scan(info, lambda _: None).damaged_ranges
+    finally:
+        run("umount", disk)

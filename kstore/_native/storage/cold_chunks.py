@@ -10,6 +10,7 @@ Threads load, and the event loop demotes. There is no lock, because wrong state 
 import os
 from collections import OrderedDict
 
+from kstore._native.system import calls
 from kstore._native.system.disk_reads import CHUNK_BYTES, demote_pages, find_cold_chunks, load_pages
 
 MAX_FILES = 4096
@@ -71,7 +72,13 @@ class Replays:
         loaded = file.loaded
         if position not in loaded or end - 1 not in loaded:
             loaded = file.loaded = self._plan(file, position, end)
-        self.load_range(path, descriptor, loaded.start, loaded.stop)
+        try:
+            self.load_range(path, descriptor, loaded.start, loaded.stop)
+        except OSError:
+            # A bad sector elsewhere in these chunks must not stop this reader, but it fails all of a huge page.
+            calls.drop_pages(descriptor, loaded.start, len(loaded))
+            file.loaded, file.ahead = range(0), 0
+            self.load_range(path, descriptor, position, end)
         return file.ahead > 0
 
     def _plan(self, file: ColdChunks, position: int, end: int) -> range:

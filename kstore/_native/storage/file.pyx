@@ -104,12 +104,27 @@ def check_page_cache(directory, name):
     return not status
 
 
+cdef int opens_cached = -1
+
+
+cdef bint can_open_cached() except -1:
+    """False on a kernel before 5.12, and in some containers. Every file would seem to be cold there, for ever."""
+    global opens_cached
+    if opens_cached < 0:
+        try:
+            open_handle("/", READ_FLAGS, False)
+            opens_cached = True
+        except (NotCachedError, PermissionError):
+            opens_cached = False
+    return opens_cached
+
+
 def is_end_cached(str path not None):
     """False if an append to the file would first read from the disk. Errors are left to that append."""
     cdef FileHandle handle
     cdef int64_t size, cached
     try:
-        handle = open_handle(path, READ_FLAGS, False)
+        handle = open_handle(path, READ_FLAGS, not can_open_cached())
         size = os.lseek(handle.fd, 0, os.SEEK_END)
     except NotCachedError:
         return False

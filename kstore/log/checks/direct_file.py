@@ -149,7 +149,8 @@ class ActiveFile(DirectFile):
         status, start = os.fstat(self._descriptor), chunk * CHUNK_BYTES
         end = start + CHUNK_BYTES
         if abs(time.time() - status.st_mtime) < QUIET_S:
-            end = min(end, (status.st_size - 1) // mmap.PAGESIZE * mmap.PAGESIZE)
+            # The file may end with zeros, far behind the page that the next append needs.
+            end = min(end, (min(status.st_size, self.size_in_bytes) - 1) // mmap.PAGESIZE * mmap.PAGESIZE)
         if start < end:
             calls.drop_pages(self._descriptor, start, end - start)
         return min(end, status.st_size)

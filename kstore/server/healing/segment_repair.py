@@ -39,7 +39,7 @@ async def seal(context: Context, log: PartitionLog, segment: Segment) -> None:
     """Puts a segment below the stored recovery point, because a start would truncate the log at its damage."""
     if segment is log.segments.active:
         if log.postpone_roll():
-            raise NotNowError("a truncation is not durable yet")
+            raise NotNowError("the roll has to wait for the disk")
         log.roll(now_ms=context.clock.now_ms())
     end_offset = log.end_of(segment)
     if log.recovery_point < end_offset:
