@@ -1,4 +1,4 @@
-"""Disks that fail while brokers use them: by injected errors (failing_disk.c), or by filling up (small tmpfs or ext4).
+"""Disks that fail while brokers use them: by injected errors (failing_disk.c), or by filling up (tmpfs, ext4 or XFS).
 
 disk = Disk(directory)
 KstoreServer(..., environment=environment_of([disk]))
@@ -15,9 +15,13 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
+
 from tests.chaos.preload import library
 
 ALL_HANG, SYNCS_HANG = -1, -2
+# The full-disk tests of clusters take minutes, so one run uses one file system: tmpfs, ext4 or xfs.
+CLUSTER_FILE_SYSTEM = os.environ.get("KSTORE_FILE_SYSTEM", "tmpfs")
 
 
 class Disk:
@@ -57,6 +61,17 @@ def why_no_ext4() -> str | None:
     return why_no_small_disk()
 
 
+def why_no_xfs() -> str | None:
+    is_known = shutil.which("mkfs.xfs") and "xfs" in Path("/proc/filesystems").read_text().split()
+    return why_no_ext4() if is_known else "XFS needs mkfs.xfs and its kernel module"
+
+
+REAL_FILE_SYSTEMS = [
+    pytest.param(kind, marks=pytest.mark.skipif(reason is not None, reason=str(reason)))
+    for kind, reason in (("ext4", why_no_ext4()), ("xfs", why_no_xfs()))
+]
+
+
 def fill(file: Path) -> None:
     """Appends to a file until its disk has no block left."""
     # ext4 gives back blocks that it has set aside when it writes the data, so a second round may find some.
@@ -73,12 +88,19 @@ def fill(file: Path) -> None:
 
 @contextmanager
 def small_disk(directory: Path, mebibytes: int, kind: str = "tmpfs") -> Iterator[Path]:
-    """A file system of its own at `directory`: tmpfs, or ext4 on a loop device."""
+    """A file system of its own at `directory`: tmpfs, or ext4 or XFS on a loop device."""
     directory.mkdir(parents=True, exist_ok=True)
     if kind == "ext4":
         image = str(directory.with_name(f"{directory.name}.ext4"))
         subprocess.run(["mkfs.ext4", "-q", "-b", "4096", image, f"{mebibytes}M"], check=True, capture_output=True)
         subprocess.run(["mount", "-o", "loop", image, str(directory)], check=True)
+    elif kind == "xfs":
+        image = str(directory.with_name(f"{directory.name}.xfs"))
+        subprocess.run(["mkfs.xfs", "-q", "-d", f"file,name={image},size={300 + mebibytes}m"], check=True)
+        subprocess.run(["mount", "-o", "loop", image, str(directory)], check=True)
+        os.unlink(image)
+        with (directory / "ballast").open("wb") as ballast:  # No XFS is smaller than 300 MiB.
+            os.posix_fallocate(ballast.fileno(), 0, shutil.disk_usage(directory).free - (mebibytes << 20))
     else:
         subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "tmpfs", str(directory)], check=True)
     try:

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.chaos.disk import fill, small_disk, why_no_small_disk
+from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small_disk
 from tests.judge.home import KAFKA_4
 from tests.kraft.kraft_brokers import admin_of, errors_of, kstore_member, running
 from tests.zk.test_full_disk import HANDOVER_S, written
@@ -28,7 +28,7 @@ def members(start_quorum, tmp_path, version):
     found = [kstore_member(tmp_path, number, quorum, {"replica.lag.time.max.ms": "30000"}) for number in (1, 2, 3)]
     with ExitStack() as stack:
         for member in found[1:]:
-            stack.enter_context(small_disk(member.log_directory, 24))
+            stack.enter_context(small_disk(member.log_directory, 24, CLUSTER_FILE_SYSTEM))
         yield stack.enter_context(running(*found))
 
 
@@ -37,7 +37,7 @@ def test_full_broker_hands_over_in_time_and_returns(members):
     for topic, replicas in {"led": [3, 1, 2], "followed": [2, 3, 1], "alone": [3], "large": [3]}.items():
         create_topic(members, topic, [replicas], min_insync_replicas=str(min(2, len(replicas))))
     led, alone = written(members, "led", 10), written(members, "alone", 10)
-    written(members, "large", 50, size=100_000)
+    written(members, "large", 100, size=100_000)
     fill(members[2].log_directory / "filler")
     began = time.monotonic()
     led.produce(10, size=10_000)

@@ -31,6 +31,7 @@ PACKAGES: dict[str, Callable[[], bool]] = {
     "bindfs": lambda: shutil.which("bindfs") is not None,
     "librdkafka-dev": lambda: Path("/usr/include/librdkafka/rdkafka.h").exists(),
     "libssl-dev": lambda: Path("/usr/include/openssl/ssl.h").exists(),
+    "xfsprogs": lambda: shutil.which("mkfs.xfs") is not None,
 }
 # Only for `make fuzz`.
 CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") is not None}

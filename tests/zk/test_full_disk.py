@@ -10,7 +10,7 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from kazoo.client import KazooClient
 
-from tests.chaos.disk import fill, small_disk, why_no_small_disk
+from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small_disk
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import json_at, znodes
 from tests.zk.zk_brokers import (
@@ -49,7 +49,7 @@ def cluster(directory: Path, zookeeper: ZooKeeper, controller: str, size: int) -
         members[0] = kafka_member(directory, 1, zookeeper)
     with ExitStack() as stack:
         for member in members[1:]:
-            stack.enter_context(small_disk(member.log_directory, 24))
+            stack.enter_context(small_disk(member.log_directory, 24, CLUSTER_FILE_SYSTEM))
         for member in members:
             stack.callback(member.kill)
             member.start()
@@ -124,7 +124,7 @@ def test_disks_that_fill_together_keep_a_leader_and_a_topic_can_be_deleted(
     with cluster(tmp_path, empty_zookeeper, controller, 4) as members, znodes(empty_zookeeper) as zk:
         create_topic(members, "large", [[2, 3, 4]])
         create_topic(members, "small", [[4, 3, 2]])
-        written(members, "large", 50, size=100_000)
+        written(members, "large", 100, size=100_000)
         small = written(members, "small", 10)
         for member in members[1:]:
             fill(member.log_directory / "filler")
