@@ -5,15 +5,17 @@
 
 import logging
 from collections.abc import Container
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 
 from kstore._native.replica.partition import PartitionCore
 from kstore.errors import (
     KafkaError,
+    KafkaStorageError,
     OffsetNotAvailableError,
     OffsetOutOfRangeError,
     PolicyViolationError,
 )
+from kstore.log.partition.flush import sync_records
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.partition_log import (
     PartitionLog,
@@ -118,6 +120,11 @@ class Partition(PartitionCore):
         if self.log.must_flush:
             # No request would flush these records, and the high watermark waits for that.
             self.log.log_dir.unflushed_partitions.append(self.topic_partition)
+            if len(replicas) == 1 and previous is None and self.log.log_dir.space.is_short:
+                # A full disk refuses the indexes of that flush, which must not hide acknowledged records.
+                with suppress(KafkaStorageError):
+                    sync_records(self.log)
+                    self.log.update_high_watermark(self.log.log_end_offset)
         return (*began, *self.leader.advance_high_watermark())
 
     def wait_for_epoch(self) -> None:

@@ -81,6 +81,13 @@ def sync_segments(log: LogState) -> None:
 
     The checkpoint keeps the old recovery point. Raises KafkaStorageError.
     """
+    sync_records(log)
+    log.recovery_point = log.log_end_offset
+    log.note_change()
+
+
+def sync_records(log: LogState) -> None:
+    """Makes the records durable without their indexes, which needs no free space. Raises KafkaStorageError."""
     log.log_dir.check()
     try:
         for name in log.directory.names():
@@ -90,8 +97,6 @@ def sync_segments(log: LogState) -> None:
         log.directory.sync_parent()
     except OSError as error:
         raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error
-    log.recovery_point = log.log_end_offset
-    log.note_change()
 
 
 def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | None:
