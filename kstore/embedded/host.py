@@ -39,6 +39,7 @@ from kstore.log.partition.flush import abandon_flush, sync_segments
 from kstore.log.partition.partition_log import FetchData, PartitionLog
 from kstore.log.recoveries import FlushNotes, begin_recoveries
 from kstore.log.segment.page_cache_warmup import warm_page_cache
+from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.partition import Partition
@@ -163,6 +164,7 @@ class LocalHost(HostCore, Tending):
         self.partitions: dict[tuple[str, int], Partition] = {}
         self._flushing: set[Partition] = set()
         self._flush_notes = FlushNotes()
+        self._with_recoveries: dict[TopicPartition, Directory] = {}
         # Callbacks of `watch`.
         self._watchers = {}
         # Blocks of offset indexes that `find_record` has read.
@@ -305,14 +307,16 @@ class LocalHost(HostCore, Tending):
 
     def _on_flushed(self, log: PartitionLog) -> None:
         """Makes flushed records visible, for `flush.messages`."""
-        if not self._flush_notes.note(log.directory, log.recovery_point) and _has_zeros(log):
-            # A store has no such file yet. Without it, zeros in place of flushed records would look like a power cut.
+        is_store = not log.log_dir.has_single_log
+        if is_store and self._with_recoveries.get(log.topic_partition) is not log.directory and _has_zeros(log):
+            # Read-only readers cannot begin the list. Its fsyncs matter little in a log that is flushed so often.
+            self._with_recoveries[log.topic_partition] = log.directory
             try:
                 begin_recoveries(log.directory.path, log.latest_epoch)
             except OSError as error:
                 if error.errno in DISK_FAILURE_ERRNOS:  # The records are durable, but no later fsync could be trusted.
                     log.log_dir.sync_error(f"noting the flushes of {log.topic_partition}", error)
-            self._flush_notes.note(log.directory, log.recovery_point)
+        self._flush_notes.note(log.directory, log.recovery_point, create=is_store)
         partition = self.partitions.get(log.topic_partition)
         if partition is not None and partition.on_flush():
             self.wake(partition)
@@ -467,6 +471,7 @@ class LocalHost(HostCore, Tending):
             if log.recovery_point < log.log_end_offset and log.log_dir.space.is_short:
                 with suppress(KafkaStorageError):  # A full disk has refused an index, which recovery rebuilds.
                     sync_segments(log)
+                    self._flush_notes.note(log.directory, log.recovery_point)
         self.close_handles()
         lost = [log for log in logs if log.recovery_point < log.log_end_offset]
         if lost:

@@ -8,7 +8,8 @@ The reader stores the id of the last line, so the later lines tell it exactly fr
     1190377524401962 crash 1042 1;
 
 A line is durable before the next record is appended. Only the library begins the file, and a backup leaves it out. So a
-restored or replaced log knows none of a reader's ids.
+restored or replaced log knows none of a reader's ids. A copy by `cp` keeps them, so it gets a line at its first start
+(`dirs/clean_shutdown.py`). The log of a store may have only the flushed offset, because lines cost fsyncs.
 """
 
 import logging
@@ -16,6 +17,7 @@ import os
 import re
 from collections.abc import Sequence
 from enum import StrEnum
+from functools import lru_cache
 from typing import NamedTuple
 
 from kstore._native.storage.file import FileHandle, open_to_write
@@ -31,6 +33,8 @@ logger = logging.getLogger(__name__)
 LINE = re.compile(rb"^(\d{1,18}) (begin|crash|loss) (\d+) (\d+);$", re.MULTILINE)
 # The older half goes then. A queue that has not been opened for so many crashes keeps its error.
 MAX_LINES = 1000
+# So many lines stay on a full disk. They fit into the first block of the file.
+LINES_WITHOUT_SPACE = 16
 NO_RECOVERY = 0
 FLUSHED, FLUSHED_BYTES = b"%020d", 20
 
@@ -54,10 +58,16 @@ class Recovery(NamedTuple):
         return f"\n{self.id} {self.kind} {self.end_offset} {self.leader_epoch};".encode()
 
 
-def read_recoveries(directory: str) -> list[Recovery]:
+def read_recoveries(directory: str) -> Sequence[Recovery]:
     """Raises OSError, like the functions that add a line."""
-    lines = LINE.findall(read_file(f"{directory}/{RECOVERIES_FILE}") or b"")
-    return [Recovery(int(number), kind.decode(), int(end), int(epoch)) for number, kind, end, epoch in lines]
+    return _parse((read_file(f"{directory}/{RECOVERIES_FILE}") or b"")[FLUSHED_BYTES:])
+
+
+@lru_cache(8)
+def _parse(text: bytes) -> Sequence[Recovery]:
+    return [
+        Recovery(int(number), kind.decode(), int(end), int(epoch)) for number, kind, end, epoch in LINE.findall(text)
+    ]
 
 
 def lost_offset(recoveries: Sequence[Recovery], known_id: int, end_offset: int) -> int | None:
@@ -65,8 +75,12 @@ def lost_offset(recoveries: Sequence[Recovery], known_id: int, end_offset: int) 
 
     None if they have removed none, or if anything else may have.
     """
-    losses = losses_since(recoveries, known_id, end_offset)
-    return min(each.end_offset for each in losses) if {each.kind for each in losses} == {Kind.CRASH} else None
+    offset = end_offset
+    for loss in losses_since(recoveries, known_id, end_offset):
+        if loss.kind == Kind.LOSS and loss.end_offset < offset:
+            return None
+        offset = min(offset, loss.end_offset)
+    return offset if offset < end_offset else None
 
 
 def losses_since(recoveries: Sequence[Recovery], known_id: int, end_offset: int) -> list[Recovery]:
@@ -90,16 +104,17 @@ class FlushNotes:
     # The file of the last note stays open, because to open it would add a tenth to an fsync.
     _last: tuple[Directory, FileHandle] | None = None
 
-    def note(self, directory: Directory, flushed_offset: int) -> bool:
-        """False if the log has no such file, or it cannot be written."""
+    def note(self, directory: Directory, flushed_offset: int, *, create: bool = False) -> None:
+        """Ignores errors, because an older note is still a lower bound."""
         try:
             if (last := self._last) is None or last[0] is not directory:
-                last = self._last = directory, open_to_write(f"{directory.path}/{RECOVERIES_FILE}")
+                path = f"{directory.path}/{RECOVERIES_FILE}"
+                if create and not os.access(path, os.F_OK):
+                    os.close(open_file(path, os.O_WRONLY | os.O_CREAT))
+                last = self._last = directory, open_to_write(path)
             os.pwrite(last[1].fd, FLUSHED % flushed_offset, 0)
         except OSError:
             self.close()
-            return False
-        return True
 
     def close(self) -> None:
         self._last = None
@@ -112,39 +127,71 @@ def read_flushed_offset(directory: str) -> int:
 
 
 def note_recovery(directory: str, end_offset: int, latest_epoch: int, *, has_lost_flushed: bool) -> None:
-    if not (known := read_recoveries(directory)):
-        return
     has_lost_flushed |= end_offset < read_flushed_offset(directory)
-    if latest_epoch > known[-1].leader_epoch:  # Another program has recovered the log, at an unknown offset.
+    known = read_recoveries(directory)
+    if known and latest_epoch > known[-1].leader_epoch:  # Another program has recovered the log, at an unknown offset.
         _add(directory, known, Kind.LOSS, 0, latest_epoch + 1)
-    else:
+    elif known:
         _add(directory, known, Kind.LOSS if has_lost_flushed else Kind.CRASH, end_offset, known[-1].leader_epoch + 1)
+    if has_lost_flushed:
+        _lower_flushed_offset(directory, end_offset)
 
 
 def note_truncation(directory: str, end_offset: int) -> None:
     if known := read_recoveries(directory):
         _add(directory, known, Kind.LOSS, end_offset, known[-1].leader_epoch)
+    _lower_flushed_offset(directory, end_offset)
 
 
-def _add(directory: str, known: list[Recovery], kind: Kind, end_offset: int, leader_epoch: int) -> None:
+def _lower_flushed_offset(directory: str, end_offset: int) -> None:
+    if end_offset < read_flushed_offset(directory):
+        _overwrite(directory, FLUSHED % end_offset, 0)
+
+
+def _add(directory: str, known: Sequence[Recovery], kind: Kind, end_offset: int, leader_epoch: int) -> None:
+    line = Recovery(_new_id(), kind, end_offset, leader_epoch).encode()
+
+    def newest(count: int) -> bytes:
+        """The first line keeps its offset for `gap_verdict`. Its id must change, because later lines are dropped."""
+        kept = [first._replace(id=_new_id()) for first in known[:-count][:1]] + list(known[-count:])
+        return b"".join(each.encode() for each in kept) + line
+
     path = f"{directory}/{RECOVERIES_FILE}"
-    line = Recovery(1 + int.from_bytes(os.urandom(7)), kind, end_offset, leader_epoch).encode()
     try:
         if len(known) >= MAX_LINES:
-            replace_file(path, b"".join([FLUSHED % 0, *(each.encode() for each in known[MAX_LINES // 2 :]), line]))
+            replace_file(path, FLUSHED % read_flushed_offset(directory) + newest(MAX_LINES // 2))
             return
         with open(open_file(path, os.O_RDWR | os.O_CREAT), "r+b") as file:
-            file.write(FLUSHED % 0)
-            file.seek(0, os.SEEK_END)
-            file.write(line)
+            file.write(line if file.seek(0, os.SEEK_END) >= FLUSHED_BYTES else FLUSHED % 0 + line)
             file.flush()
             calls.sync(file.fileno())
     except OSError as error:
         if error.errno not in NO_SPACE:
             raise
-        # A file that lacks a line could make a queue skip jobs.
         if known:
-            line_text = "%s: removed, because the disk is full. A queue or cursor may need a reset after this recovery"
-            logger.warning(line_text, path)
-            os.unlink(path)
-            fsync_directory(directory)
+            _overwrite(directory, newest(LINES_WITHOUT_SPACE), FLUSHED_BYTES, truncate=True)
+
+
+def _new_id() -> int:
+    return 1 + int.from_bytes(os.urandom(7))
+
+
+def _overwrite(directory: str, content: bytes, position: int, *, truncate: bool = False) -> None:
+    """If even that needs space, as on btrfs, the file is removed. An outdated one could make a queue skip jobs."""
+    path = f"{directory}/{RECOVERIES_FILE}"
+    try:
+        with open(open_file(path, os.O_RDWR), "r+b") as file:
+            file.seek(position)
+            if truncate:
+                file.truncate()
+            file.write(content)
+            file.flush()
+            calls.sync(file.fileno())
+    except OSError as error:
+        if error.errno not in NO_SPACE:
+            raise
+        logger.warning(
+            "%s: removed, because the disk is full. A queue or cursor may need a reset after this recovery", path
+        )
+        os.unlink(path)
+        fsync_directory(directory)
