@@ -91,12 +91,12 @@ def marker_at(log: Source, offset: int) -> Record | None:
 
 
 def recoveries_of(log: Source) -> Sequence[Recovery]:
-    """Raises OSError. Each new line changes the size of the file, while its time changes with each flush."""
+    """Raises OSError. The file of a replaced log may have the same inode and size."""
     try:
         status = os.stat(f"{log.path}/{RECOVERIES_FILE}")
     except FileNotFoundError:
         return ()
-    version, known = (status.st_ino, status.st_size), log._recoveries
+    version, known = (status.st_ino, status.st_size, status.st_ctime_ns), log._recoveries
     if known[0] != version:
         known = log._recoveries = version, read_recoveries(log.path)
     return known[1]

@@ -43,8 +43,8 @@ class Source(ABC):
     _survives_forks = False
     # True if another program may write and compact the log.
     _may_be_kafkas = False
-    # The inode and size of the list of recoveries, and its lines (`places.recoveries_of`).
-    _recoveries: tuple[tuple[int, int], Sequence[Recovery]] = (0, 0), ()
+    # The inode, size and ctime of the list of recoveries, and its lines (`places.recoveries_of`).
+    _recoveries: tuple[tuple[int, ...], Sequence[Recovery]] = (), ()
 
     def __init__(self, topic_partition: TopicPartition) -> None:
         self._topic_partition = topic_partition
@@ -58,6 +58,10 @@ class Source(ABC):
     @abstractmethod
     def _check(self) -> None:
         """Raises ClosedError."""
+
+    def _rewrite_watch(self) -> Callable[[int], bool]:
+        """A function that tells whether another process may have replaced records below an offset meanwhile."""
+        return lambda offset: False
 
     def _is_intact(self) -> bool:
         """False if the log is known to be deleted or offline, so that a read raises. Raises ClosedError."""

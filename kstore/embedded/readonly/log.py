@@ -23,20 +23,25 @@ from kstore.embedded.process.closing import Closable
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.queues.queue_source import QueueSource
 from kstore.embedded.reading.isolation import FindCommitted, find_visible
+from kstore.embedded.reading.places import last_recovery_id, recoveries_of
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
 from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
-from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
+from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, PARTITION_METADATA
+from kstore.log.recoveries import losses_since
 from kstore.log.segment.end_verdict import EndState
 from kstore.log.segment.torn_writes import may_end_with_zeros
 from kstore.log.storage.cached_file import CachedFile, cached_offsets, changed_ns, is_settled
+from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import (
+    DAMAGED_SUFFIX,
     DIR_SUFFIXES,
     LOG_SUFFIX,
     SWAP_SUFFIX,
+    DiskDirectory,
     offset_of,
     parse_partition_dir_name,
     partition_dir_name,
@@ -60,6 +65,8 @@ class Names(NamedTuple):
     bases: list[int]
     files: dict[int, tuple[str, int]]
     is_atomic: bool
+    # The files that repairs have left.
+    damaged: set[str]
 
     def between(self, offset: int, last_base: int) -> object:
         """The first base offset, and the files from the one with `offset` to the one at `last_base`."""
@@ -318,6 +325,35 @@ class ReadonlyLog(LogInFiles):
 
     _may_be_kafkas = True
 
+    def _rewrite_watch(self) -> Callable[[int], bool]:
+        """A rebuilt, restored or repaired log may end with the same batch, so `ChangedBatches` does not notice it."""
+        read_topic_id = partial(DiskDirectory(self._path).read_file, PARTITION_METADATA)
+        try:
+            names, topic_id, recovery_id = self._names(), read_topic_id(), last_recovery_id(self)
+        except PermissionError:
+            return super()._rewrite_watch()
+
+        def was_rewritten(offset: int) -> bool:
+            nonlocal names, recovery_id
+            old, old_id, names, recovery_id = names, recovery_id, self._names(), last_recovery_id(self)
+            found = names is not old and (read_topic_id() != topic_id or self._was_repaired(old, names))
+            if recovery_id != old_id:
+                lines = recoveries_of(self)
+                found |= all(line.id != old_id for line in lines) or bool(losses_since(lines, old_id, offset))
+            if found:
+                self._replace_lookup(None)
+                self._paths.cache_clear()
+            return found
+
+        return was_rewritten
+
+    def _was_repaired(self, old: Names, new: Names) -> bool:
+        """True if segments were replaced or removed, and neither retention nor compaction explains that."""
+        if old.files == new.files or not (changed := old.files.items() - new.files.items()):
+            return False
+        clean_offset = max(self._clean_offset(), read_notes(DiskDirectory(self._path)).clean_offset)
+        return bool(new.damaged - old.damaged) or max(changed)[0] >= max([clean_offset, *new.bases[:1]])
+
     def _reader_directory(self, kind: str) -> str:
         raise ValueError(
             f"a read-only log cannot write into {self._path}: name the {kind}'s file, as in"
@@ -332,14 +368,17 @@ def _list_segments(directory: str) -> Names:
     except FileNotFoundError:
         raise UnknownTopicOrPartitionError(f"there is no {directory}") from None
     files: dict[int, tuple[str, int]] = {}
+    damaged = set()
     for entry in listed:
         if entry.name.endswith(LOG_SUFFIX):
             files[offset_of(entry.name)] = "", entry.inode()
         elif entry.name.endswith(SWAPPED_LOG_SUFFIX):
             # Read a compacted `.swap` segment only if the old file with the same base offset is already renamed.
             files.setdefault(offset_of(entry.name), (SWAP_SUFFIX, entry.inode()))
+        elif entry.name.endswith(DAMAGED_SUFFIX):
+            damaged.add(entry.name)
     files.pop(-1, None)
-    return Names(sorted(files), files, len(listed) < ENTRIES_AT_ONCE)
+    return Names(sorted(files), files, len(listed) < ENTRIES_AT_ONCE, damaged)
 
 
 def open_readonly(path: str) -> ReadonlyLog:

@@ -147,6 +147,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
     def _begin_again(self) -> None:
         self._version, self._end_offset = None, LOST
         self._keys = KeyOffsets()
+        self._was_rewritten = self._log._rewrite_watch()
         self._find_committed = self._log._committed_finder()
         # `_keys` has the records between these offsets.
         self._start_offset = self._log._bounds()[0]
@@ -167,6 +168,8 @@ class Table(TableCore, Mapping[bytes, bytes]):
     def _read_on(self) -> bool:
         """False if the log may not continue the records that were read."""
         log, had_keys = self._log, bool(self._keys)
+        if self._was_rewritten(self._end_offset):
+            return False
         try:
             offset, until, hold = log._held_range(self._end_offset, None, is_stable=True)
             if self._watch.check(offset) or self._watch.is_in_doubt:
