@@ -31,6 +31,7 @@ from kstore.log.storage.directory import (
     LOG_SUFFIX,
     parse_partition_dir_name,
 )
+from kstore.log.storage.disk_space import needs_space_for_empty_files
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 
@@ -107,7 +108,12 @@ def lead_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
     # A new epoch after a crash lets other readers detect lost records (KIP-320).
     epoch = max(log.latest_epoch, 0) + log.recovered_from_crash
     begin_recoveries(log.directory.path, epoch, log.log_end_offset)  # Read-only workers cannot begin it.
-    return lead(log, epoch)
+    partition = lead(log, epoch)
+    if needs_space_for_empty_files(log.log_dir.path):
+        for check in logs.space_checks():  # This fills the reserve, before a short program can fill the disk.
+            check.run()
+            check.complete()
+    return partition
 
 
 def lead(log: PartitionLog, epoch: int) -> Partition:

@@ -124,7 +124,7 @@ class Tending(Guard):
         self.call_change(self._check_space)
 
     def _check_space(self) -> None:
-        """Finds out whether the disk is full. A single log has no reserve, because it has no metadata to write."""
+        """Finds out whether the disk is full. A single log has no metadata to write, so only XFS needs a reserve."""
         for check in self.logs.space_checks(keeps_reserve=False):
             check.run()
             check.complete()

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-import kstore
 from kstore.log.file_table import RESERVE_FILE
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
@@ -16,7 +15,7 @@ from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
-from tests.chaos.disk import fill, small_disk, why_no_ext4, why_no_small_disk
+from tests.chaos.disk import REAL_FILE_SYSTEMS, fill, small_disk, why_no_small_disk
 from tests.fix_broker import Client, batch
 from tests.judge.kstore import KstoreServer
 from tests.zk.zk_brokers import eventually
@@ -26,20 +25,18 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(why_no_small_disk() is not No
 NONE, STORAGE_ERROR = 0, 56
 TOPIC_RESOURCE = 2
 LARGE = batch(bytes(200_000))
-BATCHES = 25
-EXT4 = pytest.param("ext4", marks=pytest.mark.skipif(why_no_ext4() is not None, reason=str(why_no_ext4())))
-on_both_file_systems = pytest.mark.parametrize("disk", ["tmpfs", EXT4], indirect=True)
+BATCHES = 50
 
 
-@pytest.fixture
+@pytest.fixture(params=["tmpfs", *REAL_FILE_SYSTEMS])
 def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
-    with small_disk(tmp_path / "data", 24, getattr(request, "param", "tmpfs")) as directory:
+    with small_disk(tmp_path / "data", 24, request.param) as directory:
         yield directory
 
 
 @pytest.fixture
 def server(disk: Path) -> Iterator[KstoreServer]:
-    """It has the topics `large`, with 5 MB in its active segment, and `small`. Its disk is full."""
+    """It has the topics `large`, with 10 MB in its active segment, and `small`. Its disk is full."""
     with KstoreServer(disk, overrides={"log.retention.ms": "-1", "offsets.topic.num.partitions": "1"}) as started:
         with Client(started.port) as client:
             client.create_topic("large")
@@ -82,7 +79,6 @@ def leader_epoch(client: Client, topic: str) -> int:
     return int(client.ask(asked, 12).topics[0].partitions[0].leader_epoch)
 
 
-@on_both_file_systems
 @pytest.mark.parametrize("free_space", [delete_topic, delete_records, lower_retention])
 def test_space_is_freed_after_restarts_on_a_full_disk(server: KstoreServer, disk: Path, free_space: Any) -> None:
     """Another program takes all that is free after each stop. The default delays of minutes do not apply."""
@@ -161,14 +157,3 @@ def test_topic_that_was_created_on_a_full_disk_works_when_there_is_space(server:
         assert client.produce("new", batch(b"x")).error_code == STORAGE_ERROR
         (disk / "filler").unlink()
         wait_for_append(client, "new")
-
-
-def test_store_opens_and_deletes_a_topic_on_a_full_disk(disk: Path) -> None:
-    with kstore.LogStore.open(disk) as store:
-        store.create("large")
-        store.log("large").append(bytes(200_000))
-        fill(disk / "filler")
-    fill(disk / "filler")
-    with kstore.LogStore.open(disk) as store:
-        store.delete("large")
-        assert not list(disk.glob("large*"))

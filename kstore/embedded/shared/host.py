@@ -47,6 +47,7 @@ from kstore.errors import (
 )
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.storage.disk_space import SMALL_LOAN_BYTES
 from kstore.model import LONG_MAX, TopicPartition
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -302,7 +303,8 @@ class SharedHost(Appender):
         """True if more work is possible after a roll."""
         page, now_ms = self.page, self.clock.now_ms()
         start_offset = page[START_OFFSET]  # It is read first, so that it is not above the end.
-        end = self.run_exclusive(self._roll if rolls else self._remove_zeros if is_last else self._settle)
+        with self._log_dir.space.loan(SMALL_LOAN_BYTES if rolls else 0):
+            end = self.run_exclusive(self._roll if rolls else self._remove_zeros if is_last else self._settle)
         _note_maintenance(page, end, now_ms)
         page[MAINTAINED_START_OFFSET] = start_offset
         self._release_sealed()

@@ -42,7 +42,7 @@ from kstore.log.file_table import (
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.delay import renewed
-from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION
+from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION, needs_space_for_empty_files
 from kstore.log.storage.log_dir import CHECKPOINTS, DeletedFiles, LogDir
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -268,7 +268,7 @@ class LogManager(LogTable):
 
     def space_checks(self, *, keeps_reserve: bool = True) -> list[SpaceCheck]:
         """The checks of all directories that are online. They find out whether a disk is full, and fill its reserve."""
-        if not keeps_reserve:
+        if not keeps_reserve and not needs_space_for_empty_files(self.dirs[0].path):
             return [SpaceCheck(log_dir, 0) for log_dir in self.live_dirs]
         counts = self._partitions_by_dir()
         return [

@@ -4,6 +4,7 @@ from kstore._native.log.flush import FlushJobCore
 from kstore.log.file_table import COPY_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
+from kstore.model import METADATA_TOPIC
 
 
 class FlushJob(FlushJobCore):
@@ -37,9 +38,9 @@ class FlushJob(FlushJobCore):
         topic_id_file = self.durability.topic_id_file
         self.is_writing = True
         space = self.log_dir.space
-        # Truncations and coordinators have to work on a full disk.
-        needed = SMALL_LOAN_BYTES if self.checkpoints else 2 * BLOCK_BYTES
-        with space.loan(needed if self.checkpoints or (space.is_short and space.can_spare(needed)) else 0):
+        # Truncations, changes of the metadata and coordinators have to work on a full disk.
+        frees_space = self.checkpoints or self.directory.path.endswith(f"/{METADATA_TOPIC}-0")
+        with space.loan(SMALL_LOAN_BYTES if frees_space or space.can_spare(2 * BLOCK_BYTES) else 0):
             for replacement in self.checkpoints:
                 replacement.run()
             if topic_id_file is not None:

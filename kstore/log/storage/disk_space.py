@@ -25,14 +25,15 @@ BLOCK_BYTES = 4 * KIB
 # The size of the reserve. At a stop a partition may need a block for each index, its snapshot and its epochs.
 RESERVE_BYTES = MIB
 RESERVE_BYTES_PER_PARTITION = 16 * KIB
-# The loan for a change of the metadata, a new segment or a few checkpoints.
-SMALL_LOAN_BYTES = 128 * KIB
-# A start or stop leaves this much in the reserve, because another program may take what is lent.
-KEPT_BYTES = 256 * KIB
+# The smallest loan, because XFS creates a file only if about 200 KiB are free. A start or stop leaves this much in the
+# reserve, because another program may take what is lent.
+SMALL_LOAN_BYTES = 256 * KIB
 # A disk with less free space is full, even if no write has failed yet.
 FULL_BELOW_BYTES = 64 * KIB
 # The margin is 2% of the file system, within these limits.
 MIN_MARGIN_BYTES, MAX_MARGIN_BYTES = 2 * MIB, 32 * MIB
+
+_file_systems: dict[tuple[int, int], bytes] = {}
 
 
 class FileSystemSize:
@@ -56,6 +57,17 @@ class FileSystemSize:
     @property
     def margin(self) -> int:
         return min(max(self.total // 50, MIN_MARGIN_BYTES), MAX_MARGIN_BYTES, self.total // 4)
+
+
+def needs_space_for_empty_files(path: str) -> bool:
+    """True on XFS, where a log without a reserve could not roll, and so could never delete its active segment."""
+    try:
+        key = os.stat(path).st_dev, os.statvfs(path).f_fsid
+    except OSError:
+        return False
+    if key not in _file_systems:
+        _file_systems[key] = calls.file_system_of(path)
+    return _file_systems[key] == b"xfs"
 
 
 class DiskSpace(DiskSpaceCore):
@@ -93,7 +105,7 @@ class DiskSpace(DiskSpaceCore):
             # Only an allocation is a proof, because the sizes show neither quotas nor a lack of inodes.
             if was_short:
                 return size.free < size.margin or self._refuses(size.margin)
-            return size.available < FULL_BELOW_BYTES and self._refuses(FULL_BELOW_BYTES)
+            return size.available < SMALL_LOAN_BYTES and self._refuses(FULL_BELOW_BYTES)
 
     @contextmanager
     def loan(self, size: int | None = SMALL_LOAN_BYTES) -> Iterator[None]:
@@ -110,8 +122,8 @@ class DiskSpace(DiskSpaceCore):
     def _lend(self, size: int | None) -> int:
         """Returns the size of the reserve before the loan, or 0 if nothing was lent."""
         reserved = self._reserved()
-        if size is None:
-            size = max(reserved - KEPT_BYTES, SMALL_LOAN_BYTES)
+        if size != 0:
+            size = max(size or reserved - SMALL_LOAN_BYTES, SMALL_LOAN_BYTES)
         if not size or not reserved or (not self.is_short and FileSystemSize(self._path).available >= size):
             return 0
         with self._lock:
@@ -147,7 +159,7 @@ class DiskSpace(DiskSpaceCore):
                         raise
                     step //= 2
                 else:
-                    size += step
+                    start = size = size + step  # XFS demands free space even for the allocated part of a range.
                     step = min(step, wanted - size)
 
     def _refuses(self, size: int) -> bool:

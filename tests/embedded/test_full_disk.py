@@ -1,0 +1,73 @@
+"""Each kind of log is closed or killed on a real file system that is full, and is opened again there."""
+
+import shutil
+import subprocess
+import sys
+from contextlib import contextmanager
+
+import pytest
+
+import kstore
+from tests.chaos.disk import REAL_FILE_SYSTEMS, fill, small_disk
+from tests.embedded.logs import wait_for
+
+pytestmark = pytest.mark.full
+
+OPTIONS = {"flush_messages": 1, "segment_bytes": 1024 * 1024}
+WRITER = f"""
+import contextlib, os, sys, kstore
+path, kind, end = sys.argv[1:]
+if kind in ("store", "broker"):
+    owner = (kstore.LogStore.open if kind == "store" else kstore.Broker)(path)
+    owner.create("users", **{OPTIONS})
+    log = owner.log("users")
+else:
+    log = owner = kstore.Log.open(path, shared=kind == "shared", **{OPTIONS})
+log.cursor("reader")
+with contextlib.suppress(kstore.KafkaStorageError):
+    while True:
+        last = log.append(bytes(50_000), key="ann")
+print(last, flush=True)
+sys.stdin.read()
+if end == "close":
+    owner.close()
+os._exit(0)
+"""
+
+
+@contextmanager
+def opened(path, kind):
+    if kind in ("store", "broker"):
+        with (kstore.LogStore.open if kind == "store" else kstore.Broker)(path) as owner:
+            yield owner, owner.log("users")
+    else:
+        with kstore.Log.open(path, shared=kind == "shared", **OPTIONS) as log:
+            yield log, log
+
+
+@pytest.mark.parametrize("file_system", REAL_FILE_SYSTEMS)
+@pytest.mark.parametrize("end", ["close", pytest.param("kill", marks=pytest.mark.extended)])
+@pytest.mark.parametrize("kind", ["single", "shared", "store", "broker"])
+def test_restart_shows_all_records_and_can_free_space(tmp_path, caplog, file_system, kind, end):
+    caplog.set_level("CRITICAL", "kstore")  # A captured error keeps files open.
+    with small_disk(tmp_path / "disk", 16, file_system) as disk:
+        (filler := disk / "filler").touch()
+        command = [sys.executable, "-c", WRITER, disk / "data", kind, end]
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as writer:
+            last = int(writer.stdout.readline())
+            fill(filler)
+        assert writer.returncode == 0
+        for _ in range(3):
+            fill(filler)
+            with opened(disk / "data", kind) as (_, log):
+                assert log.table().latest("ann").offset >= last
+                assert sum(1 for _ in log) == log.end_offset
+                list(cursor := log.cursor("reader"))
+                cursor.commit(flush=True)
+        fill(filler)
+        with opened(disk / "data", kind) as (owner, log):
+            if owner is log:
+                log.delete_before(log.end_offset)
+            else:
+                owner.delete("users")
+            wait_for(lambda: owner.tend() or shutil.disk_usage(disk).free > 2_000_000)
