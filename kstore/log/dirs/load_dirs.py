@@ -19,6 +19,7 @@ from typing import NamedTuple
 from kstore.errors import ConfigError, KafkaError, KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
+from kstore.log.dirs.clean_shutdown import may_be_copy
 from kstore.log.dirs.parallel import run_all
 from kstore.log.dirs.strays import IsStray, Stray, read_topic_id
 from kstore.log.file_table import (
@@ -30,7 +31,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.recoveries import note_recovery
+from kstore.log.recoveries import note_recovery, note_truncation
 from kstore.log.segment.end_verdict import Writer, flushed_offset_of
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
@@ -65,6 +66,7 @@ class PartitionDir(NamedTuple):
     first_dirty_offset: int = -1
     # True after a crash if the checkpoint of the log starts has a valid checksum. The log may then end below its start.
     trusts_start: bool = False
+    may_be_restored: bool = False
 
 
 class LogDirLoader:
@@ -164,6 +166,7 @@ class LogDirLoader:
         """One call for each partition of a log directory, which loads it. Raises OSError."""
         marker = os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE)
         clean = os.path.exists(marker)
+        may_be_restored = clean and may_be_copy(log_dir.path)
         if clean:
             os.unlink(marker)
             fsync_directory(log_dir.path)
@@ -199,6 +202,7 @@ class LogDirLoader:
                     high_watermarks.get(key, 0),
                     dirty_offsets.get(key, -1),
                     not clean and log_dir.checkpoints[LOG_START_OFFSET_CHECKPOINT].has_checksum,
+                    may_be_restored,
                 )
                 loads.append(partial(self._load, found))
                 left_behind.pop(key, None)
@@ -246,6 +250,8 @@ class LogDirLoader:
         if log.recovered_from_crash or not found.clean_shutdown:
             has_lost_flushed = found.clean_shutdown or log.log_end_offset < found.recovery_point
             note_recovery(found.directory.path, log.log_end_offset, log.latest_epoch, has_lost_flushed=has_lost_flushed)
+        elif found.may_be_restored:  # Readers may have read further in the original.
+            note_truncation(found.directory.path, log.log_end_offset)
         if self._has_other_replicas and log.log_end_offset < (
             flushed := max(found.recovery_point, found.first_dirty_offset)
         ):

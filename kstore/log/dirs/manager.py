@@ -6,7 +6,6 @@ calls `complete`. A directory has `.kafka_cleanshutdown` only after a clean shut
 """
 
 import logging
-import os
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
@@ -26,6 +25,7 @@ from kstore.log.dirs.background_work import (
     UnlinkWork,
     Work,
 )
+from kstore.log.dirs.clean_shutdown import mark_clean_shutdown
 from kstore.log.dirs.idle_segments import roll_idle_segments
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.log.dirs.log_table import LogTable
@@ -40,9 +40,13 @@ from kstore.log.file_table import (
     RECOVERY_POINT_CHECKPOINT,
 )
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.delay import renewed
-from kstore.log.storage.disk_space import NO_SPACE, RESERVE_BYTES, RESERVE_BYTES_PER_PARTITION, needs_space_for_empty_files
+from kstore.log.storage.disk_space import (
+    NO_SPACE,
+    RESERVE_BYTES,
+    RESERVE_BYTES_PER_PARTITION,
+    needs_space_for_empty_files,
+)
 from kstore.log.storage.log_dir import CHECKPOINTS, DeletedFiles, LogDir
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -522,5 +526,4 @@ class LogManager(LogTable):
         if is_clean and all(log.recovery_point == log.log_end_offset for log in self.logs_in(log_dir)):
             # The epoch claims that all data of the broker is complete.
             epoch = self.broker_epoch if len(self.live_dirs) == len(self.dirs) else -1
-            content = f'{{"version":0,"brokerEpoch":{epoch}}}'.encode()
-            replace_file(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE), content)
+            mark_clean_shutdown(log_dir.path, epoch)
