@@ -1,5 +1,6 @@
 """Pins the segments of a log that another process changes: an open file outlives retention and compaction."""
 
+import errno
 import os
 import resource
 from collections.abc import Container, Iterator
@@ -11,8 +12,9 @@ from zlib import crc32
 
 from kstore._native.storage.file_records import FileRecords
 from kstore.errors import BackupError
-from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
-from kstore.log.stored_end import find_end, writer_of
+from kstore.log.segment.end_verdict import Writer
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, DiskDirectory, offset_of
+from kstore.log.stored_end import find_end, stored_flushed_offset, writer_of
 
 PATIENCE_S = 30.0
 PAUSE_S = 0.01
@@ -100,6 +102,24 @@ class Pins(ExitStack):
         if not pins or list_segments(directory)[: len(listed)] != listed:
             raise ChangedError(f"the segments of {directory} are missing or keep changing")
         return pins
+
+    def sync(self, path: str, pins: list[Pin]) -> None:
+        """Makes the pinned records durable, or a power cut could leave the source behind its backup. Raises OSError."""
+        if all(not pin.size or pin.version in self._copied_versions for pin in pins):
+            return
+        if (writer := writer_of(os.path.dirname(path))) is Writer.CLOSED:
+            return
+        directory, flushed_offset = DiskDirectory(path), stored_flushed_offset(path, writer)
+        try:
+            for pin in reversed(pins):
+                directory.sync_file(os.path.basename(pin.path))
+                if pin.base_offset < flushed_offset:
+                    break
+            if pins[-1].base_offset >= flushed_offset:
+                directory.sync()
+        except OSError as error:
+            if error.errno not in (errno.EROFS, errno.EINVAL, errno.ENOENT):  # It is read-only, or was deleted.
+                raise
 
     def _pin(self, path: str, *, is_active: bool) -> Pin:
         file = self.enter_context(FileIO(path))

@@ -115,6 +115,8 @@ class Source:
             content.small_files |= _read_files(root, ROOT_FILES)
         if self._topic_ids() != topic_ids:
             raise ChangedError("partitions keep being created, moved or deleted")
+        for log in content.logs:
+            pins.sync(log.path, log.pins)
         return content
 
     def _topic_ids(self) -> dict[tuple[str, TopicPartition], bytes | None]:
