@@ -82,12 +82,10 @@ class ProducerSnapshots:
     def between(self, start_offset: int, end_offset: int) -> list[int]:
         return self.offsets[bisect_left(self.offsets, start_offset) : bisect_left(self.offsets, end_offset)]
 
-    def read(self, offset: int) -> list[ProducerEntry]:
-        """Reads the producers in the snapshot at `offset`. Raises CorruptSnapshotError."""
+    def read(self, offset: int) -> list[ProducerEntry] | None:
+        """None if the writer has deleted the file since, or has only created it. Raises CorruptSnapshotError."""
         content = self._store.read_file(_snapshot_name(offset))
-        if content is None:
-            raise CorruptSnapshotError("the file does not exist")
-        return decode_snapshot(content)
+        return decode_snapshot(content) if content else None
 
     def write(self, offset: int, entries: list[ProducerEntry]) -> None:
         """Writes a snapshot without fsync. The next flush makes it durable."""

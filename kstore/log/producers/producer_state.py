@@ -170,6 +170,8 @@ class ProducerState(ProducerStateCore):
                 entries = self.snapshots.read(offset)
             except CorruptSnapshotError as error:
                 logger.warning("%s: ignoring damaged snapshot at offset %d: %s", self.topic_partition, offset, error)
+                entries = None
+            if entries is None:
                 self.snapshots.delete(offset)
                 continue
             for entry in entries:
