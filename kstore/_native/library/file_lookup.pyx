@@ -17,6 +17,7 @@ from kstore._native.library.read_ahead cimport block_of
 from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.index cimport OffsetIndex
 
+import _thread
 import os
 import threading
 from bisect import bisect_right
@@ -278,9 +279,8 @@ cdef class FileLookup(Keeper):
 
 
 def _release_later():
-    timer = threading.Timer(KEPT_S, _release_all)
-    timer.name, timer.daemon = "kstore-files", True
-    timer.start()
+    """Under gevent, `Timer.start` would let other greenlets run in the middle of a table's step."""
+    _thread.start_new_thread(threading.Timer(KEPT_S, _release_all).run, ())
 
 
 def _release_all():
