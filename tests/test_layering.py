@@ -79,7 +79,7 @@ def layers() -> dict[str, int]:
 def listed_order(package: Path) -> list[str]:
     """The files of a package in the order of its docstring; empty when it gives none."""
     docstring = ast.get_docstring(ast.parse((package / "__init__.py").read_text())) or ""
-    listed = re.search(r"in\s+dependency\s+order:\s+([\w,\s]+)\.", docstring, re.IGNORECASE)
+    listed = re.search(r"in\s+dependency\s+order:\s+([-\w,\s]+)\.", docstring, re.IGNORECASE)
     return re.split(r",\s+", listed[1].replace("\n", " ").strip()) if listed else []
 
 
