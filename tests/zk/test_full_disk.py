@@ -85,7 +85,7 @@ def test_full_broker_hands_over_in_time_and_returns(
         for topic, replicas in {"led": [3, 1, 2], "followed": [2, 3, 1], "idle": [1, 3, 2], "alone": [3]}.items():
             create_topic(members, topic, [replicas], min_insync_replicas=str(min(2, len(replicas))))
         ledgers = [
-            written(members, topic, 50, size=100_000 if topic == "led" else 100) for topic in ("led", "followed")
+            written(members, topic, 50, size=200_000 if topic == "led" else 100) for topic in ("led", "followed")
         ]
         alone = written(members, "alone", 10)
 
