@@ -12,7 +12,7 @@ from weakref import ref
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
-from kstore._native.compression_types import PRODUCER_COMPRESSION
+from kstore._native.compression_types import GZIP, PRODUCER_COMPRESSION
 from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
@@ -67,6 +67,8 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
             compression, level = config.target_compression, config.compression_level
         if compression:
             load("kstore._native.compression", "kstore._native.decompression")
+        if compression == GZIP:
+            load("zlib_ng.zlib_ng")  # The background thread compacts with it, and must not import.
         self._encoder = Encoder(compression, level, Message, warnings_given, self._clock())
         self._batches = Parts(has_ended)
 
