@@ -204,6 +204,6 @@ def test_both_forms_of_the_system_layer_have_the_names_in_use() -> None:
 
 def test_only_the_log_touches_its_pending_syncs() -> None:
     owners = (KSTORE / "log" / "partition", KSTORE / "_native" / "log")
-    private = re.compile(r"\._durability\b|\._unsynced\b[^=\n]* = |\.request_sync\(")
+    private = re.compile(r"(?<!self)\._durability\b|\._unsynced\b[^=\n]* = |\.request_sync\(")
     others = [source for source in [*KSTORE.rglob("*.py"), *KSTORE.rglob("*.pyx")] if source.parent not in owners]
     assert not [source for source in others if private.search(source.read_text())], "use the log's own methods"

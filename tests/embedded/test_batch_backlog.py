@@ -77,7 +77,7 @@ def test_held_values_make_the_same_bytes_as_copied_ones(tmp_path: Path, compress
 
 
 def test_large_value_is_held_only_until_its_write(log: kstore.Log) -> None:
-    value = os.urandom(1000)
+    value = os.urandom(10_000)
     references = sys.getrefcount(value)
     with log.batch(linger_ms=60_000) as batch:
         pending = batch.append(value)

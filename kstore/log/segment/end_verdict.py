@@ -1,4 +1,4 @@
-"""Decides whether the end of a log is clean, spare, torn or damaged. Recovery and all other readers ask here.
+"""Decides whether the end of a log is clean, spare, torn or damaged. All readers ask here (rule one-verdict).
 
 A log ends after its last valid batch. The flushed offset decides first, because no crash removes a flushed record.
 The remaining bytes decide only above that offset, where a broker's checkpoint lags.
