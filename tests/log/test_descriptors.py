@@ -81,6 +81,20 @@ def test_partition_holds_one_descriptor(manager: LogManager, tmp_path: Path) -> 
     assert held(tmp_path) == [f"{tmp_path}/topic-{n}/{0:020}.log" for n in range(10)]
 
 
+def test_flush_needs_only_one_free_descriptor(manager: LogManager) -> None:
+    """Only a flush frees the descriptors of sealed segments. It also opens a segment that was sealed when durable."""
+    log = create(manager, segment_bytes=3 * SIZE)
+    fill(log, 3)
+    log.flush(now_ms=NOW)
+    fill(log, 4)
+    log.release_descriptors()
+    job = log.begin_flush()
+    with no_descriptors():  # Its listing leaves one free.
+        job.run()
+    log.complete_flush(job, now_ms=NOW)
+    assert log.recovery_point == 7
+
+
 def test_old_segments_hold_none_after_a_while(manager: LogManager, tmp_path: Path) -> None:
     log = create(manager, index_interval_bytes=0, segment_bytes=3 * SIZE)
     fill(log, 12)

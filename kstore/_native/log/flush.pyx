@@ -59,12 +59,14 @@ cdef class FlushJobCore:
                 self._on_error(error)
 
     cdef int sync_records(self) except -1:
-        for records in self.records:
+        for number, records in enumerate(self.records, 1):
             try:
                 records.flush()
             except FileNotFoundError:
                 # The segment was deleted or renamed since. Make that durable instead.
                 self.directory.sync()
+            if number < len(self.records) and isinstance(records, FileRecords):
+                records.release_unwritten()  # It may have been opened with the last descriptor, which the indexes need.
         return 0
 
 
