@@ -42,6 +42,7 @@ WORK_AT_ONCE = 256
 CLEANER_CHECK_MS = 500
 # Tasks wake at multiples of this time. A wake-up with cold caches costs more than most tasks, so they share one.
 BEAT_MS = 250
+SCRUB_RETRY_S = 60
 
 
 def pause_ms(now_ms: float, interval_ms: int) -> float:
@@ -117,14 +118,18 @@ class Tasks:
 
     def start_scrubs(self, settings: "ScrubSettings", *, at_once: bool = False) -> None:
         """Starts the scrub of each directory, unless it runs. With `at_once` each begins a round."""
-        from kstore.server.healing.scrub import Scrub  # not needed at the start
+        try:
+            from kstore.server.healing.scrub import Scrub  # not needed at the start
 
+            healer = self.healer
+        except (ImportError, OSError) as error:  # An import needs a descriptor.
+            log.warning("cannot start the scrub, trying again in %s s: %s", SCRUB_RETRY_S, error)
+            asyncio.get_running_loop().call_later(SCRUB_RETRY_S, partial(self.start_scrubs, settings, at_once=at_once))
+            return
         if not self._scrubs and not self._stopping:
-            self._scrubs = [
-                Scrub(self._context, self.healer, each, settings) for each in self._context.replicas.logs.dirs
-            ]
+            self._scrubs = [Scrub(self._context, healer, each, settings) for each in self._context.replicas.logs.dirs]
             for scrub in self._scrubs:
-                self.healer.workers.start(scrub.run())
+                healer.workers.start(scrub.run())
         for scrub in self._scrubs if at_once else ():
             scrub.start_now()
 

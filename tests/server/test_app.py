@@ -1,6 +1,7 @@
 """Starts that fail, and stops while something is at work."""
 
 import asyncio
+import sys
 import threading
 from types import SimpleNamespace
 
@@ -10,10 +11,12 @@ from kstore.errors import KafkaStorageError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.model import TopicPartition
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
+from kstore.server import background_tasks
 from kstore.server.app import open_logs
 from kstore.server.backends.standalone.backend import StandaloneBackend
 from kstore.server.config import server_config as config_module
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.healing.settings import DEFAULT_SCRUB
 from tests.fix_broker import Client, batch
 
 
@@ -56,6 +59,16 @@ def test_stop_ends_beside_a_task_that_has_just_ended(start_broker, monkeypatch):
     monkeypatch.setattr(app.tasks, "stop", stop_and_end_a_task)
     broker.stop()
     assert not app._background
+
+
+def test_scrub_starts_later_if_its_import_fails(start_broker, monkeypatch):
+    broker = start_broker()
+    monkeypatch.setattr(background_tasks, "SCRUB_RETRY_S", 0.01)
+    with monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "kstore.server.healing.scrub", None)
+        broker.call(lambda app: app.tasks.start_scrubs(DEFAULT_SCRUB))
+        assert not broker.app.tasks._scrubs
+    broker.wait_for(lambda app: app.tasks._scrubs)
 
 
 def test_due_work_ends_beside_a_cleaning_that_has_just_ended(start_broker, monkeypatch):
