@@ -4,6 +4,7 @@ cimport cython
 from cpython.bytes cimport PyBytes_FromStringAndSize
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.stdlib cimport calloc, free
+from posix.unistd cimport pread
 
 from kstore._native.batches.batch cimport crc32c_of
 from kstore._native.batches.record cimport Record
@@ -159,9 +160,12 @@ cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk
     cdef Block block
     cdef int64_t status, offset = search.offset
     ks_walk_start(walk, handle.fd, search.position, search.end, True)
+    cdef int64_t size = max(0, min(walk.read_size, search.end - search.position))
     if search.expected_bytes > 0:
-        walk.read_size = min(walk.read_size, search.expected_bytes + KS_BATCH_HEADER_SIZE)
+        size = min(size, search.expected_bytes + KS_BATCH_HEADER_SIZE)
     with nogil:
+        # The walk's own read would make a look-up 7 % slower (`ks_read_unlocked`). It repeats this one if that fails.
+        walk.window_size = max(0, pread(walk.fd, walk.window, size, search.position))
         status = ks_walk_to_offset(walk, offset, &found)
     if status != 1 or found.base_offset > offset:
         return None
