@@ -105,11 +105,13 @@ def extend(records: FileRecords, end: End) -> End:
     """Moves an end past the valid batches that follow it. Raises OSError."""
     last, next_offset = None, end.next_offset
     chunk_size = CHUNK_BYTES if records.size_in_bytes - end.position <= TORN_BYTES else LARGE_CHUNK_BYTES
-    with suppress(UnsupportedForMessageFormatError):  # A missing sector may have had the magic byte.
+    try:
         for header in records.check(end.position, chunk_size=chunk_size):
             if header.base_offset < next_offset:  # The CRC does not cover the base offset.
                 break
             last, next_offset = header, header.next_offset
+    except UnsupportedForMessageFormatError:
+        pass  # A missing sector may have had the magic byte.
     if last is None:
         return end
     found = BatchPosition(last.base_offset, last.last_offset, last.position, last.size_in_bytes)

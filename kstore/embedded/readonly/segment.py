@@ -25,6 +25,9 @@ from kstore.model import LONG_MAX
 
 logger = logging.getLogger(__name__)
 
+WHOLE = (EndState.CLEAN, EndState.SPARE)
+ZERO_HEADER = bytes(HEADER_SIZE)
+
 
 class SegmentPaths:
     """The files of a segment, and what is known about them between two operations. `suffix` is `.swap` or empty."""
@@ -63,13 +66,15 @@ class OpenSegment:
         """Continues from the end that an earlier operation has found, so that it seldom needs a new verdict."""
         records, paths = self._records, self._paths
         known, known_ns = paths.known_end
-        is_whole = known is not None and known.verdict.state in (EndState.CLEAN, EndState.SPARE)
+        is_whole = known is not None and known.verdict.state in WHOLE
         if known is not None and is_whole and (known.position == 0 or self._has_batch(known.last)):
             if self._ends_at(known.position):
                 return known
-            position = max(known.position, self._position(LONG_MAX) if self.size - known.position > TORN_BYTES else 0)
-            end = extend(records, End(position, known.next_offset))
-            if end.last is not None and self._ends_at(end.position):
+            start = known
+            if records.size_in_bytes - known.position > TORN_BYTES:
+                start = End(max(known.position, self._position(LONG_MAX)), known.next_offset)
+            end = extend(records, start)
+            if end is not start and self._ends_at(end.position):
                 paths.known_end = end, None
                 return end
         status = os.fstat(records.fileno())
@@ -89,7 +94,8 @@ class OpenSegment:
 
     def _ends_at(self, position: int) -> bool:
         """True if no batch has been begun there."""
-        return position == self.size or not self._records.read(position, HEADER_SIZE).strip(b"\0")
+        records = self._records
+        return position == records.size_in_bytes or ZERO_HEADER.startswith(records.read(position, HEADER_SIZE))
 
     def _has_batch(self, batch: BatchPosition | None) -> bool:
         """False if a truncation has removed it."""
@@ -100,15 +106,15 @@ class OpenSegment:
 
     def _position_before_torn_appends(self, writer: Writer) -> int:
         """An index entry near the end may point to a torn batch, or to one behind a missing sector."""
-        if writer is Writer.CRASHED:
-            return self._position(stored_flushed_offset(self._paths.directory, writer) - 1)
-        position, offset = self._position(LONG_MAX), self.base_offset
-        if not may_end_with_zeros(self.size):
+        has_crashed = writer is Writer.CRASHED
+        trusted_offset = stored_flushed_offset(self._paths.directory, writer) - 1 if has_crashed else LONG_MAX
+        position, offset = self._position(trusted_offset), self.base_offset
+        if not (has_crashed or may_end_with_zeros(self.size)):
             return position
         with suppress(CorruptRecordError, UnsupportedForMessageFormatError, StopIteration):
             offset = max(offset, next(self._records.batch_headers(position)).base_offset)
         earlier = (self._position(offset - 2**power) for power in range((offset - self.base_offset).bit_length()))
-        return next((each for each in earlier if each <= self.size - TORN_BYTES), 0)
+        return next((each for each in earlier if has_crashed or each <= self.size - TORN_BYTES), 0)
 
     def find_record(self, offset: int) -> Record | None:
         return find_record(self._records, self._position(offset), offset)
