@@ -96,6 +96,7 @@ CHANGES = {
     "inner page missing": Change(Rest.PARTLY_WRITTEN, 11, overwrite(12288, bytes(4096))),
     "wrong byte": Change(Rest.INVALID, 19, overwrite(19 * BATCH + 500, b"y")),
     "wrong length": Change(Rest.INVALID, 17, overwrite(17 * BATCH + 9, b"\1")),
+    "lowered offset": Change(Rest.INVALID, 17, overwrite(17 * BATCH + 7, b"\1")),
     "foreign bytes": Change(Rest.INVALID, 20, lambda data: data + b"\xff" * 8 + b"\0\0\0\x40" + b"\xff" * 99),
 }
 UNFLUSHED_STATES = {Rest.NOTHING: CLEAN, Rest.ZEROS: SPARE, Rest.ONLY_MARKED: DAMAGED, Rest.INVALID: DAMAGED}
@@ -234,7 +235,7 @@ def test_gaps_of_an_interrupted_compaction_are_legitimate_without_the_times_of_f
 def test_interrupted_compaction_of_another_release_only_causes_a_warning(interrupted, caplog):
     (interrupted / "log-0" / CLEANER_NOTES_FILE).unlink()
     round_times([min(interrupted.glob("log-0/*.log"))])
-    assert command("backup", interrupted, interrupted.with_name("backup")) == 0
+    assert command("backup", interrupted, interrupted.with_name("backup")) == command("repair", interrupted) == 0
     assert read(interrupted, caplog, by_cursor, readonly=True) == Seen(18, "WARNING")
 
 
@@ -250,3 +251,17 @@ def test_truncation_lowers_the_offset_below_which_gaps_are_legitimate(interrupte
     with kstore.Log.open(interrupted, cleanup_policy="compact", background=False) as log:
         log.truncate_to(2)
         assert read_notes(DiskDirectory(log.path)).clean_offset == 2
+
+
+def test_gaps_inside_a_segment_are_no_certain_loss_without_any_record_of_the_cleaner(tmp_path, caplog):
+    first, *_ = write(path := tmp_path / "data", segment_bytes=5500)
+    first.write_bytes(first.read_bytes()[BATCH : 3 * BATCH])
+    assert command("dump", path) == 0
+    assert read(path, caplog, by_cursor, readonly=True) == Seen(17, "WARNING")
+
+
+def test_tools_accept_what_a_running_writer_leaves_for_a_moment(tmp_path):
+    (segment,) = write(path := tmp_path / "data", is_closed=False)
+    (path / "new-0").mkdir()
+    segment.with_suffix(".log.deleted").write_bytes(CHANGES["zeros ahead"].apply(segment.read_bytes()))
+    assert command("verify", path) == command("dump", path) == 0

@@ -32,9 +32,9 @@ from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
 from kstore.log.file_table import LOCK_FILE, META_PROPERTIES, RECOVERY_POINT_CHECKPOINT
-from kstore.log.segment.batch_walk import Damage, OldMessage, walk
+from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
-from kstore.log.storage.directory import LOG_SUFFIX, offset_of
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
 from kstore.log.stored_end import End, find_end, hide_unused_bytes, writer_of
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
@@ -76,8 +76,7 @@ class Dump:
             lines = self._batch_lines(file) if file.kind in BATCH_FILES else self._small_lines(file)
             self.out.writelines(lines)
         except FileNotFoundError:
-            # A running broker has deleted or renamed the file since the directory was listed.
-            self._damage(file, None, Damage(0, "the file is gone", True))
+            warn(f"{file.label} was deleted or renamed since its directory was listed")
         except BrokenPipeError:
             raise
         except (KstoreError, OSError) as error:
@@ -122,12 +121,15 @@ class Dump:
             end = _end_of(records, start) if end_offset == LONG_MAX else None
             for position, found in walk(records, start):
                 if isinstance(found, RecordBatch):
-                    next_offset = found.next_offset
+                    if is_segment and not next_offset <= found.base_offset < (end_offset or LONG_MAX):
+                        why = f"the next batch has the offset {found.base_offset}, which does not belong there"
+                        yield self._damage_line(file, position, Damage(0, why, False))
+                    # The last offset of a batch with a wrong CRC says nothing.
+                    next_offset = found.next_offset if (valid := found.is_crc_valid()) else next_offset
                     if found.last_offset < options.first_offset:
                         continue
                     if found.base_offset > options.last_offset:
                         return
-                    valid = found.is_crc_valid()
                     self.damaged += not valid
                     if options.as_json:
                         yield encode_json(batch_row(file.label, position, found, valid)) + "\n"
@@ -139,6 +141,8 @@ class Dump:
                     next_offset = found.offset + 1
                     self.damaged += not found.crc_valid
                     yield self._old_message_line(file, position, found)
+                elif file.state == DELETED_SUFFIX and found.reason == ZEROS:
+                    return  # A truncation has removed the active segment, with its spare zeros.
                 # A running broker may have been in the middle of the last batch.
                 elif not found.is_tail or os.fstat(records.fileno()).st_size <= size:
                     yield self._damage_line(file, position, found)

@@ -6,10 +6,12 @@ the recorded offset is judged by weaker signs. A repair that gives records up le
 """
 
 import os
-from contextlib import suppress
+from contextlib import closing, suppress
 from enum import Enum, auto
 from typing import NamedTuple
 
+from kstore._native.storage.file_records import FileRecords
+from kstore.errors import KafkaError
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     INCARNATION_FILE,
@@ -19,7 +21,7 @@ from kstore.log.file_table import (
 from kstore.log.recoveries import read_recoveries
 from kstore.log.storage.cached_file import stored_offset
 from kstore.log.storage.cleaner_notes import read_notes
-from kstore.log.storage.directory import LOG_SUFFIX, DiskDirectory, offset_of, shell_word
+from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX, DiskDirectory, offset_of, shell_word
 
 
 class Gap(Enum):
@@ -80,24 +82,39 @@ def judge_stored_gap(
     )
     if judge_gap(offset, facts) is Gap.LEGITIMATE:  # This saves listing the segments.
         return Gap.LEGITIMATE
+    names = [name for name in DiskDirectory(directory).names() if offset_of(name) >= 0]
+    paths = {offset_of(name): f"{directory}/{name}" for name in names if name.endswith(LOG_SUFFIX)}
+    is_rewritten = any(name.endswith(SWAP_SUFFIX) for name in names)
+    with suppress(OSError, ValueError):  # The segment may have been deleted meanwhile.
+        own = paths[max(base_offset for base_offset in paths if base_offset <= offset)]
+        is_rewritten = is_rewritten or _has_time_of_a_cleaner(own, paths[max(paths)])
+        has_inner_gaps = has_inner_gaps or (facts.is_compacted is None and _has_inner_gaps(own))
     is_single = not os.path.exists(f"{directory}/../{META_PROPERTIES}")
     is_known = is_single and any(first.end_offset <= offset for first in read_recoveries(directory)[:1])
-    return judge_gap(offset, facts._replace(is_rewritten=_is_rewritten(directory, offset), has_known_history=is_known))
+    facts = facts._replace(has_inner_gaps=has_inner_gaps, is_rewritten=is_rewritten, has_known_history=is_known)
+    return judge_gap(offset, facts)
 
 
-def _is_rewritten(directory: str, offset: int) -> bool:
+def _has_time_of_a_cleaner(segment: str, last_segment: str) -> bool:
     """kstore and Kafka set the time of a cleaned segment in whole milliseconds, and `tar` in whole seconds.
 
     No cleaner touches the last segment. If that has such a time too, a copy or the file system has rounded them all.
     """
-    with suppress(OSError, IndexError):
-        names = [
-            name for name in DiskDirectory(directory).names() if name.endswith(LOG_SUFFIX) and offset_of(name) >= 0
-        ]
-        own = [name for name in names if offset_of(name) <= offset][-1]
-        own_ns, last_ns = (os.stat(f"{directory}/{name}").st_mtime_ns % 10**9 for name in (own, names[-1]))
-        return own_ns > 0 and own_ns % 10**6 == 0 and (last_ns == 0 or last_ns % 10**6 != 0)
-    return False
+    own_ns, last_ns = (os.stat(path).st_mtime_ns % 10**9 for path in (segment, last_segment))
+    return own_ns > 0 and own_ns % 10**6 == 0 and (last_ns == 0 or last_ns % 10**6 != 0)
+
+
+def _has_inner_gaps(segment: str) -> bool:
+    """False if a damaged offset explains them, because the batch after it then begins too early."""
+    next_offset, has_gaps = offset_of(os.path.basename(segment)), False
+    with suppress(KafkaError), closing(FileRecords(segment, writable=False)) as records:
+        for header in records.batch_headers():
+            if header.base_offset < next_offset:
+                return False
+            if has_gaps:
+                return True
+            next_offset, has_gaps = header.next_offset, header.base_offset > next_offset
+    return has_gaps
 
 
 def repair_hint(directory: str) -> str:
@@ -106,6 +123,6 @@ def repair_hint(directory: str) -> str:
 
 def gap_warning(directory: str, missing: range) -> str:
     return (
-        f"{directory}: offsets {missing.start} to {missing.stop - 1} are missing, and no compaction is known to have"
-        f" removed them. {repair_hint(directory)}"
+        f"{directory}: offsets {missing.start} to {missing.stop - 1} are missing, and no compaction has recorded that"
+        f" it removed them. If the log was never compacted, {repair_hint(directory)}"
     )

@@ -132,7 +132,7 @@ def test_failure_of_any_operation_keeps_the_latest_records(code: int, and_all_af
         where = f"operation {nth}: {fault.failed}"
         assert not cleaner.uncleanable, where
         if log.log_dir.failure is None:
-            went_on += 1
+            went_on += ".kstore_cleaner" not in where  # the notes may fail
             assert say(log) == before, where
             clean(log, now_ms=NOW + 2)
             is_sound(log, before, where)
@@ -145,7 +145,7 @@ def test_failure_of_any_operation_keeps_the_latest_records(code: int, and_all_af
             is_sound(again, before, where)
         clean(again, now_ms=NOW + 3)
         assert latest(committed_records(again)).items() >= before[0].items(), where  # type: ignore[index]
-    assert went_on == 1 if code == errno.EIO else went_on > counted.seen // 4  # the notes may fail
+    assert went_on == 0 if code == errno.EIO else went_on > counted.seen // 4
 
 
 @pytest.mark.extended

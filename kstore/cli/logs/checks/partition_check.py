@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Callable
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, zip_longest
 from typing import TypeVar
 
 from kstore.cli.logs.checks.findings import Findings
@@ -85,7 +85,7 @@ class PartitionCheck:
         for file in partition_files(self.path, self.label):
             self._classify(file)
         segments = sorted(self._files.get(SEGMENT, {}).values(), key=lambda file: file.base_offset)
-        for file, following in zip(segments, [*segments[1:], None], strict=True):
+        for file, following in zip_longest(segments, segments[1:]):
             if not self._existing(file, partial(self._segment, file, following)) and following is not None:
                 self.log.end_offset, self.log.producers.has_gaps = following.base_offset, True
         self._check_stray_files(segments)

@@ -10,13 +10,14 @@ from kstore._native.batches.batch import RecordBatch
 from kstore.cli.logs.repair.lost_markers import lost_markers
 from kstore.cli.logs.repair.stored import StoredLog
 from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.output import warn
 from kstore.log.checks.direct_file import DirectFile, Pace
 from kstore.log.checks.scan import SegmentInfo
 from kstore.log.repair.patch import Patch
 from kstore.log.repair.without_copy import fillers, with_new_header
 from kstore.log.segment.batch_walk import LARGE_BATCH
 from kstore.log.segment.damaged_range import DamagedRange
-from kstore.log.segment.gap_verdict import judge_stored_gap
+from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
 from kstore.log.segment.health import Place, range_of
 from kstore.log.storage.directory import TXN_INDEX_SUFFIX
 from kstore.model import LONG_MAX
@@ -80,16 +81,19 @@ class Planner:
                 segment, found = flushed, cut
         self._has_inner_gaps |= found.has_gaps
         if found.damaged_ranges or found.doubtful_runs or found.missing_end:
-            self._has_gaps = found.has_gaps or not self._is_loss(segment.end_offset - 1, has_inner_gaps=False)
+            self._has_gaps = found.has_gaps or not self._judge_gap(segment.end_offset - 1, False).is_damage
         for damaged in found.damaged_ranges:
             if not self._log.is_unused(segment, damaged):
                 self._plan_range(segment, damaged)
         doubts = [range_of(run) for run in found.doubtful_runs]
         if (missing := found.missing_end) is not None:
-            if self._is_log_end(segment, missing) or self._is_loss(missing.end_offset - 1, self._has_inner_gaps):
+            gap = self._judge_gap(missing.end_offset - 1, self._has_inner_gaps)
+            if self._is_log_end(segment, missing) or gap in (Gap.UNEXPLAINED, Gap.LOST):
                 self._plan_range(segment, missing)
             elif not self._has_gaps:
                 doubts.append(missing)
+                if gap.is_damage:
+                    warn(f"{self._log.name}: {missing} are missing, perhaps after an unfinished compaction")
         self._steps += [step for doubt in doubts if (step := self._from_backup(segment, doubt)) is not None]
         steps = sorted(self._steps[first:], key=lambda step: step.damaged)
         self._require_same_history([step.damaged for step in steps if step.action not in (Action.HEADER, Action.DROP)])
@@ -98,9 +102,9 @@ class Planner:
         has_index_fault = bool(found.index_faults) and segment.is_sealed
         return SegmentPlan(self._log, segment, steps, has_index_fault, knows_transactions, frozenset(found.unreadable))
 
-    def _is_loss(self, offset: int, has_inner_gaps: bool) -> bool:
+    def _judge_gap(self, offset: int, has_inner_gaps: bool) -> Gap:
         path, is_compacted = self._log.directory.path, self._log.is_compacted
-        return judge_stored_gap(path, offset, is_compacted=is_compacted, has_inner_gaps=has_inner_gaps).is_damage
+        return judge_stored_gap(path, offset, is_compacted=is_compacted, has_inner_gaps=has_inner_gaps)
 
     def _plan_range(self, segment: SegmentInfo, damaged: DamagedRange) -> None:
         # After a crash nothing shows which offsets the end had beyond the flushed ones.
