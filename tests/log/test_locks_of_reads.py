@@ -56,7 +56,7 @@ def test_scrub_finds_damage_on_the_disk_below_an_intact_cached_page(tmp_path):
     image, disk, value = tmp_path / "image", tmp_path / "disk", os.urandom(100)
     image.write_bytes(bytes(8 * MIB))
     disk.mkdir()
-    run("mkfs.ext4", "-q", image)
+    run("mkfs.ext4", "-q", "-b", "4096", image)
     run("mount", "-o", "loop", image, disk)
     try:
         size = (segment := disk / f"{0:020}.log").write_bytes(batch(value))
