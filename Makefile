@@ -252,7 +252,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
 	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/cli/test_log_verify.py tests/cli/test_log_repair.py \
-	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py \
+	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/embedded/test_batch_backlog.py \
 	    tests/embedded/zeros --ignore tests/embedded/zeros/test_disks.py \
 	    tests/server/network/test_event_loop.py \
 	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py \
