@@ -80,9 +80,13 @@ def old():
     return Path(os.environ["FROM"]).resolve()
 
 
+def is_release(checkout, *versions):
+    return any(f'"{version}.' in (checkout / "kstore/_version.py").read_text() for version in versions)
+
+
 def answer_to_other_options(old):
     """Releases after 0.3.0 share a log whatever their options are."""
-    return "refused" if '"0.3.' in (old / "kstore/_version.py").read_text() else "joined"
+    return "refused" if is_release(old, "0.3") else "joined"
 
 
 def test_other_options_are_refused_only_by_release_0_3(tmp_path, checkouts, old):
@@ -114,7 +118,7 @@ def test_reload_from_the_old_release_adds_zeros_when_its_last_process_has_left(t
         process = running.enter_context(member(old, tmp_path, "shared", APPEND))
         with open_log(tmp_path, shared=True, segment_bytes=20_000) as log:
             fill_flushed(log, 50)
-            assert zeros_of(log) == 0
+            assert (zeros_of(log) == 0) == is_release(old, "0.3", "0.4")
             assert appends_and_reads(process, 300)
             running.close()
             fill_flushed(log)
