@@ -124,8 +124,9 @@ def test_error_in_the_helper_fails_its_batch_and_all_later_ones(
     log: kstore.Log, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     batch = log.batch()
+    calls = [batch.flush]  # The helper would wait for itself. A second flush could raise another error.
     with stalled(batch):
-        before_helper_compresses(batch, monkeypatch, batch.flush)  # The helper would wait for itself.
+        before_helper_compresses(batch, monkeypatch, lambda: calls and calls.pop()())
         pendings = [batch.append(value) for value in VALUES[1:]]
     wait_for(pendings[-1].done)
     with pytest.raises(kstore.KstoreError, match="could not be written"):
