@@ -13,7 +13,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from tests.chaos.cluster import CLIENTS, GROUPS_TOPIC, Cluster, StartCluster, eventually
-from tests.chaos.disk import fill, small_disk, why_disks_cannot_fail, why_no_small_disk
+from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_disks_cannot_fail, why_no_small_disk
 from tests.chaos.faults import (
     Bounces,
     Cut,
@@ -180,7 +180,11 @@ def test_a_broker_whose_disk_is_full_goes_on_when_there_is_room_again(tmp_path: 
     cluster = ZooKeeperCluster(tmp_path, overrides={"log.index.size.max.bytes": "65536"})
     directory = cluster.brokers[3].disks[0].directory
     replicas = [[3, 1, 2]] if leads else [[1, 2, 3], [2, 3, 1], [1, 3, 2]]
-    with small_disk(directory, 64), cluster, Story(cluster, TOPIC, assignment=replicas, recovery_s=90) as story:
+    with (
+        small_disk(directory, 64, CLUSTER_FILE_SYSTEM),
+        cluster,
+        Story(cluster, TOPIC, assignment=replicas, recovery_s=90) as story,
+    ):
         story.wait_for_progress()
         filler = directory / "filler"
         fill(filler)

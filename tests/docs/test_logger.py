@@ -10,7 +10,7 @@ from confluent_kafka import KafkaError, KafkaException
 
 import kstore
 from examples import logger
-from tests.chaos.disk import small_disk, why_no_small_disk
+from tests.chaos.disk import REAL_FILE_SYSTEMS, small_disk, why_no_small_disk
 from tests.embedded.logs import wait_for
 from tests.marks import slow
 
@@ -26,19 +26,28 @@ def cut_power(log, lost):
         os.truncate(tail.path, tail.position + 9)
 
 
-@pytest.mark.parametrize("fills_disk", [False, slow(True)])
-def test_logger_forwards_each_stored_reading_without_help(tmp_path, caplog, fills_disk):
+@pytest.mark.parametrize(
+    "file_system",
+    [
+        None,
+        slow("tmpfs"),
+        *(pytest.param(*each.values, marks=[*each.marks, pytest.mark.slow]) for each in REAL_FILE_SYSTEMS),
+    ],
+)
+def test_logger_forwards_each_stored_reading_without_help(tmp_path, caplog, file_system):
     def store():
         is_stored = logger.store(log, reading := [next(numbers), "x" * 500])
         stored.extend(reading[:1] * is_stored)
         return is_stored
 
+    fills_disk = file_system is not None
     if fills_disk and (reason := why_no_small_disk()):
         pytest.skip(reason)
     caplog.set_level("CRITICAL", "kstore")  # A captured error keeps files open.
     numbers, stored = count(), []
     with ExitStack() as stack:
-        path = (stack.enter_context(small_disk(tmp_path / "disk", 2)) if fills_disk else tmp_path) / "readings"
+        disk = stack.enter_context(small_disk(tmp_path / "disk", 4, file_system)) if fills_disk else tmp_path
+        path = disk / "readings"
         absent = stack.enter_context(socket.socket())
         absent.bind(("127.0.0.1", 0))
         with logger.open_log(path) as (log, cursor):

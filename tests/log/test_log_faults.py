@@ -1,15 +1,15 @@
 """Disks that are full or fail: nothing that was acknowledged is lost, nothing that failed is acknowledged."""
 
 import errno
-import os
-import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.config import LogConfig
+from tests.chaos import disk
 from tests.log.build import NOW, TP, append, batch, batches_of, content, fill, offsets_of, open_log
 from tests.log.memory_directory import MemoryDirectory
 from tests.log.memory_log import MemoryLog
@@ -181,33 +181,24 @@ def test_full_disk_while_cutting_leaves_a_log_that_works() -> None:
     assert log.memory.read_file("leader-epoch-checkpoint") == b"0\n7\n0 0\n1 1\n2 2\n3 3\n4 4\n5 5\n20 6\n"
 
 
-@pytest.fixture
-def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 256 KiB."""
-    mount = tmp_path / "disk"
-    mount.mkdir()
-    command = ["mount", "-t", "tmpfs", "-o", "size=256k", "tmpfs", str(mount)]
-    if os.geteuid() != 0 or subprocess.run(command, capture_output=True, check=False).returncode != 0:
-        # The same cases run over MemoryDirectory everywhere.
-        yield tmp_path
-        return
-    yield mount
-    subprocess.run(["umount", "-l", str(mount)], check=True)
+@pytest.fixture(params=["tmpfs", *disk.REAL_FILE_SYSTEMS])
+def small_disk(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Path]:
+    with disk.small_disk(tmp_path / "disk", 2, request.param) as mount:
+        yield mount
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(disk.why_no_small_disk() is not None, reason=str(disk.why_no_small_disk()))
 def test_real_file_system_that_fills_up(small_disk: Path) -> None:
-    if not os.path.ismount(small_disk):
-        pytest.skip("only root can mount a small file system")
     log = open_log(small_disk / "topic-0", LogConfig(segment_bytes=64 * 1024, retention_bytes=0))
     acknowledged = 0
-    while log.size_in_bytes < 1 << 20:
+    while log.size_in_bytes < 4 << 20:
         try:
             append(log, batch(value=bytes(1000)))
         except KafkaStorageError:
             break
         acknowledged += 1
-    assert 100 < acknowledged < 300
+    assert 100 < acknowledged < 2000
     assert log.log_dir.failure is None
     for _ in range(3):
         with pytest.raises(KafkaStorageError):
@@ -215,7 +206,9 @@ def test_real_file_system_that_fills_up(small_disk: Path) -> None:
     assert offsets_of(batches_of(log)) == list(range(acknowledged))
     # A smaller batch may still fit, and the log goes on where it was.
     log.maybe_increment_high_watermark(acknowledged)
-    assert log.delete_old_segments(NOW) >= 1
+    with suppress(KafkaStorageError):  # This log has no reserve, which XFS needs to replace the active segment.
+        log.delete_old_segments(NOW)
+    assert len(log.segments) == 1
     for files in log.log_dir.files_to_unlink:
         files.unlink()
     assert append(log, batch(value=bytes(1000))).first_offset == acknowledged

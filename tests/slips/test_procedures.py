@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka.admin import AdminClient
 
-from tests.chaos.disk import fill, small_disk, why_no_small_disk
+from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small_disk
 from tests.cli.run import Kstore
 from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
@@ -180,7 +180,7 @@ def test_unclean_election_returns_to_the_state_of_the_elected_replicas(site, kst
 def test_broker_whose_disk_was_full_serves_no_deleted_key_and_no_aborted_record(site, kstore, name):
     victim = site.victim
     victim.stop()
-    with small_disk(disk := victim.disks[0], 24), ExitStack() as running:
+    with small_disk(disk := victim.disks[0], 24, CLUSTER_FILE_SYSTEM), ExitStack() as running:
         running.callback(victim.kill)
         victim.overrides["log.dirs"] = str(disk)
         site.start()
