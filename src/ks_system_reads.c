@@ -35,8 +35,8 @@ static uint8_t *map(int fd, int64_t position, int64_t size) {
     return memory;
 }
 
-/* Causes a page fault. The kernel reads the word, in a call that wakes nobody, so a bad sector or a truncated
- * file gives an error instead of SIGBUS. MADV_POPULATE_READ would count as a use of the page. */
+/* Loads a mapped page. This futex call only makes the kernel read the page's first word, so a bad sector or a
+ * truncated file gives an error instead of SIGBUS. MADV_POPULATE_READ would count as a use of the page. */
 static bool touch(uint8_t *page) {
     return syscall(SYS_futex, page, FUTEX_CMP_REQUEUE_PRIVATE, 0, 0L, page, 0) >= 0 || errno == EAGAIN;
 }
