@@ -439,7 +439,8 @@ cdef class _ZstdReader(_Reader):
         # A frame that declares more than the limit is not refused yet, because a search may end early.
         if declared > most:
             raise self.damaged(f"a frame of at most {most} bytes declares {declared}")
-        if most > self.piece_size:
+        # The call for one frame believes a declared size of 0, and would check neither blocks nor checksum.
+        if most > self.piece_size or declared == 0:
             self.stream = self.context.stream_reader(frame)
             return None
         if self.position - start <= ZSTD_SMALL_FRAME_SIZE:

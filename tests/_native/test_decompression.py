@@ -73,13 +73,6 @@ def plain_lz4(data: bytes) -> bytes:
 def plain_zstd(data: bytes) -> bytes:
     if not data:
         return b""
-    if data.startswith(zstandard.FRAME_HEADER) and zstandard.frame_content_size(data) == 0:
-        # The library's call for one frame does not decode such a frame, so only damage to its outline is noticed.
-        end = zstandard.frame_header_size(data) + 3
-        if data[end - 3 : end] == b"\x01\0\0":
-            end += 4 * zstandard.get_frame_parameters(data).has_checksum
-            require(end <= len(data))
-            return plain_zstd(data[end:])
     frame = zstandard.ZstdDecompressor().decompressobj()
     content = frame.decompress(data)
     require(frame.eof)
@@ -125,6 +118,11 @@ def test_odd_and_damaged_data_are_judged_as_by_a_plain_reader(codec: int) -> Non
     with ThreadPoolExecutor(2) as threads:
         accepted = sum(threads.map(compare, [codec] * SEEDS, range(SEEDS)))
     assert SEEDS / 5 < accepted < SEEDS * 4 / 5
+
+
+@pytest.mark.parametrize("frame", ["28b52ffd200003800000", "28b52ffd240001000000000000"], ids=["content", "checksum"])
+def test_zstd_frame_that_declares_no_content_is_checked_too(frame: str) -> None:
+    assert not is_accepted(ZSTD, bytes.fromhex(frame), 0)
 
 
 @pytest.mark.timeout(3600)
