@@ -29,7 +29,6 @@ void ks_walk_start(struct ks_walk *walk, int fd, int64_t position, int64_t end, 
     walk->size = 0;
     walk->window_start = position;
     walk->window_size = 0;
-    walk->read_size = KS_WALK_WINDOW;
     walk->wait = wait;
 }
 
@@ -38,8 +37,7 @@ static int64_t fill(struct ks_walk *walk) {
     int64_t offset = walk->next - walk->window_start;
     if (offset < 0 || offset + KS_BATCH_HEADER_SIZE > walk->window_size) {
         /* After a batch larger than the window the next header is most likely alone in it, too. */
-        int64_t size = walk->size > KS_WALK_WINDOW ? KS_BATCH_HEADER_SIZE : walk->read_size;
-        walk->read_size = KS_WALK_WINDOW;
+        int64_t size = walk->size > KS_WALK_WINDOW ? KS_BATCH_HEADER_SIZE : KS_WALK_WINDOW;
         if (size > walk->end - walk->next)
             size = walk->end - walk->next;
         int64_t n = ks_file_read(walk->fd, walk->window, (size_t)size, walk->next, walk->wait);

@@ -39,8 +39,7 @@ struct ks_walk {
     int64_t size;
     int64_t window_start;
     int64_t window_size;
-    int64_t read_size; /* of the next read; the caller may lower it, down to the size of a header */
-    bool wait;         /* for the disk; else the walk ends with KS_ENOTCACHED where it would */
+    bool wait; /* for the disk; else the walk ends with KS_ENOTCACHED where it would */
     uint8_t window[KS_WALK_WINDOW];
 };
 

@@ -205,7 +205,6 @@ cdef extern from "ks_scan.h" nogil:
         int64_t size
         int64_t window_start
         int64_t window_size
-        int64_t read_size
         uint8_t window[4096]
     void ks_walk_start(ks_walk *walk, int fd, int64_t position, int64_t end, bint wait)
     int64_t ks_walk_next(ks_walk *walk, const uint8_t **header)

@@ -160,7 +160,7 @@ cdef object record_in(FileHandle handle, str path, const Search *search, ks_walk
     cdef Block block
     cdef int64_t status, offset = search.offset
     ks_walk_start(walk, handle.fd, search.position, search.end, True)
-    cdef int64_t size = max(0, min(walk.read_size, search.end - search.position))
+    cdef int64_t size = max(0, min(<int64_t> sizeof(walk.window), search.end - search.position))
     if search.expected_bytes > 0:
         size = min(size, search.expected_bytes + KS_BATCH_HEADER_SIZE)
     with nogil:
