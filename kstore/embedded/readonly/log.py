@@ -234,8 +234,12 @@ class LogInFiles(QueueSource, Closable):
             start, last_base, gap = self._start(names), LONG_MAX, None
             if offset < start:
                 raise OffsetOutOfRangeError(f"{self._topic_partition} begins at offset {start} now, not at {offset}")
+            first = None
             for segment in self._segments_from(names, offset):
-                gap = gap[0] if gap else segment, range(offset, segment.base_offset)
+                if first is None:
+                    first = segment
+                if segment.base_offset > offset:
+                    gap = first, range(offset, segment.base_offset)
                 piece = segment.piece(offset, max_bytes)
                 if piece is not None:
                     last_base = segment.base_offset
@@ -243,7 +247,7 @@ class LogInFiles(QueueSource, Closable):
             return b""
 
         found = self._look(look, lambda names: names.between(offset, last_base))
-        if gap is not None and gap[1]:
+        if gap is not None:
             gap[0].warn_of_gap(gap[1])
         return found
 
