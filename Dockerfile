@@ -9,11 +9,12 @@ RUN include=$(python3 -c 'import sysconfig; print(sysconfig.get_path("include"))
     && apt-get update \
     && apt-get install --yes --no-install-recommends gcc libc6-dev $(test -e "$include/Python.h" || echo python3-dev) \
     && python3 -m venv /opt/build \
-    && /opt/build/bin/pip install 'pip>=23' 'setuptools>=77' 'cython>=3.1'
+    && /opt/build/bin/pip install 'pip>=23' 'setuptools>=77' 'cython>=3.1,<=3.3.2'
 WORKDIR /source
 
 # The native code has its own layer, so that a change of Python files compiles nothing.
 COPY setup.py ./
+COPY build_support build_support
 COPY src src
 COPY kstore/_native kstore/_native
 RUN touch kstore/__init__.py && /opt/build/bin/python setup.py --quiet build_ext

@@ -4,16 +4,11 @@ BIN := $(VENV)/bin
 PORT ?= 9092
 DATA ?= ./data
 
-# A plain path entry: the default editable finder costs every start 15 ms.
-EDITABLE := $(BIN)/pip install --quiet --no-build-isolation --config-settings editable_mode=compat --editable
-
-# Installs only the packages of an extra. With ".[test]" pip would compile kstore again.
-install_extra = $(BIN)/pip install --quiet $$($(BIN)/python -c \
-    'import tomllib; print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]["$(1)"])')
-
-SOURCES := $(wildcard src/*.c src/*.h kstore/_native/*.p[xy][dx] kstore/_native/*/*.p[xy][dx]) setup.py pyproject.toml
+INSTALL := $(BIN)/python -m build_support.tools install
 
 .DEFAULT_GOAL := build
+# All targets share one environment, and setup.py runs its own jobs in parallel.
+.NOTPARALLEL:
 # Only the stamps in $(VENV) are files.
 .PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile)
 
@@ -32,42 +27,47 @@ help: ## the targets for every day, and the names of all others
 help-all: ## describes all targets
 	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "make %-20s %s\n", $$1, $$2}' Makefile
 
-$(VENV)/.created: pyproject.toml
-	@$(PYTHON) tests/setup/prepare.py compiler
+$(VENV)/.created: pyproject.toml constraints.txt
+	@command -v $(PYTHON) > /dev/null || { printf '%s\n' "kstore cannot be built without $(PYTHON). As root:" \
+	    "  Debian, Ubuntu:  apt-get install build-essential python3-dev python3-venv" \
+	    "  Fedora:          dnf install gcc python3-devel" "  Arch:            pacman -S base-devel python"; exit 1; }
+	@$(PYTHON) -m build_support.prerequisites
 	$(PYTHON) -m venv $(VENV)
-	$(BIN)/pip install --quiet --upgrade pip
-	$(BIN)/pip install --quiet "setuptools>=77" "cython>=3.1"
-	touch $@
+	$(INSTALL)
+	@touch $@
 
-# Bytecode as after a normal installation. With PYTHONDONTWRITEBYTECODE every start would compile the sources again.
-$(VENV)/.built: $(VENV)/.created $(SOURCES)
-	KSTORE_STRICT=1 $(BIN)/python setup.py --quiet build_ext --inplace
-	KSTORE_STRICT=1 $(EDITABLE) .
-	$(BIN)/python -m compileall -q kstore
-	touch $@
+# It always runs, because only setup.py knows whether the sources, the compiler and its options are still the same.
+# Without the bytecode, each start with PYTHONDONTWRITEBYTECODE would compile the sources again.
+modules: $(VENV)/.created
+	@$(BIN)/python setup.py --quiet build_ext --inplace
+	@$(BIN)/python -m compileall -q kstore
+
+$(VENV)/.built: $(VENV)/.created setup.py | modules
+	$(BIN)/pip install --quiet --disable-pip-version-check --no-build-isolation --no-deps --editable .
+	@touch $@
 
 $(VENV)/.cli: $(VENV)/.built
-	$(call install_extra,cli)
-	$(call install_extra,console)
-	touch $@
+	$(INSTALL) cli console
+	@touch $@
 
 $(VENV)/.test: $(VENV)/.built
-	$(call install_extra,test)
-	touch $@
+	$(INSTALL) test
+	@touch $@
 
 $(VENV)/.bench: $(VENV)/.test
-	$(call install_extra,bench)
-	touch $@
+	$(INSTALL) bench
+	@touch $@
 
 $(VENV)/.lint: $(VENV)/.built
-	$(call install_extra,lint)
-	touch $@
+	$(INSTALL) lint
+	@touch $@
 
-# The second line only writes the version: a commit that changes no SOURCES builds nothing.
 build: $(VENV)/.built ## compiles kstore into .venv
-	@$(BIN)/python setup.py --version > /dev/null
 
-run: build $(VENV)/.cli ## starts a broker: PORT=n DATA=dir
+free-port:
+	@! command -v $(PYTHON) > /dev/null || $(PYTHON) -m build_support.prerequisites '$(PORT)'
+
+run: free-port $(VENV)/.cli ## starts a broker: PORT=n DATA=dir
 	@echo "A broker on localhost:$(PORT) over $(DATA); Ctrl-C stops it. In another terminal:"
 	@echo "  . $(BIN)/activate"
 	@echo "  kstore cluster status -b 127.0.0.1:$(PORT)"
@@ -91,7 +91,7 @@ PARALLEL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n 4 --dist worksteal
 END_HANGS := -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
 
 test: judges ## the tests for every change, in about ten minutes
-	$(PARALLEL_PYTEST) $(END_HANGS) -m "not slow and not extended"
+	$(PARALLEL_PYTEST) $(END_HANGS)
 
 test-extended: judges ## longer tests, which CI runs after `make test`
 	@$(PYTHON) tests/setup/prepare.py fuse
@@ -115,7 +115,7 @@ test-fast: $(VENV)/.test ## quick tests of each package, in under a minute
 	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
 	    tests/replica tests/test_*.py $(QUICK_OF_UPPER_LAYERS)
 
-# The tracked files and Cython's translations, in another directory. Their times stay, so only changes are compiled.
+# The tracked files and Cython's translations, in another directory.
 copy_to = mkdir -p $(1) && git ls-files -z | xargs -0 cp -pRu --parents -t $(1) $(wildcard build/cython)
 
 # Each in a copy with its own environment. PYTHONS="/path/to/python ..." names other ones than those on the PATH.
@@ -225,6 +225,9 @@ docs: $(VENV)/.test ## renews the generated tables and the reference of the manu
 	$(BIN)/python docs/generate.py
 	$(BIN)/python docs/reference.py
 
+constraints: $(VENV)/.created ## pins the newest versions of all Python packages in constraints.txt
+	$(BIN)/python -m build_support.tools renew
+
 pictures: ## draws the pictures of the manual, with Graphviz
 	for picture in docs/images/*.dot; do dot -Tsvg $$picture -o $${picture%.dot}.svg || exit; done
 
@@ -243,7 +246,7 @@ lint: $(VENV)/.lint ## linters and the type checker
 SANITIZED := build/sanitize/lib
 
 sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
-	KSTORE_STRICT=1 KSTORE_SANITIZE=1 $(BIN)/python setup.py --quiet build \
+	KSTORE_SANITIZE=1 $(BIN)/python setup.py --quiet build \
 	    --build-base build/sanitize --build-lib $(SANITIZED)
 	env LD_PRELOAD="$$(gcc -print-file-name=libasan.so) $$(gcc -print-file-name=libstdc++.so)" \
 	    ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 \
@@ -294,7 +297,7 @@ endef
 # The rows on the model of a cloud volume need root, here and in bench-release.
 define run_pytest_benchmarks
 @$(PYTHON) tests/setup/prepare.py fuse
-$(BIN)/pytest benchmarks -o python_files='$(patsubst %,bench_%.py,$(or $(ONLY),*))' -k '$(ROWS)' \
+$(BIN)/pytest $(patsubst %,benchmarks/bench_%.py,$(or $(ONLY),*)) -k '$(ROWS)' \
     -p no:cacheprovider --benchmark-only --benchmark-autosave \
     --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
     $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))

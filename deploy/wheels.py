@@ -113,7 +113,7 @@ def unpack_source(python: Path) -> Path:
     if not (source / name).exists() or not names_commit(name):
         shutil.rmtree(staging, ignore_errors=True)
         shutil.unpack_archive(archive, staging)
-        if (ROOT / "build/cython").exists():  # C files that are newer than their sources save a minute
+        if (ROOT / "build/cython").exists():  # C files that are still current save a minute
             shutil.copytree(ROOT / "build/cython", staging / name / "build/cython")
         shutil.rmtree(source, ignore_errors=True)
         staging.rename(source)
@@ -129,9 +129,6 @@ def build_wheel(interpreter: Interpreter, target: Target, source: Path) -> Path:
     environment = WORK / interpreter.tag
     unchecked = WORK / "unchecked"
     variables = target.build_variables(interpreter, TOOLS, WORK)
-    settings = WORK / "parallel.cfg"
-    settings.write_text(f"[build_ext]\nparallel = {os.cpu_count()}\n")
-    variables["DIST_EXTRA_CONFIG"] = str(settings)
     wheel = call_backend(python_of(environment), source, "build_wheel", unchecked, **variables)
     path = f"{TOOLS / 'bin'}:{os.environ['PATH']}"  # auditwheel looks for patchelf there
     command: list[str | Path] = [TOOLS / "bin/auditwheel", "repair", "--wheel-dir", DIST, wheel]

@@ -9,7 +9,7 @@ from deploy import bundle, wheels
 from deploy.lab.host import CACHE, ROOT, lock, run, say
 from deploy.target import Target
 
-PACKAGED = ("kstore", "src", "setup.py", "pyproject.toml")  # as in setup.py
+PACKAGED = ("kstore", "src", "build_support", "setup.py", "pyproject.toml")  # as in setup.py
 
 
 def name_pattern(python: str) -> str:

@@ -1,20 +1,19 @@
 """Installs the prerequisites of `make test` and `make bench`, other than the virtual environment.
 
 Debian packages (kcat, zookeeper, chromium, librdkafka's headers) where this is root or may use sudo, and Kafka's jars
-by Maven where `mvn` is present. A missing compiler or Python.h is named with the command that installs it.
+by Maven where `mvn` is present.
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
 
-    python3 tests/setup/prepare.py [compiler] [packages] [jars] [clang] [podman] [fuse] [jmx-exporter]
+    python3 tests/setup/prepare.py [packages] [jars] [clang] [podman] [fuse] [jmx-exporter]
 
-Without an argument it does the first three.
+Without an argument it does the first two.
 """
 
 import os
 import shutil
 import subprocess
 import sys
-import sysconfig
 from collections.abc import Callable
 from pathlib import Path
 
@@ -24,10 +23,12 @@ from tests.judge import home
 
 PACKAGES: dict[str, Callable[[], bool]] = {
     "curl": lambda: shutil.which("curl") is not None,
+    "git": lambda: shutil.which("git") is not None,
     "kcat": lambda: shutil.which("kcat") is not None,
     "zookeeper": lambda: Path("/usr/share/zookeeper/bin").exists(),
     "chromium": lambda: shutil.which("chromium") is not None,
     "chromium-driver": lambda: shutil.which("chromedriver") is not None,
+    "iproute2": lambda: shutil.which("ip") is not None,
     "bindfs": lambda: shutil.which("bindfs") is not None,
     "librdkafka-dev": lambda: Path("/usr/include/librdkafka/rdkafka.h").exists(),
     "libssl-dev": lambda: Path("/usr/include/openssl/ssl.h").exists(),
@@ -65,20 +66,6 @@ def clang_runtime() -> dict[str, Callable[[], bool]]:
 
 def say(message: str) -> None:
     print(f"set-up: {message}", flush=True)
-
-
-def check_compiler() -> bool:
-    """True when C extensions can be built here."""
-    complaints = []
-    compiler = (os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc").split()[0]
-    if shutil.which(compiler) is None and shutil.which("cc") is None:
-        complaints.append(f"no C compiler ({compiler}): apt-get install build-essential")
-    header = Path(sysconfig.get_paths()["include"]) / "Python.h"
-    if not header.exists():
-        complaints.append(f"no {header}: apt-get install python3-dev")
-    for complaint in complaints:
-        say(complaint)
-    return not complaints
 
 
 def root_command() -> list[str] | None:
@@ -155,8 +142,6 @@ def fetch_jmx_exporter() -> None:
 
 
 def main(wanted: list[str]) -> int:
-    if (not wanted or "compiler" in wanted) and not check_compiler():
-        return 1
     if not wanted or "packages" in wanted:
         install_packages(PACKAGES)
     if "clang" in wanted:

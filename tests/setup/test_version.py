@@ -11,9 +11,11 @@ import pytest
 from packaging.version import Version
 
 ROOT = Path(__file__).resolve().parents[2]
-FILES = ("setup.py", "pyproject.toml", "README.md", "LICENSE", ".gitattributes", ".gitignore")
+FILES = ("pyproject.toml", "README.md", "LICENSE", ".gitattributes", ".gitignore")
 RELEASE = re.findall(r"^## ([\d.]+) ", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)[0]
 CLEAN = {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_SYSTEM": "/dev/null"}
+
+pytestmark = pytest.mark.program("git")
 
 
 def git(directory: Path, *arguments: str, at: int = 1_800_000_000) -> None:
@@ -38,6 +40,10 @@ def clone(tmp_path: Path) -> Path:
     (directory / "kstore/__init__.py").touch()
     for name in FILES:
         shutil.copy(ROOT / name, directory)
+    shutil.copytree(ROOT / "build_support", directory / "build_support")
+    # In a download, `git archive` has replaced the placeholder.
+    text = re.sub(r'(?<=ARCHIVED_COMMIT = ")[^"]+', "$Format:%H %ct %f$", (ROOT / "setup.py").read_text())
+    (directory / "setup.py").write_text(text)
     git(directory, "init", "-q")
     git(directory, "add", ".")
     git(directory, "commit", "-q", "-m", "first")

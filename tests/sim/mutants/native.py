@@ -13,7 +13,7 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 # setup.py builds each .pyx file that it finds, so no other one is copied.
-BUILD_INPUTS = ("setup.py", "src/*.[ch]", "kstore/**/__init__.py", "kstore/**/*.pxd", "kstore/**/*.pxi")
+BUILD_INPUTS = ("setup.py", "build_support/*.py", "src/*.[ch]", "kstore/**/__init__.py", "kstore/**/*.px[di]")
 
 
 def source_file(module: str, root: Path = REPOSITORY) -> Path:

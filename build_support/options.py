@@ -1,0 +1,89 @@
+"""The options of Cython and of the C compiler. These environment variables change them:
+
+KSTORE_PORTABLE=1     the form in plain POSIX, which macOS always gets (docs/macos.md)
+KSTORE_SANITIZE=1     AddressSanitizer and UBSan in C and Cython (`make sanitize`)
+KSTORE_PROFILE=1      keeps frame pointers, for perf
+KSTORE_UNOPTIMIZED=1  -O0, for the fastest build (the simulator's mutants)
+KSTORE_STRICT=1       warnings in our own C are errors (CI)
+"""
+
+import os
+import re
+import sys
+from fnmatch import fnmatch
+
+
+def is_on(name: str) -> bool:
+    return os.environ.get(f"KSTORE_{name.upper()}") == "1"
+
+
+# Each combination has its own directory, so a return to the ordinary build compiles nothing.
+VARIANTS = [name for name in ("portable", "sanitize", "profile", "unoptimized") if is_on(name)]
+
+# The module with Cython's helpers, which each other module would otherwise compile again. A mutant is built alone.
+SHARED_HELPERS = None if is_on("unoptimized") else "kstore._native._cython_helpers"
+
+CYTHON_DIRECTIVES = {
+    "language_level": 3,
+    "boundscheck": False,
+    "wraparound": False,
+    "cdivision": True,
+    "initializedcheck": False,
+    "embedsignature": True,
+    "binding": True,
+    "emit_code_comments": is_on("profile"),
+    "auto_pickle": False,
+    "freethreading_compatible": False,
+}
+
+# The modules that work on each record or field get -O2, like the C core. Most others spend their time in libpython
+# and in the kernel. They get -O1, which saves a third of the compiler's time.
+HOT_MODULES = (
+    "batches.*",
+    "codec.wire",
+    "library.appender",
+    "library.batching",
+    "library.columns",
+    "library.encoder",
+    "library.host",
+    "library.log_calls",
+    "library.lookup",
+    "library.piece",
+    "log.append_rules",
+    "log.log",
+    "log.segment",
+    "mutex",
+    "storage.file_records",
+)
+# These run once for a file or an error, or only pass their arguments to the kernel. -Og saves half of the time.
+COLD_MODULES = ("library.directory_locks", "storage.new_files", "storage.writeback*", "system.*")
+
+SANITIZERS = ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"] if is_on("sanitize") else []
+# These save the compiler's time and change no code: no garbage collection below 512 MiB, and no analysis for warnings.
+QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=524288", *([] if is_on("strict") else ["-Wno-all"])]
+
+
+def common_flags(optimization: str) -> list[str]:
+    is_portable = sys.platform != "linux" or is_on("portable")
+    optimization = "-O0" if is_on("unoptimized") else "-O1" if SANITIZERS else optimization
+    debugging = ["-g", "-fno-omit-frame-pointer"] if SANITIZERS or is_on("profile") else ["-g0"]
+    return ["-Isrc", "-D_GNU_SOURCE", f"-DKS_PORTABLE={int(is_portable)}", optimization, *debugging, *SANITIZERS]
+
+
+def core_flags() -> list[str]:
+    warnings = ["-Wall", "-Wextra", "-Wconversion", *(["-Werror"] if is_on("strict") else [])]
+    return ["-std=c11", "-fvisibility=hidden", *common_flags("-O2"), *warnings]
+
+
+def module_flags(name: str) -> list[str]:
+    def is_among(patterns: tuple[str, ...]) -> bool:
+        return any(fnmatch(name, f"kstore._native.{pattern}") for pattern in patterns)
+
+    optimization = "-O2" if is_among(HOT_MODULES) else "-Og" if is_among(COLD_MODULES) else "-O1"
+    # Most of the time goes into short calls of libpython, which -fno-plt makes direct.
+    return [*common_flags(optimization), *(["-fno-plt"] if sys.platform == "linux" else [])]
+
+
+def without_warnings(command: list[str]) -> list[str]:
+    """The words that can change the output. -Wl, -Wa and -Wp pass options to other programs."""
+    return [word for word in command if not re.match(r"-W(?![lap],)|-w$|-pedantic|-f(no-)?diagnostics-", word)]

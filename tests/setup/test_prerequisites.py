@@ -1,0 +1,86 @@
+"""What happens before the compiler starts."""
+
+import fnmatch
+import os
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import tomllib
+
+import pytest
+from packaging.requirements import Requirement
+
+from build_support import jobs, options, prerequisites, tools
+from tests.judge.home import REPOSITORY
+
+GIB = 1 << 30
+
+
+def test_one_message_names_all_missing_packages(monkeypatch, tmp_path):
+    monkeypatch.setenv("CC", "no-such-compiler")
+    monkeypatch.setattr(prerequisites.sysconfig, "get_paths", lambda: {"include": tmp_path})
+    monkeypatch.setitem(sys.modules, "ensurepip", None)
+    with pytest.raises(SystemExit, match="no-such-compiler") as refusal:
+        prerequisites.check_packages(needs_venv=True)
+    assert [line.split(":")[1].strip() for line in refusal.value.code.splitlines()[-3:]] == [
+        "apt-get install build-essential python3-dev python3-venv",
+        "dnf install gcc python3-devel python3-libs",
+        "pacman -S base-devel python",
+    ]
+
+
+@pytest.mark.program("make")
+def test_busy_port_is_reported_before_the_build(tmp_path):
+    shutil.copy(REPOSITORY / "Makefile", tmp_path)
+    shutil.copytree(REPOSITORY / "build_support", tmp_path / "build_support")
+    (tmp_path / "python").symlink_to(sys.executable)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        command = ["make", "run", f"PORT={port}", "PYTHON=./python"]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    assert re.search(rf"port {port}: Address already in use.* make run PORT=", done.stderr)
+    assert done.returncode
+    assert not (tmp_path / ".venv").exists()
+
+
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        ({}, 16),
+        ({"proc/meminfo": "MemAvailable:   2097152 kB"}, 4),
+        ({"sys/fs/cgroup/a/b/memory.max": "max", "sys/fs/cgroup/a/memory.max": GIB}, 2),
+        ({"sys/fs/cgroup/memory.max": 4 * GIB, "sys/fs/cgroup/memory.stat": f"anon {GIB}"}, 6),
+        ({"sys/fs/cgroup/memory/c/memory.limit_in_bytes": GIB // 4}, 1),
+    ],
+)
+def test_jobs_fit_into_memory(monkeypatch, tmp_path, files, expected):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(16))
+    machine = {"proc/meminfo": "MemAvailable: 99000000 kB", "proc/self/cgroup": "4:memory:/c\n0::/a/b"}
+    for name, text in (machine | files).items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    assert jobs.count_jobs(tmp_path) == expected
+
+
+def test_unavailable_pin_falls_back_with_a_message(monkeypatch, capfd):
+    pip = 'if [ "$1" = --constraint ]; then echo "ERROR: no ruff==1" >&2; exit 1; fi; echo installed "$2"'
+    monkeypatch.setattr(tools, "PIP_INSTALL", ["sh", "-c", pip, "pip"])
+    assert tools.install(["ruff"]) == 0
+    assert re.search(r"constraints.txt.*\n  ERROR: no ruff==1\ninstalled ruff", capfd.readouterr().out)
+
+
+def test_each_requirement_has_a_pin_that_satisfies_it(monkeypatch):
+    monkeypatch.chdir(REPOSITORY)
+    pins = dict(re.findall(r"^(\S+)==(\S+)", tools.CONSTRAINTS.read_text(), re.MULTILINE))
+    extras = list(tomllib.loads(tools.PROJECT.read_text())["project"]["optional-dependencies"])
+    for wanted in map(Requirement, tools.requirements([]) + tools.requirements(extras)):
+        assert pins.get(wanted.name, "0") in wanted.specifier, "run `make constraints`"
+        assert wanted.name != "cython" or f"<={pins['cython']}" in str(wanted), "pip would choose another Cython"
+
+
+def test_hot_and_cold_modules_exist():
+    native = REPOSITORY / "kstore/_native"
+    names = [".".join(file.relative_to(native).with_suffix("").parts) for file in native.rglob("*.pyx")]
+    assert not [each for each in options.HOT_MODULES + options.COLD_MODULES if not fnmatch.filter(names, each)]
