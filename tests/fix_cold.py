@@ -122,5 +122,5 @@ def cold_path(tmp_path: Path) -> Path:
     """As `tmp_path`, on a disk whose pages can be dropped."""
     reason = why_nothing_gets_cold(tmp_path)
     if reason is not None:
-        pytest.skip(f"files in {tmp_path} do not get cold: {reason}")
+        pytest.skip(f"the kernel keeps temporary files in its cache: {reason}")
     return tmp_path

@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.preload import library
+from tests.judge.home import why_no_mounts, why_programs_cannot_run
 
 ALL_HANG, SYNCS_HANG = -1, -2
 # The full-disk tests of clusters take minutes, so one run uses one file system: tmpfs, ext4 or xfs.
@@ -52,18 +53,18 @@ def environment_of(disks: Iterable[Disk]) -> dict[str, str]:
 
 
 def why_no_small_disk() -> str | None:
-    return None if os.geteuid() == 0 else "only root mounts a tmpfs"
+    return why_no_mounts()
 
 
 def why_no_ext4() -> str | None:
-    if not shutil.which("mkfs.ext4") or not os.access("/dev/loop-control", os.W_OK):
-        return "ext4 needs mkfs.ext4 and a loop device"
-    return why_no_small_disk()
+    no_loop = None if os.access("/dev/loop-control", os.W_OK) else "the kernel offers no loop devices"
+    return why_no_mounts() or why_programs_cannot_run("mkfs.ext4") or no_loop
 
 
 def why_no_xfs() -> str | None:
-    is_known = shutil.which("mkfs.xfs") and "xfs" in Path("/proc/filesystems").read_text().split()
-    return why_no_ext4() if is_known else "XFS needs mkfs.xfs and its kernel module"
+    if reason := why_no_ext4() or why_programs_cannot_run("mkfs.xfs"):
+        return reason
+    return None if "xfs" in Path("/proc/filesystems").read_text().split() else "the kernel has not loaded XFS"
 
 
 REAL_FILE_SYSTEMS = [

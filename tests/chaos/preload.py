@@ -1,21 +1,20 @@
 """Libraries that a broker loads before the C library, to make its disks fail or to shift its clock."""
 
-import os
+import atexit
+import shutil
 import subprocess
+import tempfile
+from functools import cache
 from pathlib import Path
 
-from tests.judge.home import cache_directory
 
-
+@cache
 def library(name: str) -> Path:
-    """The path of the compiled `name`.c of this directory. It is compiled again only when the source is newer."""
-    source, compiled = Path(__file__).with_name(f"{name}.c"), cache_directory() / f"{name}.so"
-    if compiled.exists() and compiled.stat().st_mtime > source.stat().st_mtime:
-        return compiled
-    compiled.parent.mkdir(parents=True, exist_ok=True)
-    staging = compiled.with_name(f"{name}.{os.getpid()}.so")
-    subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", str(staging), str(source), "-ldl"], check=True, timeout=60)
-    staging.rename(compiled)
+    """Compiles `name`.c of this directory. The result is not in the clone, because LD_PRELOAD splits at spaces."""
+    directory = Path(tempfile.mkdtemp(prefix="kstore-preload-"))
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    source, compiled = Path(__file__).with_name(f"{name}.c"), directory / f"{name}.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", compiled, source, "-ldl"], check=True, timeout=60)
     return compiled
 
 

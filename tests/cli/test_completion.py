@@ -1,6 +1,7 @@
 """Shell completion: the scripts and the completions."""
 
 import os
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -22,7 +23,7 @@ def completions(line: str) -> list[str]:
         "_ARGCOMPLETE_STDOUT_FILENAME": os.devnull,
     }
     del environment["_ARGCOMPLETE_STDOUT_FILENAME"]
-    command = f"{sys.executable} -m kstore.cli.main 8>&1 9>/dev/null >/dev/null"
+    command = f"{shlex.quote(sys.executable)} -m kstore.cli.main 8>&1 9>/dev/null >/dev/null"
     done = subprocess.run(["bash", "-c", command], env=environment, capture_output=True, text=True, timeout=30)
     assert "Traceback" not in done.stderr, done.stderr
     return [word.strip() for word in done.stdout.split("\n") if word.strip()]
@@ -51,7 +52,7 @@ def test_completion_script_for_each_shell(kstore: Kstore, shell: str) -> None:
 def test_bash_completes_with_its_script(kstore: Kstore, tmp_path: Path) -> None:
     script = tmp_path / "completion.bash"
     script.write_text(kstore("completion", "bash").out)
-    (tmp_path / "kstore").write_text(f'#!/bin/sh\nexec {sys.executable} -m kstore.cli.main "$@"\n')
+    (tmp_path / "kstore").write_text(f'#!/bin/sh\nexec {shlex.quote(sys.executable)} -m kstore.cli.main "$@"\n')
     (tmp_path / "kstore").chmod(0o755)
     ask = (
         f"source {script}; COMP_LINE='kstore groups res'; COMP_POINT=${{#COMP_LINE}};"

@@ -2,6 +2,7 @@
 
 import io
 import json
+import shlex
 import signal
 import subprocess
 import sys
@@ -21,6 +22,7 @@ from tests.cli.run import Kstore
 from tests.judge.kstore import KstoreServer
 
 TypeIn = Callable[[bytes], None]
+IN_SHELL = shlex.join([sys.executable, "-m", "kstore.cli.main"])
 
 
 @pytest.fixture
@@ -294,7 +296,7 @@ def test_closed_pipe_ends_consume_without_an_error(kstore: Kstore, bootstrap: st
     lines.write_bytes(b"x" * 100 + b"\n")
     lines.write_bytes(lines.read_bytes() * 20_000)
     assert kstore("produce", topic, "-f", lines, "-b", bootstrap).status == 0
-    shell = f"{sys.executable} -m kstore.cli.main consume {topic} -b {bootstrap} | head -1; echo ${{PIPESTATUS[0]}}"
+    shell = f"{IN_SHELL} consume {topic} -b {bootstrap} | head -1; echo ${{PIPESTATUS[0]}}"
     ran = subprocess.run(["bash", "-c", shell], capture_output=True, text=True, timeout=60)
     assert (ran.stdout, ran.stderr) == ("x" * 100 + "\n0\n", "")
 
@@ -444,7 +446,7 @@ def test_closed_pipe_does_not_stop_produce(
     lines = tmp_path / "lines"
     lines.write_text('{"value": "x"}\n' * 20_000)
     kstore("topics", "create", topic, "-b", kstore_server.bootstrap)
-    program = f"{sys.executable} -m kstore.cli.main produce {topic} --json -f {lines} -b {kstore_server.bootstrap}"
+    program = f"{IN_SHELL} produce {topic} --json -f {lines} -b {kstore_server.bootstrap}"
     command = f"set -o pipefail; {program} | head -1"
     done = subprocess.run(["bash", "-c", command], capture_output=True, text=True, timeout=60)
     assert (done.returncode, done.stderr) == (0, "")

@@ -34,7 +34,7 @@ def crowded(tmp_path: Path) -> Iterator[Target]:
     wanted = IDLE + UNREAD + SLOW + 200
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard != resource.RLIM_INFINITY and hard < wanted:
-        pytest.skip(f"ulimit -Hn is {hard}, {wanted} are needed")
+        pytest.skip(f"the kernel allows {hard} open files (ulimit -Hn), and {wanted} are needed")
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, wanted), hard))
     server = Target(tmp_path / "data", overrides={"max.connections": "4000", "max.connections.per.ip": "4000"})
     server.start()

@@ -6,6 +6,8 @@ Standard library only: the set-up runs before the virtual environment exists.
 
 import os
 import shutil
+import subprocess
+from functools import cache
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -15,6 +17,9 @@ VERSIONS = ("3.9.1", "4.3.0", "4.4.0")
 # The release of Kafka 4 that judges. `make test-slow` chooses the one before.
 KAFKA_4 = os.environ.get("KSTORE_KAFKA_4", VERSIONS[-1])
 ARTIFACTS = ("kafka_2.13", "kafka-tools", "kafka-streams")  # as in pom.xml
+UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
+if os.geteuid() != 0:
+    UNSHARE += ("--map-root-user",)
 
 
 def cache_directory() -> Path:
@@ -61,12 +66,33 @@ def why_kcat_cannot_run() -> str | None:
     return None if shutil.which("kcat") else "no kcat"
 
 
+def why_programs_cannot_run(*programs: str) -> str | None:
+    return next((f"no {program}" for program in programs if not shutil.which(program)), None)
+
+
+def why_command_fails(*command: str) -> str | None:
+    if reason := why_programs_cannot_run(command[0]):
+        return reason
+    done = subprocess.run(command, capture_output=True, text=True)
+    return f"this needs CAP_SYS_ADMIN ({' '.join(done.stderr.split())})" if done.returncode else None
+
+
+@cache
+def why_no_mounts() -> str | None:
+    """In a container, not even root may mount. The trial is in a namespace of its own, so it leaves nothing."""
+    if os.geteuid() != 0:
+        return "only root mounts file systems"
+    return why_command_fails("unshare", "--mount", "mount", "-t", "tmpfs", "tmpfs", str(JUDGE))
+
+
+def why_no_namespaces() -> str | None:
+    return why_command_fails(*UNSHARE, "true") or why_programs_cannot_run("ip")
+
+
 def why_fuse_cannot_run() -> str | None:
     if shutil.which("bindfs") is None:
         return "no bindfs"
-    if os.geteuid() != 0:
-        return "only root mounts file systems"
-    return None if os.access("/dev/fuse", os.R_OK | os.W_OK) else "no /dev/fuse"
+    return why_no_mounts() or (None if os.access("/dev/fuse", os.R_OK | os.W_OK) else "no /dev/fuse")
 
 
 def why_postgres_cannot_run() -> str | None:

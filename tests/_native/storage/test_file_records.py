@@ -364,7 +364,7 @@ def test_slice_is_copied_where_the_file_system_refuses_sendfile() -> None:
     """Files below /proc refuse sendfile."""
     path = Path("/proc/config.gz")
     if not path.exists():
-        pytest.skip("this kernel does not show its configuration")
+        pytest.skip("the kernel does not show its configuration")
     content = path.read_bytes()
     piece = FileRecords(path, writable=False).slice(10, len(content) - 10)
     left, right = socket.socketpair()

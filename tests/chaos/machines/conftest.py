@@ -7,16 +7,15 @@ import sys
 import pytest
 
 from tests.chaos.machines.site import Site
+from tests.judge.home import UNSHARE
 
 INSIDE = "KSTORE_TEST_OWN_NETWORK"
-UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_pyfunc_call(pyfuncitem):
     if INSIDE in os.environ:
         return None
-    as_root = () if os.geteuid() == 0 else ("--map-root-user",)
     scratch = pyfuncitem.funcargs["tmp_path"] / "inside"
     command = [
         sys.executable,
@@ -29,7 +28,7 @@ def pytest_pyfunc_call(pyfuncitem):
         pyfuncitem.nodeid,
     ]
     done = subprocess.run(
-        [*UNSHARE, *as_root, *command],
+        [*UNSHARE, *command],
         cwd=pyfuncitem.config.rootpath,
         env=os.environ | {INSIDE: os.readlink("/proc/self/ns/net")},
         capture_output=True,

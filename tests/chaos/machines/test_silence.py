@@ -8,7 +8,7 @@ import pytest
 from tests.chaos.machines.site import SILENT, produce
 from tests.marks import slow
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.kafka, pytest.mark.namespaces]
 
 DOCKER_GRACE_S = 10
 

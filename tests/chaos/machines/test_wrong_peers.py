@@ -13,7 +13,7 @@ from tests.chaos.machines.site import produce
 from tests.judge.kafka import KafkaBroker
 from tests.marks import slow
 
-pytestmark = pytest.mark.kafka
+pytestmark = [pytest.mark.kafka, pytest.mark.namespaces]
 
 QUICK_RETENTION = {"log_retention_check_interval_ms": 100, "log_initial_task_delay_ms": 0}
 MONTH_AGO_MS = int(1000 * (time.time() - 30 * 86400))

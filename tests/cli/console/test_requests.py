@@ -14,6 +14,7 @@ from kstore.cli.figures.monitor import Monitor
 from kstore.cli.terminal.errors import CommandError
 from tests.cli.run import commit
 from tests.judge.browser import Console, running_console
+from tests.judge.home import REPOSITORY
 from tests.judge.java import free_port, wait_until
 
 
@@ -120,8 +121,12 @@ def test_history_forgets_old_values_and_series():
     assert (history.trend(lag), history.points(gone)[1]) == (2, [None] * 4)
 
 
-def test_all_files_of_the_page_are_in_the_repository():
-    command = ["git", "ls-files", "--others", "--ignored", "--exclude-standard", STATIC]
+@pytest.mark.program("git")
+def test_all_files_of_the_page_are_in_the_repository(tmp_path):
+    """An empty repository applies the same .gitignore, also in a download without history."""
+    subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
+    command = ["git", "-C", REPOSITORY, f"--git-dir={tmp_path}/.git", "--work-tree=."]
+    command += ["ls-files", "--others", "--ignored", "--exclude-standard", STATIC]
     assert subprocess.run(command, capture_output=True, text=True, check=True).stdout == ""
 
 

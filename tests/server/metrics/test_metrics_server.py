@@ -49,7 +49,7 @@ def loop() -> Iterator[asyncio.AbstractEventLoop]:
     loop.close()
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the system has no IPv6")
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel has no IPv6")
 @pytest.mark.parametrize("host", ["localhost", "0.0.0.0", "::"])
 def test_both_families_are_served(host: str) -> None:
     server = MetricsServer(host, 0)
@@ -61,7 +61,7 @@ def test_both_families_are_served(host: str) -> None:
         server.close()
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the system has no IPv6")
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel has no IPv6")
 def test_both_addresses_of_localhost_are_closed_at_the_same_time(monkeypatch: pytest.MonkeyPatch) -> None:
     both = threading.Barrier(2, timeout=30)
     shut_down = metrics_server._Server.shutdown

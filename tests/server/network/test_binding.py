@@ -12,7 +12,7 @@ from kstore.server.network.binding import LOCALHOST, listening_sockets
 
 Bind = Callable[..., list[tuple[str, int]]]
 
-needs_ipv6 = pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the system has no IPv6")
+needs_ipv6 = pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel has no IPv6")
 
 
 @pytest.fixture

@@ -24,7 +24,7 @@ def sweep(broker, times):
 LISTENERS = ("PLAINTEXT://:0", "PLAINTEXT://0.0.0.0:0", "PLAINTEXT://[::]:0", "PLAINTEXT://localhost:0", None)
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the system has no IPv6")
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel has no IPv6")
 @pytest.mark.parametrize("listeners", LISTENERS)
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 def test_clients_of_both_families_are_served(start_broker, host, listeners):
@@ -39,7 +39,7 @@ def test_clients_of_both_families_are_served(start_broker, host, listeners):
         assert broker.call(lambda app: [connection.peer[0] for connection in app.listeners.connections]) == [host]
 
 
-@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the system has no IPv6")
+@pytest.mark.skipif(not socket.has_dualstack_ipv6(), reason="the kernel has no IPv6")
 @pytest.mark.parametrize("hosts", [("0.0.0.0", "[::]"), ("localhost", "[::1]"), ("localhost", "[0:0::1]")])
 def test_two_listeners_share_a_port_with_a_family_each(start_broker, hosts):
     with socket.create_server(("", 0), family=socket.AF_INET6, dualstack_ipv6=True) as free:
