@@ -18,6 +18,7 @@ import pytest
 from benchmarks import bulk_loads
 from benchmarks.bench_peers import interleave
 from benchmarks.bulk_loads import JSON, TOTAL_BYTES, Seconds
+from benchmarks.optional import MISSING, why_missing
 from benchmarks.report import ratio_of_pairs
 from tests.judge.home import REPOSITORY
 
@@ -47,6 +48,7 @@ def compare(benchmark: Any, directory: Path, ours: str, peer: str, codec: str, v
         )
 
 
+@pytest.mark.skipif("lmdb" in MISSING, reason=why_missing("lmdb"))
 @pytest.mark.parametrize("value_bytes", [1000, 100_000])
 def test_batch(benchmark: Any, tmp_path: Path, value_bytes: int) -> None:
     compare(benchmark, tmp_path, "batch()", "lmdb", "none", value_bytes)

@@ -11,18 +11,22 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Any
 
-import litequeue
-import persistqueue
 import pytest
 
 import kstore
 from benchmarks.bench_peers import interleave, seconds_of
+from benchmarks.optional import installed, why_missing
+
+with suppress(ModuleNotFoundError):
+    import litequeue
+with suppress(ModuleNotFoundError):
+    import persistqueue
 
 # kstore writes its queue file again about every 1,800 jobs, and a round must include that.
 JOBS = 2000
@@ -85,8 +89,9 @@ def with_litequeue(path: Path, is_synced: bool) -> Iterator[Work]:
         yield work
 
 
-PEERS = {"persist-queue": with_persist_queue, "litequeue": with_litequeue}
+PEERS = installed({"persist-queue": with_persist_queue, "litequeue": with_litequeue})
 QUEUES = {"kstore": with_kstore, **PEERS}
+pytestmark = pytest.mark.skipif(not PEERS, reason=why_missing("persist-queue", "litequeue"))
 
 
 def run_round(path: Path, name: str, is_synced: bool, threads: int) -> float:

@@ -6,8 +6,17 @@ from typing import Any
 
 import pytest
 
-from benchmarks.cloud_volume.volume import cloud_volume, local_disk
+from benchmarks.cloud_volume.volume import cloud_volume, local_disk, why_no_cloud_volume
+from benchmarks.optional import MISSING, why_missing
 from benchmarks.side_by_side.machine import describe
+
+# `pytest benchmarks` runs these comparisons of throughput. The other files run when they are named.
+THROUGHPUT = ("bench_engine.py", "bench_log.py", "bench_peers.py", "bench_bulk.py")
+
+
+def pytest_ignore_collect(collection_path: Path) -> bool | None:
+    """pytest does not ask about the files on its command line."""
+    return True if collection_path.match("bench_*.py") and collection_path.name not in THROUGHPUT else None
 
 
 @pytest.fixture
@@ -44,7 +53,9 @@ def goal(benchmark: Any) -> Callable[[float, float, str], None]:
 
 @pytest.fixture(params=["local disk", "cloud volume"])
 def disk(request: pytest.FixtureRequest) -> Iterator[Path]:
-    """An empty directory that is named after its disk. The model of a cloud volume fails without root."""
+    """An empty directory that is named after its disk."""
+    if request.param == "cloud volume" and (reason := why_no_cloud_volume()):
+        pytest.skip(reason)
     with local_disk() if request.param == "local disk" else cloud_volume(2) as volume:
         (volume.path / request.param).mkdir()
         yield volume.path / request.param
@@ -66,6 +77,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
     for bench in session.benchmarks if session else []:
         for line in bench.extra_info.get("lines", ()):
             terminalreporter.write_line(line)
+    if MISSING:
+        terminalreporter.write_line(f"These peers are skipped, because they are {why_missing(*MISSING)}")
     if sizes:
         terminalreporter.write_line("\nMemory:")
     for name, size in sizes:

@@ -9,15 +9,19 @@ import os
 import sqlite3
 import threading
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import repeat
 from pathlib import Path
 from struct import Struct
 from typing import Protocol
 
-import lmdb
-import rocksdict
-
 import kstore
+from benchmarks.optional import installed
+
+with suppress(ModuleNotFoundError):
+    import lmdb
+with suppress(ModuleNotFoundError):
+    import rocksdict
 
 pack = Struct(">Q").pack
 BATCH_OVERHEAD = 70
@@ -198,4 +202,6 @@ class BareWrite:
         os.close(self.descriptor)
 
 
-ENGINES: dict[str, type[Engine]] = {"kstore": Kstore, "sqlite3": Sqlite, "lmdb": Lmdb, "rocksdict": Rocksdict}
+ENGINES: dict[str, type[Engine]] = installed(
+    {"kstore": Kstore, "sqlite3": Sqlite, "lmdb": Lmdb, "rocksdict": Rocksdict}
+)

@@ -6,9 +6,8 @@ from pathlib import Path
 from typing import NamedTuple
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-import lmdb
-
 import kstore
+from benchmarks.optional import installed
 
 
 class Writer(NamedTuple):
@@ -30,6 +29,8 @@ def open_sqlite(path: Path, durable: bool) -> Writer:
 
 
 def open_lmdb(path: Path, durable: bool) -> Writer:
+    import lmdb
+
     database = lmdb.open(str(path), map_size=1 << 30, sync=durable, metasync=durable)
 
     def append(value: bytes) -> None:
@@ -39,7 +40,7 @@ def open_lmdb(path: Path, durable: bool) -> Writer:
     return Writer(append, database.close)
 
 
-WRITERS = {"kstore": open_kstore, "sqlite3": open_sqlite, "lmdb": open_lmdb}
+WRITERS = installed({"kstore": open_kstore, "sqlite3": open_sqlite, "lmdb": open_lmdb})
 
 
 def create(name: str, path: Path) -> None:

@@ -14,6 +14,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.judge.home import why_no_mounts
 from tests.judge.java import wait_until
 
 SECTOR_BYTES = 512
@@ -79,10 +80,20 @@ def local_disk() -> Iterator[Volume]:
         yield Volume(Path(top), Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}").resolve(), None)
 
 
+def why_no_cloud_volume() -> str | None:
+    needs = {
+        "/dev/fuse": "no /dev/fuse",
+        "/dev/loop-control": "no loop devices",
+        "/usr/include/fuse3": "no headers of FUSE (apt-get install libfuse3-dev)",
+    }
+    reason = why_no_mounts() or next((lack for path, lack in needs.items() if not os.path.exists(path)), None)
+    return reason and f"the model of a cloud volume cannot be mounted: {reason}"
+
+
 @contextmanager
 def cloud_volume(gigabytes: int, file_system: str = "ext4") -> Iterator[Volume]:
-    if os.geteuid() != 0:
-        sys.exit("the model of a cloud volume needs root, because it mounts a loop device")
+    if reason := why_no_cloud_volume():
+        sys.exit(reason)
     with ExitStack() as stack:
         top = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         program, file, mount_point = top / "server", top / "file", top / "disk"
