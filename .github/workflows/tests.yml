@@ -1,0 +1,52 @@
+name: Tests
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: tests-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  linux:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # The tests use Debian's packages. Some of them mount file systems on loop devices, or create networks.
+    # The volume keeps their files off the container's overlay file system.
+    container:
+      image: debian:12
+      options: --privileged --init --shm-size 2g
+      volumes:
+        - /dev:/dev
+        - /mnt/kstore-tmp:/tmp
+    steps:
+      - name: Install what the tests do not install themselves
+        run: |
+          chmod 1777 /tmp
+          apt-get update
+          apt-get install --yes --no-install-recommends \
+            build-essential ca-certificates default-jdk-headless git maven python3-dev python3-venv
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+      - uses: actions/cache@v4
+        with:
+          path: .cache/kafka-*
+          key: jars-${{ hashFiles('tests/judge/pom.xml', 'tests/judge/home.py') }}
+      - run: .ci/run
+
+  macos-preview:
+    runs-on: macos-latest
+    timeout-minutes: 30
+    # The preview has never run on a Mac, so its failure does not block a change yet.
+    continue-on-error: true
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: make test-preview

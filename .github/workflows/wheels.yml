@@ -1,0 +1,49 @@
+# Builds the packages of a release, and attaches them to this run. It uploads to no package index.
+name: Wheels
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  wheels:
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14"]
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    # On a newer Debian or Ubuntu, the modules could need a newer glibc than the wheels promise.
+    container: python:${{ matrix.python }}-bookworm
+    steps:
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+      - run: make wheels ONLY="--python /usr/local/bin/python3"
+      - name: Check that the wheel has the version of the tag
+        if: github.ref_type == 'tag'
+        run: ls dist/kstore-"${GITHUB_REF_NAME#v}"-*.whl
+      - name: Install the wheel, and write a record
+        run: |
+          pip install dist/*_x86_64.whl
+          cd "$RUNNER_TEMP"
+          python3 -c 'import kstore; log = kstore.Log.open("events"); assert log[log.append("a")].value == b"a"'
+      - run: cp build/wheels/sdist/*.tar.gz dist
+        if: matrix.python == '3.11'
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist-${{ matrix.python }}
+          path: dist
+          if-no-files-found: error
+
+  collect:
+    needs: wheels
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/upload-artifact/merge@v4
+        with:
+          name: dist
+          delete-merged: true
