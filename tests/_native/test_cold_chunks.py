@@ -51,12 +51,27 @@ def replay(records):
 @pytest.mark.parametrize("whole_chunks_within_bytes", [0, cold_chunks.WHOLE_CHUNKS_WITHIN_BYTES])
 def test_only_the_first_replay_demotes_and_spares_new_records(records, demoted, monkeypatch, whole_chunks_within_bytes):
     monkeypatch.setattr(cold_chunks, "WHOLE_CHUNKS_WITHIN_BYTES", whole_chunks_within_bytes)
+    monkeypatch.setattr(cold_chunks, "READ_AHEAD_WITHIN_BYTES", whole_chunks_within_bytes // 2)
     records.append(bytes(2 * CHUNK_BYTES))
     replay(records)
     assert demoted == set(range(CHUNKS))
     demoted.clear()
     replay(records)
     assert not demoted
+
+
+@pytest.mark.parametrize("read_ahead_bytes", [128 << 10, 8 << 20])
+def test_replay_of_many_files_demotes_whole_chunks_only_for_large_pages(records, monkeypatch, read_ahead_bytes):
+    sizes = []
+    monkeypatch.setattr(cold_chunks, "WHOLE_CHUNKS_WITHIN_BYTES", 0)
+    monkeypatch.setattr(cold_chunks, "READ_AHEAD_WITHIN_BYTES", 0)
+    monkeypatch.setattr(cold_chunks, "kernel_read_ahead_bytes", lambda _device: read_ahead_bytes)
+    monkeypatch.setattr(cold_chunks, "demote_pages", lambda _descriptor, _position, size: sizes.append(size))
+    replay(records)
+    if read_ahead_bytes > CHUNK_BYTES:
+        assert set(sizes) == {CHUNK_BYTES}
+    else:
+        assert 1 <= sum(sizes) / records.size_in_bytes < 1.6
 
 
 def test_file_that_is_truncated_during_a_replay_causes_no_signal(records):

@@ -9,6 +9,8 @@ Threads load, and the event loop demotes. There is no lock, because wrong state 
 
 import os
 from collections import OrderedDict
+from contextlib import suppress
+from functools import cache
 
 from kstore._native.system import calls
 from kstore._native.system.disk_reads import CHUNK_BYTES, demote_pages, find_cold_chunks, load_pages
@@ -24,10 +26,20 @@ READ_AHEAD_BYTES = 4 * CHUNK_BYTES
 LARGE_BYTES = 512 << 10
 
 
+@cache
+def kernel_read_ahead_bytes(device: int) -> int:
+    """The kernel's own reads from this device create no larger pages than this. A whole chunk if it is unknown."""
+    directory = f"/sys/dev/block/{os.major(device)}:{os.minor(device)}"
+    for disk in (directory, f"{directory}/.."):  # A partition has the setting of its disk.
+        with suppress(OSError), open(f"{disk}/queue/read_ahead_kb", "rb") as setting:
+            return int(setting.read()) << 10
+    return CHUNK_BYTES
+
+
 class ColdChunks:
     """The chunks of one file that were not cached, and have not been sent since."""
 
-    __slots__ = ("ahead", "is_cold", "loaded", "loaded_at", "size")
+    __slots__ = ("ahead", "has_large_pages", "is_cold", "loaded", "loaded_at", "size")
 
     def __init__(self) -> None:
         self.is_cold = bytearray()
@@ -37,6 +49,8 @@ class ColdChunks:
         self.loaded_at = -WHOLE_CHUNKS_WITHIN_BYTES
         # The position from which to read ahead, or 0.
         self.ahead = 0
+        # True if its pages may be larger than LARGE_BYTES. The kernel cannot demote a part of a page.
+        self.has_large_pages = False
 
     def on_sent(self, descriptor: int, position: int, end: int) -> None:
         if position // LARGE_BYTES == end // LARGE_BYTES and end < self.size:
@@ -48,7 +62,11 @@ class ColdChunks:
         for chunk in range(max(0, current - 2), min((end - 1) // CHUNK_BYTES + 1, len(is_cold))):
             is_done = chunk < first_in_use or end >= self.size
             if is_cold[chunk] and (is_done or not self.ahead):  # The half-sent chunks of many partitions add up.
-                demote_pages(descriptor, chunk * CHUNK_BYTES, CHUNK_BYTES)
+                start, stop = chunk * CHUNK_BYTES, (chunk + 1) * CHUNK_BYTES
+                if not self.has_large_pages:  # Small pages cost more to demote, so each send demotes only its own.
+                    start, stop = max(start, position - position % LARGE_BYTES), min(stop, end + -end % LARGE_BYTES)
+                if start < stop:
+                    demote_pages(descriptor, start, stop - start)
                 is_cold[chunk] = not is_done
 
 
@@ -66,7 +84,9 @@ class Replays:
         file = self.files.get(path) or self._add(path)
         last_chunk = (end - 1) // CHUNK_BYTES
         if end > file.size or not any(file.is_cold[last_chunk : last_chunk + 1]):
-            file.size = os.fstat(descriptor).st_size
+            status = os.fstat(descriptor)
+            file.size = status.st_size
+            file.has_large_pages |= kernel_read_ahead_bytes(status.st_dev) > LARGE_BYTES
             file.is_cold = find_cold_chunks(descriptor, file.size)
         # A connection may ask for the bytes that another thread is reading ahead. That is not a new load.
         loaded = file.loaded
@@ -88,7 +108,7 @@ class Replays:
         is_sequential = file.loaded.start <= position <= file.loaded.stop + READ_AHEAD_BYTES
         if distance < WHOLE_CHUNKS_WITHIN_BYTES and (is_sequential or size >= LARGE_BYTES):
             position, end = position - position % CHUNK_BYTES, end + -end % CHUNK_BYTES
-            size = CHUNK_BYTES
+            size, file.has_large_pages = CHUNK_BYTES, True
         file.ahead = end if is_sequential and distance < READ_AHEAD_WITHIN_BYTES and end < file.size else 0
         file.loaded_at = self.loaded_bytes = self.loaded_bytes + size
         return range(position, min(end, file.size))
