@@ -65,7 +65,7 @@ def test_replay_of_many_files_demotes_whole_chunks_only_for_large_pages(records,
     sizes = []
     monkeypatch.setattr(cold_chunks, "WHOLE_CHUNKS_WITHIN_BYTES", 0)
     monkeypatch.setattr(cold_chunks, "READ_AHEAD_WITHIN_BYTES", 0)
-    monkeypatch.setattr(cold_chunks, "kernel_read_ahead_bytes", lambda _device: read_ahead_bytes)
+    monkeypatch.setattr(cold_chunks.calls, "read_ahead_bytes", lambda _device: read_ahead_bytes)
     monkeypatch.setattr(cold_chunks, "demote_pages", lambda _descriptor, _position, size: sizes.append(size))
     replay(records)
     if read_ahead_bytes > CHUNK_BYTES:

@@ -9,8 +9,6 @@ Threads load, and the event loop demotes. There is no lock, because wrong state 
 
 import os
 from collections import OrderedDict
-from contextlib import suppress
-from functools import cache
 
 from kstore._native.system import calls
 from kstore._native.system.disk_reads import CHUNK_BYTES, demote_pages, find_cold_chunks, load_pages
@@ -24,16 +22,6 @@ READ_AHEAD_WITHIN_BYTES = 4 * CHUNK_BYTES
 READ_AHEAD_BYTES = 4 * CHUNK_BYTES
 # Smaller sends share a demotion, and smaller reads at random positions get no whole chunk.
 LARGE_BYTES = 512 << 10
-
-
-@cache
-def kernel_read_ahead_bytes(device: int) -> int:
-    """The kernel's own reads from this device create no larger pages than this. A whole chunk if it is unknown."""
-    directory = f"/sys/dev/block/{os.major(device)}:{os.minor(device)}"
-    for disk in (directory, f"{directory}/.."):  # A partition has the setting of its disk.
-        with suppress(OSError), open(f"{disk}/queue/read_ahead_kb", "rb") as setting:
-            return int(setting.read()) << 10
-    return CHUNK_BYTES
 
 
 class ColdChunks:
@@ -86,7 +74,7 @@ class Replays:
         if end > file.size or not any(file.is_cold[last_chunk : last_chunk + 1]):
             status = os.fstat(descriptor)
             file.size = status.st_size
-            file.has_large_pages |= kernel_read_ahead_bytes(status.st_dev) > LARGE_BYTES
+            file.has_large_pages |= (calls.read_ahead_bytes(status.st_dev) or CHUNK_BYTES) > LARGE_BYTES
             file.is_cold = find_cold_chunks(descriptor, file.size)
         # A connection may ask for the bytes that another thread is reading ahead. That is not a new load.
         loaded = file.loaded

@@ -5,6 +5,7 @@ import os
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import cache
 
 from kstore._native.system.dirty_limit import background_dirty_bytes as background_dirty_bytes
 
@@ -56,6 +57,16 @@ def drop_pages(descriptor: int, start: int, size: int) -> bool:
 
 def stop_read_ahead(descriptor: int) -> None:
     os.posix_fadvise(descriptor, 0, 0, os.POSIX_FADV_RANDOM)
+
+
+@cache
+def read_ahead_bytes(device: int) -> int | None:
+    """The kernel's own reads from this device create no larger pages than this. None if it is unknown."""
+    directory = f"/sys/dev/block/{os.major(device)}:{os.minor(device)}"
+    for disk in (directory, f"{directory}/.."):  # A partition has the setting of its disk.
+        with suppress(OSError), open(f"{disk}/queue/read_ahead_kb", "rb") as setting:
+            return int(setting.read()) << 10
+    return None
 
 
 def read_attribute(file: int | str, name: str) -> bytes:

@@ -39,6 +39,10 @@ def stop_read_ahead(descriptor: int) -> None:
     pass
 
 
+def read_ahead_bytes(device: int) -> int | None:
+    return None
+
+
 def read_attribute(file: int | str, name: str) -> bytes:
     return b""
 
