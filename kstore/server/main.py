@@ -184,6 +184,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     return run_broker(parse_arguments(arguments))
 
 
+def drop_unwritable_output() -> None:
+    """Python would change the exit status to 120 if it cannot flush, for example because the terminal was closed."""
+    for stream in filter(None, (sys.stdout, sys.stderr)):
+        try:
+            stream.flush()
+        except OSError:
+            os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+
+
 def run_broker(options: argparse.Namespace) -> int:
     """Returns the exit status."""
     open_standard_streams()
@@ -216,6 +225,7 @@ def run_broker(options: argparse.Namespace) -> int:
     except (KstoreError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 1
+    drop_unwritable_output()
     return 0
 
 
