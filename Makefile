@@ -71,7 +71,7 @@ run: free-port $(VENV)/.cli ## starts a broker: PORT=n DATA=dir
 	@echo "A broker on localhost:$(PORT) over $(DATA); Ctrl-C stops it. In another terminal:"
 	@echo "  . $(BIN)/activate"
 	@echo "  kstore cluster status -b 127.0.0.1:$(PORT)"
-	@$(BIN)/kstore-server --data-dir $(DATA) --port $(PORT)
+	@$(BIN)/kstore-server --data-dir "$(patsubst ~/%,$(HOME)/%,$(DATA))" --port $(PORT)
 
 clean: ## removes everything that was built
 	rm -rf build $(VENV) *.egg-info kstore/_native/*.so kstore/_native/*/*.so
@@ -237,6 +237,7 @@ lint: $(VENV)/.lint ## linters and the type checker
 	$(BIN)/python tests/setup/check_text.py
 	$(BIN)/mypy
 	PATH="$(abspath $(BIN)):$$PATH" cython-lint kstore
+	$(CC) -fsyntax-only -Werror $$($(BIN)/python -c 'from build_support import options; print(*options.core_flags())') src/*.c
 	$(BIN)/clang-format --dry-run --Werror src/*.[ch] tests/fuzz/native/*.[ch]
 	cd deploy/ansible && PATH="$(abspath $(BIN)):$$PATH" LC_ALL=C.UTF-8 ansible-lint --offline --strict --nocolor -q < /dev/null
 
@@ -250,7 +251,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    --build-base build/sanitize --build-lib $(SANITIZED)
 	env LD_PRELOAD="$$(gcc -print-file-name=libasan.so) $$(gcc -print-file-name=libstdc++.so)" \
 	    ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 \
-	    KSTORE_EXAMPLES=400 PYTHONMALLOC=malloc KSTORE_SANITIZED=$(SANITIZED) \
+	    CI= KSTORE_EXAMPLES=400 PYTHONMALLOC=malloc KSTORE_SANITIZED=$(SANITIZED) \
 	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore -o timeout=1200 \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \

@@ -13,7 +13,6 @@ import shlex
 import shutil
 import subprocess
 import sys
-import sysconfig
 import tempfile
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
@@ -22,7 +21,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from setuptools.command.build_ext import build_ext
-from setuptools.errors import CompileError
+from setuptools.errors import CompileError, OptionError
 
 from build_support import options
 from build_support.jobs import count_jobs, run_jobs
@@ -47,6 +46,8 @@ class Step(NamedTuple):
 class BuildNative(build_ext):
     def run(self) -> None:
         check_packages(needs_venv=False)
+        if self.define or self.undef or self.debug or self.libraries or self.rpath:
+            raise OptionError("kstore's build_ext takes options for the compiler only from CFLAGS and LDFLAGS")
         # CFLAGS replaces the flags with which Python was built. Mere warnings must not have that effect.
         self.warnings = []
         if not options.without_warnings(shlex.split(os.environ.get("CFLAGS", ""))):
@@ -55,9 +56,24 @@ class BuildNative(build_ext):
         variant = "-".join([self.plat_name, sys.implementation.cache_tag, *options.VARIANTS])
         self.directory = Path("build/native", variant)
         self.directory.mkdir(parents=True, exist_ok=True)
-        with open("build/native/lock", "w") as lock:  # for example, pip in one terminal and `make` in another
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        lock = os.open(self.directory.parent, os.O_RDONLY)
+        try:
+            with suppress(OSError):  # NFS cannot lock a directory.
+                fcntl.flock(lock, fcntl.LOCK_EX)  # for example, pip in one terminal and `make` in another
             super().run()
+            self.remove_stale_files()
+        finally:
+            os.close(lock)
+
+    def remove_stale_files(self) -> None:
+        """setuptools would install the modules that an earlier commit has left, and an old `.so` hides a new `.py`."""
+        top = Path("." if self.inplace else self.build_lib)
+        current = {top / self.get_ext_filename(module.name) for module in self.extensions}
+        suffix = "".join(min(current).suffixes)
+        stale = set(top.glob(f"kstore/_native/**/*{suffix}")) - current
+        stale |= {file for file in top.glob("kstore/**/*.py") if not file.relative_to(top).exists()}
+        for file in stale:
+            file.unlink()
 
     def build_extensions(self) -> None:
         self.compiler_version = subprocess.run([*self.compiler.compiler_so, "--version"], capture_output=True).stdout

@@ -31,7 +31,7 @@ CYTHON_DIRECTIVES = {
     "initializedcheck": False,
     "embedsignature": True,
     "binding": True,
-    "emit_code_comments": is_on("profile"),
+    "emit_code_comments": False,
     "auto_pickle": False,
     "freethreading_compatible": False,
 }
@@ -59,8 +59,8 @@ HOT_MODULES = (
 COLD_MODULES = ("library.directory_locks", "storage.new_files", "storage.writeback*", "system.*")
 
 SANITIZERS = ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"] if is_on("sanitize") else []
-# These save the compiler's time and change no code: no garbage collection below 512 MiB, and no analysis for warnings.
-QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=524288", *([] if is_on("strict") else ["-Wno-all"])]
+# These save the compiler's time and change no code: no garbage collection below 256 MiB, and no analysis for warnings.
+QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=262144", *([] if is_on("strict") else ["-Wno-all"])]
 
 
 def common_flags(optimization: str) -> list[str]:

@@ -25,8 +25,8 @@ def has_compiler() -> bool:
     compiler = shlex.split(os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc")
     if not shutil.which(compiler[0]):
         return False
-    command = [*compiler, *shlex.split(os.environ.get("CPPFLAGS", "")), "-E", "-x", "c", "-"]
-    return b"stdio.h: No such" not in subprocess.run(command, input=b"#include <stdio.h>", capture_output=True).stderr
+    command = [*compiler, "-E", "-x", "c", "-"]
+    return subprocess.run(command, input=b"#include <stdio.h>\n", capture_output=True).returncode == 0
 
 
 def missing_packages(needs_venv: bool) -> dict[str, tuple[str, str, str]]:

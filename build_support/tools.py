@@ -10,13 +10,14 @@ pyproject.toml. `make` and pip then choose the same Cython, even from an index t
 import re
 import subprocess
 import sys
+import tempfile
 import tomllib
 from pathlib import Path
 
 PROJECT = Path("pyproject.toml")
 CONSTRAINTS = Path("constraints.txt")
 HEADER = "# The versions that `make` installs. `make constraints` renews this file.\n"
-PIP_INSTALL = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+PIP_INSTALL = [sys.executable, "-m", "pip", "install", "--disable-pip-version-check"]
 CYTHON_BOUND = re.compile(r"(cython>=[\d.]+),<=[\d.]+")
 
 
@@ -24,24 +25,31 @@ def requirements(extras: list[str]) -> list[str]:
     settings = tomllib.loads(PROJECT.read_text())
     if extras:
         return [each for extra in extras for each in settings["project"]["optional-dependencies"][extra]]
-    return ["pip", *settings["build-system"]["requires"], *settings["project"]["dependencies"]]
+    return ["pip>=23", *settings["build-system"]["requires"], *settings["project"]["dependencies"]]
 
 
 def install(packages: list[str]) -> int:
-    pinned = subprocess.run([*PIP_INSTALL, "--constraint", CONSTRAINTS, *packages], stderr=subprocess.PIPE, text=True)
-    if not pinned.returncode:
-        return 0
-    reason = next((line for line in pinned.stderr.splitlines() if line.startswith("ERROR")), pinned.stderr)
-    print(f"pip cannot install the versions in {CONSTRAINTS} here, so it now tries the newest ones. It reported:")
-    print(f"  {reason[:300]}", flush=True)
-    return subprocess.run([*PIP_INSTALL, "--upgrade", *packages]).returncode
+    """Gives up the pins that pip names in its error, or all of them if it names none."""
+    pins = [line for line in CONSTRAINTS.read_text().splitlines() if "==" in line]
+    while pins:
+        with tempfile.NamedTemporaryFile("w") as file:
+            print(*pins, sep="\n", file=file, flush=True)
+            done = subprocess.run([*PIP_INSTALL, "--constraint", file.name, *packages], capture_output=True, text=True)
+        if not done.returncode:
+            return 0
+        named = re.findall(r"(?:\(constraint\)|distribution found for) ([^\s;]+)", (done.stdout + done.stderr).lower())
+        failed = [pin for pin in pins if pin.split()[0] in named]
+        what = ", ".join(pin.split()[0] for pin in failed) or "the versions"
+        print(f"pip cannot install {what} of {CONSTRAINTS} here, so it now takes what is available.", flush=True)
+        pins = [pin for pin in pins if failed and pin not in failed]
+    return subprocess.run([*PIP_INSTALL, "--quiet", *packages]).returncode
 
 
 def renew() -> None:
     """uv resolves the versions for all Pythons and systems at once, which pip cannot do."""
     project = tomllib.loads(PROJECT.read_text())["project"]
     wanted = "\n".join(requirements([]) + requirements(list(project["optional-dependencies"])))
-    subprocess.run([*PIP_INSTALL, "--upgrade", "uv"], check=True)
+    subprocess.run([*PIP_INSTALL, "--quiet", "--upgrade", "uv"], check=True)
     command = [sys.executable, "-m", "uv", "pip", "compile", "-", "--universal", "--no-header", "--no-annotate"]
     command += ["--python-version", project["requires-python"].removeprefix(">=")]
     pins = subprocess.check_output(command, input=CYTHON_BOUND.sub(r"\1", wanted), text=True)

@@ -110,6 +110,14 @@ def test_warning_fails_only_a_strict_build(project):
     assert project.build() == {"two"}
 
 
+def test_files_of_an_earlier_commit_are_not_installed(project):
+    (module,) = project.directory.glob("build/lib.*/kstore/_native/*.so")
+    module.with_name(f"old_{module.name}").touch()
+    module.with_name("old.py").touch()
+    project.build("build_ext")
+    assert list(module.parent.iterdir()) == [module]
+
+
 def test_emptied_output_is_built_again(project):
     next(project.directory.glob("build/native/*/one.o")).write_text("")
     assert (project.build(), project.value()) == ({"one"}, 1)

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 import tomllib
+import zipfile
 
 import pytest
 from packaging.requirements import Requirement
@@ -64,11 +65,18 @@ def test_jobs_fit_into_memory(monkeypatch, tmp_path, files, expected):
     assert jobs.count_jobs(tmp_path) == expected
 
 
-def test_unavailable_pin_falls_back_with_a_message(monkeypatch, capfd):
-    pip = 'if [ "$1" = --constraint ]; then echo "ERROR: no ruff==1" >&2; exit 1; fi; echo installed "$2"'
-    monkeypatch.setattr(tools, "PIP_INSTALL", ["sh", "-c", pip, "pip"])
-    assert tools.install(["ruff"]) == 0
-    assert re.search(r"constraints.txt.*\n  ERROR: no ruff==1\ninstalled ruff", capfd.readouterr().out)
+@pytest.mark.extended
+def test_only_an_unavailable_pin_is_given_up(monkeypatch, tmp_path, capsys):
+    monkeypatch.chdir(tmp_path)
+    for name, version in (("kept", 1), ("kept", 2), ("gone", 2)):
+        with zipfile.ZipFile(f"{name}-{version}-py3-none-any.whl", "w") as wheel:
+            metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+            for file, text in {"METADATA": metadata, "WHEEL": "Wheel-Version: 1.0\n", "RECORD": ""}.items():
+                wheel.writestr(f"{name}-{version}.dist-info/{file}", text)
+    tools.CONSTRAINTS.write_text("gone==1\nkept==1\n")
+    assert tools.install(["--no-index", "--find-links=.", "--target=site", "kept", "gone"]) == 0
+    assert sorted(os.listdir("site")) == ["gone-2.dist-info", "kept-1.dist-info"]
+    assert capsys.readouterr().out.startswith("pip cannot install gone==1 of constraints.txt")
 
 
 def test_each_requirement_has_a_pin_that_satisfies_it(monkeypatch):
