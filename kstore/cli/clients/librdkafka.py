@@ -34,6 +34,8 @@ Made = TypeVar("Made")
 
 RETRY_S = 0.2
 RENEWAL_S = 1
+# A client with partitions can deadlock when it returns to the bootstrap address (librdkafka's issue 5476).
+NO_REBOOTSTRAP: ClientConfig = {"metadata.recovery.strategy": "none"}
 # Errors that end when a partition has a leader again, or a group its coordinator.
 FAILOVER_ERRORS = frozenset(
     (
@@ -126,15 +128,15 @@ class Connection:
                 self._is_answered(self._admin)
 
     def producer(self, config: ClientConfig) -> "Producer":
-        return self._make(self.kafka.Producer, config)
+        return self._make(self.kafka.Producer, NO_REBOOTSTRAP | config)
 
     def consumer(self, config: ClientConfig) -> "Consumer":
-        return self._make(self.kafka.Consumer, config)
+        return self._make(self.kafka.Consumer, NO_REBOOTSTRAP | config)
 
     def share_consumer(self, config: ClientConfig) -> "ShareConsumer":
         if not hasattr(self.kafka, "ShareConsumer"):
             raise CommandError("a share group needs confluent-kafka 2.15 or later: pip install -U confluent-kafka")
-        return self._make(self.kafka.ShareConsumer, config)
+        return self._make(self.kafka.ShareConsumer, NO_REBOOTSTRAP | config)
 
     def _make(self, client: Callable[[ClientConfig], Made], config: ClientConfig) -> Made:
         try:
