@@ -1,2 +1,2 @@
-"""Replicas of a partition, in dependency order: effects, isr, truncation, leader, log_copy, read_replica, throttle,
-partition, one_source, peer_questions, suspicions, fetcher, refused_batches, manager, stalls."""
+"""Replicas of a partition, in dependency order: effects, isr, move, truncation, leader, log_copy, read_replica,
+partition, throttle, one_source, peer_questions, suspicions, fetcher, refused_batches, manager, stalls."""

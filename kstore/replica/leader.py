@@ -16,6 +16,7 @@ from kstore.replica.effects import (
     IsrProposed,
 )
 from kstore.replica.isr import Committed, PendingExpand, PendingShrink
+from kstore.replica.move import NO_MOVE, Move
 
 logger = logging.getLogger(__name__)
 
@@ -43,7 +44,7 @@ class AllBrokers:
 
 
 class Leader(LeaderCore):
-    __slots__ = ("broker_id", "epoch_start_offset", "partition_epoch")
+    __slots__ = ("broker_id", "epoch_start_offset", "move", "partition_epoch")
 
     def __init__(
         self,
@@ -54,6 +55,7 @@ class Leader(LeaderCore):
         replicas: tuple[int, ...],
         isr: frozenset[int],
         partition_epoch: int = 0,
+        move: Move = NO_MOVE,
         last_term: "Leader | None" = None,
         alive: Container[int] | None = None,
         lag_time_max_ms: int = LAG_TIME_MAX_MS,
@@ -73,6 +75,7 @@ class Leader(LeaderCore):
         self.partition_epoch = partition_epoch
         self.replicas = replicas
         self.isr_state = Committed(isr)
+        self._set_move(move)
         self.alive: Container[int] = AllBrokers() if alive is None else alive
         # Without a cluster this broker has the only replica, even if the topic had more in its old cluster.
         self.is_standalone = alive is None
@@ -104,6 +107,11 @@ class Leader(LeaderCore):
     def isr(self, isr: frozenset[int]) -> None:
         self.isr_state = Committed(isr)
 
+    def _set_move(self, move: Move) -> None:
+        """To be called after each change of the replicas or of the confirmed ISR."""
+        self.move = move
+        self.exclude_from_min_isr(move.copying(self.isr))
+
     # --- followers ---
 
     def is_followed(self, earliest_ms: int) -> bool:
@@ -124,7 +132,8 @@ class Leader(LeaderCore):
 
     @property
     def is_under_replicated(self) -> bool:
-        return len(self.isr_state.isr) < len(self.replicas)
+        """Replicas that are being added do not raise the replication factor yet (KIP-352)."""
+        return len(self.isr_state.isr) < len(self.replicas) - len(self.move.adding)
 
     @property
     def is_under_min_isr(self) -> bool:
@@ -208,11 +217,15 @@ class Leader(LeaderCore):
         """
         if leader_epoch != self.epoch or partition_epoch < self.partition_epoch:
             return NO_EFFECTS
+        removed = self.isr - isr
         self.isr_state = Committed(isr)
         self.partition_epoch = partition_epoch
+        self._set_move(self.move.after_shrink(removed))
         return self.advance_high_watermark()
 
-    def on_metadata(self, replicas: tuple[int, ...], isr: frozenset[int], partition_epoch: int) -> tuple[Effect, ...]:
+    def on_metadata(
+        self, replicas: tuple[int, ...], isr: frozenset[int], partition_epoch: int, move: Move = NO_MOVE
+    ) -> tuple[Effect, ...]:
         """Takes over a state of the same leader epoch from a KRaft controller.
 
         A newer partition epoch settles a pending proposal, because the controller accepts none of an older one. The
@@ -228,6 +241,7 @@ class Leader(LeaderCore):
                 )
             self.isr_state, self.partition_epoch = Committed(isr), partition_epoch
         self.replicas = replicas
+        self._set_move(move)
         known = self.followers
         self.followers = {each: known.get(each) or ReplicaState(each) for each in replicas if each != self.broker_id}
         return self.advance_high_watermark()

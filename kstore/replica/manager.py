@@ -16,6 +16,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.effects import NO_EFFECTS, Effect
 from kstore.replica.leader import LAG_TIME_MAX_MS
+from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.partition import Partition
 from kstore.replica.refused_batches import RefusedBatches
 from kstore.replica.throttle import ReplicationQuotas
@@ -95,6 +96,7 @@ class ReplicaManager:
         now_ms: int,
         monotonic_ms: int = 0,
         partition_epoch: int = 0,
+        move: Move = NO_MOVE,
     ) -> tuple[Effect, ...]:
         """Opens or creates the log, and leads the partition from `epoch` on. An error takes this partition offline, and
         no other one.
@@ -118,6 +120,7 @@ class ReplicaManager:
                 replicas=replicas,
                 isr=isr,
                 partition_epoch=partition_epoch,
+                move=move,
                 alive=self.alive,
                 lag_time_max_ms=self.lag_time_max_ms,
                 monotonic_ms=monotonic_ms,

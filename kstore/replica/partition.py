@@ -41,6 +41,7 @@ from kstore.replica.effects import (
     LogStartAdvanced,
 )
 from kstore.replica.leader import LAG_TIME_MAX_MS, NO_EPOCH, Leader
+from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.truncation import restart_at_first_batch, truncation_offset
 
 logger = logging.getLogger(__name__)
@@ -86,6 +87,7 @@ class Partition(PartitionCore):
         replicas: tuple[int, ...],
         isr: frozenset[int],
         partition_epoch: int = 0,
+        move: Move = NO_MOVE,
         alive: Container[int] | None = None,
         lag_time_max_ms: int = LAG_TIME_MAX_MS,
         monotonic_ms: int = 0,
@@ -110,6 +112,7 @@ class Partition(PartitionCore):
             replicas=replicas,
             isr=isr,
             partition_epoch=partition_epoch,
+            move=move,
             last_term=previous,
             alive=alive,
             lag_time_max_ms=lag_time_max_ms,
@@ -120,7 +123,7 @@ class Partition(PartitionCore):
         if self.log.must_flush:
             # No request would flush these records, and the high watermark waits for that.
             self.log.log_dir.unflushed_partitions.append(self.topic_partition)
-            if len(replicas) == 1 and previous is None and self.log.log_dir.space.is_short:
+            if len(replicas) - len(move.copying(isr)) == 1 and previous is None and self.log.log_dir.space.is_short:
                 # A full disk refuses the indexes of that flush, which must not hide acknowledged records.
                 with suppress(KafkaStorageError):
                     sync_records(self.log)

@@ -119,6 +119,10 @@ cdef class LeaderCore:
         self.replica_ids = replicas
         self.replica_count = len(replicas)
 
+    def exclude_from_min_isr(self, copying):
+        """Lets `min_isr` count all replicas except these (rule added-replica)."""
+        self.replica_count = len(set(self.replica_ids) - copying)
+
     @property
     def followers(self):
         """The state of each follower by its id. It is changed only as a whole."""
@@ -229,7 +233,7 @@ cdef class LeaderCore:
         return state.is_caught_up(self.log.log_end_offset, self.lag_time_max_ms, self.last_activity_ms)
 
     cpdef Py_ssize_t min_isr(self) except -1:
-        """`min.insync.replicas`, limited to the number of replicas (Partition.scala, effectiveMinIsr)."""
+        """`min.insync.replicas`, limited to the number of replicas that count (Partition.scala, effectiveMinIsr)."""
         return min(self.log.min_insync_replicas, self.replica_count)
 
     cpdef bint has_min_isr(self) except -1:

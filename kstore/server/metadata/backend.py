@@ -83,6 +83,7 @@ class Status(NamedTuple):
     failed_partitions: int = 0
     held_partitions: Mapping[int, int] = {}  # by the id of the broker that they wait for (rule all-have-it)
     zookeeper_session: SessionCounts | None = None
+    controller_image: ClusterImage | None = None  # with ZooKeeper, where only the controller knows all reassignments
     metadata_offset: int | None = None  # under KRaft controllers
     reports_for_controller: bool = False  # one broker does, so that sums over the brokers are right
 

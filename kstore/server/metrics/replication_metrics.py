@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from kstore.cluster.image import ClusterImage
+from kstore.model import TopicPartition
 from kstore.server.context import Context
 from kstore.server.metadata.backend import Status
 from kstore.server.metrics.page import Metrics, Series
@@ -50,7 +51,7 @@ def _partitions(context: Context, status: Status) -> Metrics:
     yield gauge(f"{type_name}_offlinereplicacount", "Partitions whose log directory has failed", len(replicas.offline))
     yield gauge(
         f"{type_name}_underreplicatedpartitions",
-        "Leader partitions with fewer in-sync replicas than replicas",
+        "Leader partitions with fewer in-sync replicas than replicas, not counting those that are being added",
         under_replicated,
     )
     yield gauge(
@@ -118,9 +119,12 @@ def _controller(context: Context, status: Status) -> Metrics:
     brokers = len(context.backend.live_brokers)
     count = offline = imbalanced = 0
     for topic in image.topics.values():
-        for partition in topic.partitions.values():
+        for index, partition in topic.partitions.items():
             offline += partition.leader < 0
-            imbalanced += bool(partition.replicas) and partition.leader != partition.replicas[0]
+            if partition.replicas and partition.leader != (preferred := partition.replicas[0]):
+                # A replica that is still being copied cannot lead yet (ControllerContext.hasPreferredLeader).
+                state = (status.controller_image or image).partition(TopicPartition(topic.name, index)) or partition
+                imbalanced += preferred in state.isr or preferred not in state.adding_replicas
         count += len(topic.partitions)
         yield None
     for name, text, value in (

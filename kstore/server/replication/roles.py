@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.model import TopicPartition
+from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.one_source import take_standing
 from kstore.server.metadata.catalog import log_config
 from kstore.server.metadata.lost_logs import may_be_elected
@@ -43,6 +44,7 @@ def take_role(
             now_ms=now_ms,
             monotonic_ms=context.clock.monotonic_ms(),
             partition_epoch=state.partition_epoch,
+            move=move_of(context, state),
         )
     else:
         effects = replicas.become_follower(
@@ -59,6 +61,16 @@ def take_role(
     if key not in replicas.offline:
         isr = list(state.isr)
         log.info("%s: new state, leader=%d leader_epoch=%d isr=%s", key, state.leader, state.leader_epoch, isr)
+
+
+def move_of(context: "CoreContext", state: PartitionImage) -> Move:
+    # After a change of the target, a KRaft controller may still list a broker that is no longer a replica.
+    adding = frozenset(state.adding_replicas).intersection(state.replicas)
+    if not adding:
+        return NO_MOVE
+    if context.config.zookeeper_connect is not None:
+        return Move(adding)
+    return Move(adding, eligible=frozenset(state.eligible_leader_replicas + state.last_known_elr))
 
 
 def update_standing(context: "CoreContext", key: TopicPartition, state: PartitionImage) -> None:

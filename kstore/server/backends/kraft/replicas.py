@@ -15,7 +15,7 @@ from kstore.log.dirs.manager import IsStray
 from kstore.model import TopicPartition
 from kstore.server.context import Context
 from kstore.server.metadata.lost_logs import may_be_elected
-from kstore.server.replication.roles import later_epoch_in_log, take_role, update_standing
+from kstore.server.replication.roles import later_epoch_in_log, move_of, take_role, update_standing
 from kstore.server.time_slices import TimeSlices
 
 log = logging.getLogger(__name__)
@@ -38,9 +38,14 @@ def stray_check_at_start(image: ClusterImage, node_id: int) -> IsStray:
     def is_stray(key: TopicPartition, topic_id: bytes | None) -> bool:
         if is_removed(key, topic_id):
             return True
-        return topic_id is None and len(image.topics[key.topic].partitions[key.partition].replicas) > 1
+        return topic_id is None and not _is_only_copy(image.topics[key.topic].partitions[key.partition], node_id)
 
     return is_stray
+
+
+def _is_only_copy(state: PartitionImage, node_id: int) -> bool:
+    others = set(state.replicas) - {node_id}
+    return all(each in state.adding_replicas and not may_be_elected(state, each) for each in others)
 
 
 def check_strays(strays: Iterable[tuple[TopicPartition, bytes | None]], image: ClusterImage, node_id: int) -> None:
@@ -102,7 +107,9 @@ def _apply(context: Context, image: ClusterImage, key: TopicPartition, state: Pa
                 context.replicas.isr_expands += len(state.isr) > len(held.leader.isr)
                 context.replicas.isr_shrinks += len(state.isr) < len(held.leader.isr)
             context.effects.deliver(
-                held.leader.on_metadata(state.replicas, frozenset(state.isr), state.partition_epoch)
+                held.leader.on_metadata(
+                    state.replicas, frozenset(state.isr), state.partition_epoch, move_of(context, state)
+                )
             )
             # A follower may have left the ISR. Its next fetch must read even an idle partition, so that it can rejoin.
             context.effects.fetches.activate(key)

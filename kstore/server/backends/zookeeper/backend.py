@@ -194,6 +194,7 @@ class ZooKeeperBackend(ClusterBackend):
             .status()
             ._replace(
                 reassigning=member.controller_request_handler.reassigning,
+                controller_image=member.controller.api.image,
                 zookeeper_session=member.session,
             )
         )

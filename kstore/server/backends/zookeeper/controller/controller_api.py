@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.controller.alter_partition import IsrProposal
 from kstore.cluster.controller.controller_decisions import UNCLEAN, ControllerDecisions, Refusals
 from kstore.cluster.controller.plan import Plan
-from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, PartitionImage, TopicImage
+from kstore.cluster.image import TOPIC_RESOURCE, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.reassignment import is_reassigning, target_replicas
 from kstore.cluster.zk.pipeline import chunks_of, pipelined
 from kstore.cluster.zk.znodes import TopicAssignment
@@ -95,6 +95,11 @@ class ControllerApi:
         await wait_for_brokers(responses)
         if refusals:
             raise PartlyRefusedError(refusals)
+
+    @property
+    def image(self) -> ClusterImage | None:
+        """None unless this broker is the controller."""
+        return self._term.decisions().image if self.is_active else None
 
     def awaited_by_deletions(self) -> dict[str, list[int]]:
         """Empty unless this broker is the controller."""
