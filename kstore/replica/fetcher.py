@@ -44,7 +44,7 @@ from kstore.replica.effects import NO_EFFECTS, Effect, HighWatermarkAdvanced
 from kstore.replica.one_source import CopyDroppedError, end_copy, is_copying, note_compaction, prepare_copy
 from kstore.replica.partition import Partition
 from kstore.replica.suspicions import AfterGap, FirstOfEpoch, Suspicion
-from kstore.replica.throttle import ReplicationQuotas, is_listed
+from kstore.replica.throttle import ReplicationQuotas
 from kstore.steps import Steps
 
 logger = logging.getLogger(__name__)
@@ -134,7 +134,7 @@ class Fetcher(FetcherCore):
         # Number of fsyncs that the caller has taken for a partition and not ended yet.
         self._on_disk: dict[TopicPartition, int] = {}
         self._partitions = partitions
-        self._quotas = quotas
+        self._quotas = quotas or ReplicationQuotas(broker_id)
         self._session = FollowerSession()
         # Partitions added since the last request.
         self._added: set[TopicPartition] = set()
@@ -196,13 +196,12 @@ class Fetcher(FetcherCore):
             state.needs_bounds = self._wants_bounds = True
             state.bounds_asked_ms = monotonic_ms
 
-    def is_throttled(self, partition: Partition, monotonic_ms: int) -> bool:
-        key, throttled = partition.topic_partition, partition.log.config.follower_replication_throttled_replicas
-        return self._quotas is not None and self._quotas.is_follower_throttled(key, throttled, monotonic_ms)
+    def is_throttled(self, partition: Partition, lag: int, monotonic_ms: int) -> bool:
+        quotas = self._quotas
+        return quotas.limits_fetching(partition, lag, monotonic_ms) and quotas.follower.is_exceeded(monotonic_ms)
 
-    def count_for_throttle(self, partition: Partition, size: int, monotonic_ms: int) -> None:
-        throttled = partition.log.config.follower_replication_throttled_replicas
-        if self._quotas and is_listed(throttled, partition.topic_partition.partition, self.broker_id):
+    def count_for_throttle(self, partition: Partition, lag: int, size: int, monotonic_ms: int) -> None:
+        if self._quotas.limits_fetching(partition, lag, monotonic_ms):
             self._quotas.follower.record(size, monotonic_ms)
 
     def end_start_reports(self) -> None:

@@ -114,6 +114,13 @@ class Leader(LeaderCore):
 
     # --- followers ---
 
+    def is_in_sync(self, replica_id: int, monotonic_ms: int) -> bool:
+        """True for an ISR member, and for an added replica that is about to join. Commits wait for both."""
+        if replica_id in self.isr:
+            return True
+        state = self.followers.get(replica_id) if replica_id in self.move.adding else None
+        return state is not None and state.is_caught_up(self.log.log_end_offset, self.lag_time_max_ms, monotonic_ms)
+
     def is_followed(self, earliest_ms: int) -> bool:
         """True if an in-sync replica, if there is one, still treats this broker as the leader: it has fetched twice
         since `earliest_ms`. One fetch is no proof, because a broker that was paused may find an old one in its sockets.

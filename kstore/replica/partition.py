@@ -62,7 +62,7 @@ class Partition(PartitionCore):
     (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("is_adding", "leader_since_epoch", "may_be_elected")
+    __slots__ = ("adding", "is_adding", "leader_since_epoch", "may_be_elected")
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log
@@ -75,6 +75,8 @@ class Partition(PartitionCore):
         # From the latest metadata (`one_source.take_standing`).
         self.may_be_elected = True
         self.is_adding = False
+        # All replicas that a reassignment is adding.
+        self.adding: tuple[int, ...] = ()
         self.awaits_epoch = False
 
     # --- roles ---

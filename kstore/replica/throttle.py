@@ -1,14 +1,16 @@
 """Replication quotas: how fast replicas are copied while partitions are reassigned (KIP-73;
 ReplicationQuotaManager.scala).
 
-A broker has one rate as a leader and one as a follower. They count for the partitions that the topic's configuration
-lists. While the measured rate is above the quota, these partitions are left out of fetches. In-sync replicas are never
-throttled, because they would fall out of the ISR.
+A broker has one rate as a leader and one as a follower. They apply to replicas that the topic's configuration lists,
+while these catch up (rule copy-throttle). Their partitions are left out of fetches while the measured rate is above the
+quota. Unlike in Kafka, the traffic of in-sync replicas does not count, because it could use up the whole quota.
 """
 
 from collections import deque
 
-from kstore.model import LONG_MAX, TopicPartition
+from kstore._native.replica.leader import NEVER_MS
+from kstore.model import LONG_MAX
+from kstore.replica.partition import Partition
 
 UNLIMITED = LONG_MAX
 ALL_REPLICAS = "*"
@@ -32,6 +34,19 @@ class ReplicationQuota:
         self._window_ms = window_ms
         # [start, bytes] of each window that still counts.
         self._samples: deque[list[int]] = deque()
+        self._last_move_ms = NEVER_MS
+
+    def covers(self, partition: Partition, replica_id: int, monotonic_ms: int) -> bool:
+        """True if the quota applies to a listed replica that catches up.
+
+        The lists of a reassignment still name the partitions that have arrived. Their replicas must not compete with
+        the remaining moves after a restart, so the quota remembers when it last covered a move.
+        """
+        if replica_id in partition.adding:
+            self._last_move_ms = monotonic_ms
+            return True
+        has_moves = monotonic_ms - self._last_move_ms < self._windows * self._window_ms
+        return not partition.adding and not has_moves
 
     def record(self, size: int, monotonic_ms: int) -> None:
         if not self._samples or monotonic_ms - self._samples[-1][0] >= self._window_ms:
@@ -64,15 +79,24 @@ class ReplicationQuotas:
         self.leader = ReplicationQuota(windows=windows, window_ms=window_ms)
         self.follower = ReplicationQuota(windows=windows, window_ms=window_ms)
 
-    def is_leader_throttled(
-        self, topic_partition: TopicPartition, throttled: tuple[str, ...], monotonic_ms: int
-    ) -> bool:
-        """True if a follower outside the ISR has to wait; `throttled` is the topic's list for leaders."""
-        return is_listed(throttled, topic_partition.partition, self.broker_id) and self.leader.is_exceeded(monotonic_ms)
+    def limits_sending(self, partition: Partition, replica_id: int, monotonic_ms: int) -> bool:
+        """True if the records for this follower count towards the leader's quota, and wait for it."""
+        config, number = partition.log.config, partition.topic_partition.partition
+        senders, receivers = (
+            config.leader_replication_throttled_replicas,
+            config.follower_replication_throttled_replicas,
+        )
+        if partition.leader is None or partition.leader.is_in_sync(replica_id, monotonic_ms):
+            return False
+        is_meant = not receivers or replica_id in partition.adding or is_listed(receivers, number, replica_id)
+        if ALL_REPLICAS not in senders and not (is_meant and is_listed(senders, number, self.broker_id)):
+            return False
+        return self.leader.covers(partition, replica_id, monotonic_ms)
 
-    def is_follower_throttled(
-        self, topic_partition: TopicPartition, throttled: tuple[str, ...], monotonic_ms: int
-    ) -> bool:
-        """True if this broker has to leave the partition out of its fetches; `throttled` is the list for followers."""
-        is_ours = is_listed(throttled, topic_partition.partition, self.broker_id)
-        return is_ours and self.follower.is_exceeded(monotonic_ms)
+    def limits_fetching(self, partition: Partition, lag: int, monotonic_ms: int) -> bool:
+        """The same for this broker's own fetches. `lag` is -1 before the first response in a leader epoch."""
+        receivers = partition.log.config.follower_replication_throttled_replicas
+        is_in_sync = (partition.is_adding and partition.may_be_elected) if lag < 0 else lag == 0
+        if is_in_sync or not is_listed(receivers, partition.topic_partition.partition, self.broker_id):
+            return False
+        return self.follower.covers(partition, self.broker_id, monotonic_ms)

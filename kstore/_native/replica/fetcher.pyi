@@ -48,7 +48,7 @@ class FetcherCore:
         """Asks for the leader's log start now and then, because a full disk takes no records."""
 
     @abstractmethod
-    def is_throttled(self, partition: Partition, monotonic_ms: int) -> bool:
+    def is_throttled(self, partition: Partition, lag: int, monotonic_ms: int) -> bool:
         """True if the quota for reassigned replicas holds this partition back."""
 
     @abstractmethod
@@ -56,7 +56,7 @@ class FetcherCore:
         """Counts an append to a disk that is too slow."""
 
     @abstractmethod
-    def count_for_throttle(self, partition: Partition, size: int, monotonic_ms: int) -> None:
+    def count_for_throttle(self, partition: Partition, lag: int, size: int, monotonic_ms: int) -> None:
         """Counts fetched bytes for that quota."""
 
     @abstractmethod

@@ -66,7 +66,7 @@ class FetchHandlerCore:
         """True if the quota for reassigned replicas holds this follower back."""
 
     @abstractmethod
-    def count_for_throttle(self, partition: Partition, size: int) -> None:
+    def count_for_throttle(self, partition: Partition, replica_id: int, size: int) -> None:
         """Counts sent bytes for that quota."""
 
     @abstractmethod

@@ -26,7 +26,6 @@ from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.replica.partition import Partition
 from kstore.replica.peer_questions import BEYOND_LOG_END, CHECK_RACK, READ_RACK
 from kstore.replica.read_replica import SELECTORS, Selector
-from kstore.replica.throttle import is_listed
 from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import may_be_from_broker
@@ -157,17 +156,14 @@ class FetchHandler(FetchHandlerCore):
 
     def is_throttled(self, partition: Partition, replica_id: int) -> bool:
         """True if the follower gets no records now, because the quota for reassigned replicas is used up."""
-        if partition.leader is None or replica_id in partition.leader.isr:
-            return False
-        context, throttled = self.context, partition.log.config.leader_replication_throttled_replicas
-        quotas = context.replicas.quotas
-        quotas.leader.rate = context.config.leader_replication_throttled_rate
-        return quotas.is_leader_throttled(partition.topic_partition, throttled, context.clock.monotonic_ms())
+        quotas, monotonic_ms = self.context.replicas.quotas, self.context.clock.monotonic_ms()
+        quotas.leader.rate = self.context.config.leader_replication_throttled_rate
+        return quotas.limits_sending(partition, replica_id, monotonic_ms) and quotas.leader.is_exceeded(monotonic_ms)
 
-    def count_for_throttle(self, partition: Partition, size: int) -> None:
-        context, throttled = self.context, partition.log.config.leader_replication_throttled_replicas
-        if is_listed(throttled, partition.topic_partition.partition, context.node_id):
-            context.replicas.quotas.leader.record(size, context.clock.monotonic_ms())
+    def count_for_throttle(self, partition: Partition, replica_id: int, size: int) -> None:
+        quotas, monotonic_ms = self.context.replicas.quotas, self.context.clock.monotonic_ms()
+        if quotas.limits_sending(partition, replica_id, monotonic_ms):
+            quotas.leader.record(size, monotonic_ms)
 
     # --- reading from followers (KIP-392) ---
 
