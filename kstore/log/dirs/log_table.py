@@ -8,8 +8,8 @@ import logging
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
@@ -375,22 +375,36 @@ class LogTable:
         log = self.logs.get(topic_partition)
         if log is None:
             return False
-        del self.logs[topic_partition]
-        log.note_change()
-        if self._counts is not None:
-            self._counts[log.log_dir.path] -= 1
-        try:
+        with self._removing(log):
             has_files = rename_for_delete(log.log_dir, log.directory, topic_partition)
-        finally:
-            for segment in log.segments:
-                if log.log_dir.writeback is not None:
-                    log.log_dir.writeback.forget(segment._records)
-                segment.drop_handles()
         if has_files:
             self.delete_later(log, now_ms)
         else:
             log.log_dir = DetachedLogDir(log.log_dir.path)
         return True
+
+    def set_aside(self, topic_partition: TopicPartition, reason: str, *, now_ms: int) -> None:
+        """Makes a loaded log a stray, so that a new partition can take its name."""
+        self.moves.give_up(topic_partition, now_ms=now_ms)
+        log = self.logs[topic_partition]
+        with self._removing(log), log.log_dir.space.loan():
+            Stray(log.log_dir, log.directory, topic_partition, reason).set_aside()
+        log.log_dir = DetachedLogDir(log.log_dir.path)
+
+    @contextmanager
+    def _removing(self, log: PartitionLog) -> Iterator[None]:
+        """Takes a log out of the table, and closes its files after the block has renamed its directory."""
+        del self.logs[log.topic_partition]
+        log.note_change()
+        if self._counts is not None:
+            self._counts[log.log_dir.path] -= 1
+        try:
+            yield
+        finally:
+            for segment in log.segments:
+                if log.log_dir.writeback is not None:
+                    log.log_dir.writeback.forget(segment._records)
+                segment.drop_handles()
 
     def delete_later(self, log: PartitionLog, now_ms: int) -> None:
         """Removes the directory of a log that is no longer used, after `file.delete.delay.ms`."""

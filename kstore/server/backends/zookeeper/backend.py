@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 
 
 class ZooKeeperBackend(ClusterBackend):
-    """It has no check for stray logs, because Kafka 3.9 has that only during the migration to KRaft."""
+    """It loads all logs without a check for strays. `leftover_logs.py` decides on them later."""
 
     def __init__(self, context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> None:
         self.member = ClusterMember(context, context.config, boot_id=boot_id, zookeeper=zookeeper)

@@ -17,7 +17,7 @@ from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.configs import ConfigStore
 from kstore.cluster.zk.session import CONNECTED, LOST, NO_CLUSTER, SUSPENDED, ZkSession
 from kstore.cluster.zk.store import ClusterStore
-from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, log_dir_event_json
+from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, TopicAssignment, log_dir_event_json
 from kstore.errors import (
     BrokerUnreachableError,
     ConfigError,
@@ -36,6 +36,7 @@ from kstore.server.backends.zookeeper.controller.controller_election import Cont
 from kstore.server.backends.zookeeper.controller_request_handler import ControllerRequestHandler
 from kstore.server.backends.zookeeper.first_metadata import FirstMetadata
 from kstore.server.backends.zookeeper.full_disk_handover import FullDiskHandover
+from kstore.server.backends.zookeeper.leftover_logs import set_aside_at_startup
 from kstore.server.backends.zookeeper.peer_check import check_peers
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
 from kstore.server.config.server_config import ServerConfig
@@ -169,21 +170,24 @@ class ClusterMember:
         logs = self._context.replicas.logs
         brokers = await self.store.brokers()
         await check_peers(brokers.values(), self._context.config, partial(client_to, self._context))
-        names = sorted(set(await self.store.topic_names()) - set(await self.store.topics_to_delete()))
+        all_names = set(await self.store.topic_names())
+        names = sorted(all_names - set(await self.store.topics_to_delete()))
         self.first_metadata.has_topics = bool(names)
-        log_lost(lost := await self._lost_logs(logs, names))
+        assignments = await self.store.assignments(names)
+        log_lost(lost := await self._lost_logs(logs, assignments))
         claim = self.incarnation.judge(has_loss=bool(lost))
         self._incarnation_id = claim.incarnation
         await self._register()
         self.incarnation.confirm(claim, NO_EPOCH)
         logs.write_owner(self._context.cluster_id, logs.node_id, version=0)
         logs.set_aside_strays()
+        set_aside_at_startup(self._context, all_names, assignments)
 
-    async def _lost_logs(self, logs: LogManager, names: list[str]) -> list[TopicPartition]:
+    async def _lost_logs(self, logs: LogManager, assignments: dict[str, TopicAssignment]) -> list[TopicPartition]:
         """Reads the states only of topics with a missing log, because a cluster may have many partitions."""
         incomplete = {
             name
-            for name, assignment in (await self.store.assignments(names)).items()
+            for name, assignment in assignments.items()
             for index, replicas in assignment.partitions.items()
             if logs.node_id in replicas and is_missing(logs, TopicPartition(name, index))
         }

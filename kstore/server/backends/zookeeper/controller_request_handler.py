@@ -22,6 +22,7 @@ from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
 from kstore.protocol.messages.stop_replica import StopReplicaRequest
 from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
+from kstore.server.backends.zookeeper.leftover_logs import delete_with_topics
 from kstore.server.backends.zookeeper.metadata_cache import with_update
 from kstore.server.replication.roles import later_epoch_in_log, take_role
 
@@ -151,6 +152,7 @@ class ControllerRequestHandler:
         if deposed := _deposed_leaders(before, image, request) - failed:
             self.on_brokers_failed(deposed)
         self._stop_removed_replicas(request)
+        delete_with_topics(context, request)
         deleted = [name for name in before.topics if name not in image.topics]
         if deleted:
             removed = {(TOPIC_RESOURCE, name) for name in deleted}

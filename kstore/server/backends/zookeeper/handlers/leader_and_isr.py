@@ -11,6 +11,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest, LeaderAndIsrResponse
 from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
+from kstore.server.backends.zookeeper.leftover_logs import make_way
 from kstore.server.context import Context
 from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices
@@ -25,6 +26,7 @@ def handle(context: Context, request: Request) -> object:
 
 async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrResponse:
     handler = member_of(context).controller_request_handler
+    await make_way(context, member_of(context), asked)
     new_topics = [
         topic.topic_name
         for topic in asked.topic_states
