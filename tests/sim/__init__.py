@@ -6,6 +6,6 @@
 
 In dependency order: loop (virtual time, processes), network, zookeeper, kazoo_client, disk, listeners (the simulated
 system); invariants, ledger, transactions (the checks); broker, clients, transactional_producer, admin, monitor; plan,
-faults (what goes wrong); surroundings, world, shrink. kstore has no code for the simulator: brokers are built by
-`kstore.server.app`.
+faults (what goes wrong); surroundings, world, scripted, shrink. kstore has no code for the simulator: brokers are built
+by `kstore.server.app`.
 """

@@ -56,7 +56,8 @@ class Admin(Client):
         code = None if answer is None else answer.topics[0].partitions[0].error_code
         self.world.trace(f"records of {key} below {before} are deleted: {code}")
 
-    def reassign(self, key: TopicPartition, replicas: list[int]) -> None:
+    def reassign(self, key: TopicPartition, replicas: list[int] | None) -> None:
+        """None cancels the running move."""
         part = AlterPartitionReassignmentsRequest.ReassignablePartition(
             partition_index=key.partition, replicas=replicas
         )

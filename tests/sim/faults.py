@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING
 
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.writeback import Writeback
+from kstore.model import TopicPartition
 from kstore.testing.znodes.tree import Operation
 from tests.sim.broker import SimBroker
 from tests.sim.loop import Process
-from tests.sim.plan import CONGESTED, Event
+from tests.sim.plan import CONGESTED, SCRATCH, Event
 from tests.sim.zookeeper import ZooKeeper
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
 # A topic that faults create and delete. No guarantee covers its records.
 FLEETING = "fleeting"
 # These faults leave all brokers reachable.
-NO_OUTAGE = {"set clock", "make topic", "delete topic", "delete records", "reassign", "elect preferred"}
+NO_OUTAGE = {"set clock", "make topic", "delete topic", "delete records", "reassign", "cancel move", "elect preferred"}
 
 
 class Faults:
@@ -59,6 +60,8 @@ class Faults:
             "depose": self._depose,
             "delete records": self._delete_records,
             "reassign": self._reassign,
+            "move": self._move,
+            "cancel move": self._cancel_move,
             "elect preferred": self._elect_preferred,
         }
 
@@ -153,8 +156,10 @@ class Faults:
         return f"{who.name} is lost with its disks, and comes back empty, after {event.for_s} s"
 
     def _may_lose(self, who: SimBroker) -> bool:
-        """Whether this broker may lose data. At most min.insync.replicas - 1 brokers may lack data at a time."""
-        return not self._world.judge.in_debt - {who.name}
+        """Whether this broker may lose data. At most min.insync.replicas - 1 brokers may lack data at a time, and none
+        that a move may leave as the only replica."""
+        judge = self._world.judge
+        return not judge.in_debt - {who.name} and who.id not in judge.assignments.get(TopicPartition(SCRATCH, 0), ())
 
     def _pause(self, event: Event, who: SimBroker) -> str | None:
         process = who.process
@@ -410,6 +415,20 @@ class Faults:
         replicas = (numbers[turn:] + numbers[:turn])[:3]
         self._world.admin.reassign(key, replicas)
         return f"{key} is to lie on {replicas}"
+
+    def _move(self, event: Event, who: SimBroker) -> str | None:
+        world, key = self._world, TopicPartition(event.other, 0)
+        if (state := world.judge.states.get(key)) is None:
+            return None
+        if who.id not in world.judge.assignments[key] and state.leader >= 0:
+            self._cut_between(who.name, f"b{state.leader}", event.for_s, both=True)
+        replicas = [(who.id - 1 + number) % len(world.brokers) + 1 for number in range(int(event.amount))]
+        world.admin.reassign(key, replicas)
+        return f"{key} is to move to {replicas}"
+
+    def _cancel_move(self, event: Event, who: SimBroker) -> str | None:
+        self._world.admin.reassign(key := TopicPartition(event.other, 0), None)
+        return f"the move of {key} is cancelled"
 
     def _elect_preferred(self, event: Event, who: SimBroker) -> str | None:
         self._world.admin.elect_preferred(self._world.keys[0])

@@ -137,6 +137,9 @@ class Judge:
         self.replicas: dict[tuple[str, Key], Replica] = {}
         self.states: dict[TopicPartition, State] = {}
         self.assignments: dict[TopicPartition, tuple[int, ...]] = {}
+        self.adding: dict[TopicPartition, list[int]] = {}
+        # The brokers that were the only replica of a partition in a leader epoch, apart from replicas being added.
+        self._only_replicas: set[tuple[str, tuple[str, int], int]] = set()
         self.topic_ids: dict[str, str] = {}
         self.controller_epoch = 0
         self.in_debt: set[str] = set()
@@ -197,9 +200,20 @@ class Judge:
 
     def _count_copies(self, name: str, key: Key, history: History) -> None:
         """Checks that newly committed records are in at least min.insync.replicas logs (rule min-isr-commit)."""
-        holders = self.holders(key, history.end)
-        if len(holders) < self.min_in_sync:
+        if not self._has_enough_copies(key, history.end):
+            holders = self.holders(key, history.end)
             raise Violation(f"{name} {key[0]}-{key[1]}: {history.end} is committed, and only {holders} end there")
+
+    def _has_enough_copies(self, key: Key, end: int) -> bool:
+        """One copy is enough only on the replica that would also be enough without the move (rule added-replica)."""
+        holders = self.holders(key, end)
+        is_alone = any((name, key[:2], self.replicas[name, key].epoch) in self._only_replicas for name in holders)
+        return is_alone or len(holders) >= self.min_in_sync
+
+    def _note_only_replica(self, key: TopicPartition) -> None:
+        original = set(self.assignments.get(key, ())).difference(self.adding.get(key, ()))
+        if len(original) == 1 and key in self.states:
+            self._only_replicas.add((self._name_of(*original), key, self.states[key].epoch))
 
     def holders(self, key: Key, end: int) -> list[str]:
         """Returns the brokers that have all records below `end`, or had them before an undetected data loss."""
@@ -238,6 +252,8 @@ class Judge:
         is_safe: bool,
     ) -> None:
         epoch = leader.epoch
+        if len(leader.replicas) == 1:  # The leader learns the end of a move before the topic's znode has it.
+            self._only_replicas.add((name, key[:2], epoch))
         other = history.leaders.setdefault(epoch, name)
         if other != name:
             raise Violation(f"{name} leads {log.topic_partition} in epoch {epoch}, and so did {other}")
@@ -329,7 +345,9 @@ class Judge:
         found = json.loads(data)
         self.topic_ids[topic] = found.get("topic_id", "")
         for index, replicas in found["partitions"].items():
-            self.assignments[TopicPartition(topic, int(index))] = tuple(replicas)
+            key = TopicPartition(topic, int(index))
+            self.assignments[key], self.adding[key] = tuple(replicas), found.get("adding_replicas", {}).get(index, [])
+            self._note_only_replica(key)
 
     def _state_written(self, key: TopicPartition, data: bytes | None) -> None:
         before = self.states.get(key)
@@ -339,6 +357,7 @@ class Judge:
         found = json.loads(data)
         now = State(found["leader"], found["leader_epoch"], tuple(found["isr"]), found["controller_epoch"])
         self.states[key] = now
+        self._note_only_replica(key)
         self._written_at[key] = self._changes
         if before is None or before[:3] != now[:3]:
             self._tell(f"{key}: leader {now.leader} in epoch {now.epoch}, in sync {list(now.isr)}")
@@ -378,4 +397,4 @@ class Judge:
         """
         if self.history_of(*key).end >= end:
             return True
-        return any(len(self.holders(known, end)) >= self.min_in_sync for known in self.histories if known[:2] == key)
+        return any(self._has_enough_copies(known, end) for known in self.histories if known[:2] == key)

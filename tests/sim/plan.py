@@ -6,6 +6,9 @@ A plan consists of plain values, so that a failing plan can be reduced.
 import random
 from typing import NamedTuple
 
+TOPIC = "orders"
+# Exists only where it is moved. It begins with one replica, although min.insync.replicas is 2.
+SCRATCH = "scratch"
 QUIET_AT_S = 100.0
 END_S = 120.0
 # The cluster must recover within this time after the faults have stopped.
@@ -122,6 +125,25 @@ def hung_disks(seed: int, names: list[str]) -> list[Event]:
     ]
 
 
+def moves(seed: int, names: list[str]) -> list[Event]:
+    """In a third of the seeds an operator starts, repeats, changes and cancels moves. `who` is the first replica of the
+    target, `amount` their number, and `other` the topic. The copy to `who` makes no progress for `for_s`."""
+    choose = random.Random(f"operator {seed}")
+    if choose.random() >= 1 / 3:
+        return []
+    events, at_s = [], choose.uniform(6, 20)
+    while at_s < QUIET_AT_S - 20:
+        topic = choose.choice((TOPIC, SCRATCH, SCRATCH))
+        for step in ("start", *choose.choices(("repeat", "change", "cancel"), k=choose.randrange(3))):
+            if step in ("start", "change"):
+                count = 3 if topic == TOPIC else choose.choice((1, 1, 1, 2, 3, 3))
+                move = Event(0, "move", choose.choice(names), round(choose.uniform(0, 14), 2), topic, count)
+            events.append(move._replace(at_s=round(at_s, 2), kind="cancel move" if step == "cancel" else "move"))
+            at_s += 4 * choose.random()
+        at_s += 14 * choose.random()
+    return events
+
+
 def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
     """The plan that belongs to a seed."""
     choose = random.Random(f"plan {seed}")
@@ -156,6 +178,8 @@ def plan_of(seed: int, kinds: frozenset[str] | None = None) -> Plan:
         events += full_disks(seed, names)
     if kinds is None or "disk hangs" in kinds:
         events += hung_disks(seed, names)
+    if kinds is None or "move" in kinds:
+        events += moves(seed, names)
     producers = [(-1, True), (-1, False)]
     if choose.random() < 0.5:
         producers.append((1, False))

@@ -23,16 +23,15 @@ from tests.sim.ledger import Ledger, values
 from tests.sim.loop import NOBODY, Process, SimLoop
 from tests.sim.monitor import Monitor, stale_setting
 from tests.sim.network import Network
-from tests.sim.plan import PATIENCE_S, Event, Plan
+from tests.sim.plan import PATIENCE_S, SCRATCH, TOPIC, Event, Plan
 from tests.sim.slow_producers import LEAD_S, SlowProducer, SlowTransactionalProducer
 from tests.sim.transactional_producer import TransactionalProducer
 from tests.sim.transactions import Transactions
 from tests.sim.zookeeper import SimSession, ZooKeeper
 
-TOPIC = "orders"
 # Exists only where there are transactions, which write to both topics.
 PAYMENTS, PAYMENT_PARTITIONS = "payments", 2
-SAFE_TOPICS = {TOPIC, PAYMENTS, *INTERNAL_TOPICS}
+SAFE_TOPICS = {TOPIC, PAYMENTS, SCRATCH, *INTERNAL_TOPICS}
 REPLICAS = 3
 LOOK_EVERY_S = 5.0
 # How long markers may take to reach all partitions.
@@ -242,6 +241,8 @@ class World:
             self.later(2.0, consumer.start)
         if plan.transactional_ids:
             self._start_transactions()
+        if any(event.other == SCRATCH for event in plan.events):
+            self._start_scratch()
         if plan.is_monitored:
             self.later(2.0, Monitor(self, TOPIC).start)
         for number, event in enumerate(plan.events):
@@ -258,6 +259,14 @@ class World:
             return
         self._compare()
         self._pass(max(plan.end_s, self.loop.now))
+
+    def _start_scratch(self) -> None:
+        self.admin.make(SCRATCH, 1, 1, {"min.insync.replicas": "2"})
+        key, choose = TopicPartition(SCRATCH, 0), random.Random(f"scratch {self.plan.seed}")
+        self.producers.append(producer := Producer(self, "ps", choose, key, acks=-1, idempotent=True))
+        self.consumers.append(consumer := Consumer(self, "cs", choose, key))
+        self.later(2.0, producer.start)
+        self.later(2.0, consumer.start)
 
     def _start_transactions(self) -> None:
         self.admin.make(PAYMENTS, PAYMENT_PARTITIONS, REPLICAS, {"min.insync.replicas": "2"})

@@ -3,6 +3,7 @@
 from tests.sim.mutants.mutant import Mutant
 
 HANG_TESTS = ("tests/sim/test_hung_disk.py", "tests/replica/test_stalls.py")
+MOVE_TESTS = ("tests/sim/test_moves.py", "tests/replica/test_move.py")
 
 MUTANTS = (
     Mutant(
@@ -354,6 +355,70 @@ MUTANTS = (
         "isr = tuple(replica for replica in partition.isr if replica in electable)",
         "isr = tuple(replica for replica in partition.isr if replica in electable) or"
         " tuple(replica for replica in partition.replicas if replica in electable)[:1]",
+    ),
+    Mutant(
+        "added-replica/1",
+        "a replica that is being copied counts for min ISR",
+        "replica.leader:Leader._set_move",
+        "move.copying(self.isr)",
+        "frozenset()",
+        MOVE_TESTS,
+    ),
+    Mutant(
+        "added-replica/2",
+        "an added replica commits alone",
+        "replica.move:Move.copying",
+        "difference(isr, ",
+        "difference(",
+        MOVE_TESTS,
+    ),
+    Mutant(
+        "added-replica/3",
+        "a failed original replica does not count during a move",
+        "replica.leader:Leader._set_move",
+        "move.copying(self.isr)",
+        "move.adding and frozenset(self.replicas) - self.isr",
+        MOVE_TESTS,
+    ),
+    Mutant(
+        "added-replica/4",
+        "a leader commits without an eligible leader replica",
+        "replica.move:Move.copying",
+        ", self.eligible or ()",
+        "",
+        MOVE_TESTS,
+    ),
+    Mutant(
+        "added-replica/5",
+        "a leader commits before it knows whether a removed ISR member is eligible",
+        "replica.move:Move.after_shrink",
+        "union(removed)",
+        "union()",
+        MOVE_TESTS,
+    ),
+    Mutant(
+        "added-replica/6",
+        "an election does not wait for an added replica",
+        "cluster.controller.last_replica_standing:must_wait_for_silent_replicas",
+        "len(partition.replicas)",
+        "len(partition.replicas) - len(partition.adding_replicas)",
+        MOVE_TESTS,
+    ),
+    Mutant(
+        "copy-throttle",
+        "a move throttles a restarted follower",
+        "replica.throttle:ReplicationQuota.covers",
+        "not partition.adding and not has_moves",
+        "True",
+        MOVE_TESTS,
+    ),
+    Mutant(
+        "leftover-log",
+        "a delayed request sets a live log aside",
+        "server.backends.zookeeper.leftover_logs:make_way",
+        "current.get(key.topic) == topic_id and ",
+        "",
+        MOVE_TESTS,
     ),
     Mutant(
         "acks-all/1",
