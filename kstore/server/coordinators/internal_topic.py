@@ -1,6 +1,7 @@
 """The internal topics of the coordinators, and their creation with the first request."""
 
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -15,6 +16,10 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+# How long a request waits for the first leaders of a new topic. It holds up its connection meanwhile.
+FIRST_LEADERS_S = 10.0
+POLL_S = 0.02
+
 
 class InternalTopic(NamedTuple):
     name: str
@@ -25,7 +30,11 @@ class InternalTopic(NamedTuple):
 
 
 async def create_internal_topic(context: "CoreContext", topic: InternalTopic) -> None:
-    """Creates the topic if it does not exist. Raises KafkaError."""
+    """Creates the topic if it does not exist, and waits until this broker knows it. Raises KafkaError.
+
+    The controller responds before its metadata arrives, above all if another broker has asked first. librdkafka hangs
+    in a transaction if it is refused a coordinator three times meanwhile (librdkafka issue 5456).
+    """
     config = context.config
     size = TopicSize(topic.partition_count(config), _replication_factor(context, topic))
     try:
@@ -33,6 +42,11 @@ async def create_internal_topic(context: "CoreContext", topic: InternalTopic) ->
     except InvalidReplicationFactorError as error:
         log.warning("%s cannot be created, %s: %s", topic.name, topic.replication_factor_key, error)
         raise
+    deadline_s = context.loop.time() + FIRST_LEADERS_S
+    while topic.name not in context.topics.image.topics and context.loop.time() < deadline_s:
+        if len(context.backend.live_brokers) < size.replication_factor:
+            return  # The controller has refused the topic.
+        await sleep(POLL_S)
 
 
 async def create_topic(context: "CoreContext", name: str, size: TopicSize, configs: dict[str, str]) -> None:
