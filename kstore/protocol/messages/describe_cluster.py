@@ -3,7 +3,8 @@ KIP-1073).
 
 The tags from 10000 on are kstore's own, and Kafka ignores them. A broker lists its problems only for a client that asks
 (`server/responses/problems.py`). `problems_status` is an error code, or -1 if it does not know the question.
-`time_ms` is the broker's wall clock, and is sent to the same clients.
+`time_ms` is the broker's wall clock, and is sent to the same clients. `release` is the version of kstore. It comes
+with the problems, from brokers newer than 0.5.0.
 """
 
 from kstore.protocol.api_keys import Api
@@ -47,4 +48,5 @@ class DescribeClusterResponse(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0
             detail                     string                   0+
             left_out                   int32                    0+
         time_ms                        int64                    0+  tag 10002 0+ = -1
+        release                        string                   0+  tag 10003 0+
     """

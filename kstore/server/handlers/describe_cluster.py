@@ -5,6 +5,7 @@ KIP-700; KIP-919 endpoint type (1), KIP-1073 fenced brokers (2)
 Kafka: KafkaApis.handleDescribeCluster, AuthHelper.computeDescribeClusterResponse, DescribeClusterRequest.json
 """
 
+from kstore import __version__
 from kstore._native.network.connection import Request
 from kstore.errors import NONE, ClusterAuthorizationError, MismatchedEndpointTypeError, UnsupportedEndpointTypeError
 from kstore.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -50,6 +51,7 @@ def handle(context: Context, request: Request) -> object:
 def _with_problems(context: Context, request: Request, answer: DescribeClusterResponse) -> ResponseSteps:
     if context.authorizer.allows(request, DESCRIBE_CLUSTER):
         answer.problems_status, answer.problems = NONE, (yield from find_problems(context))
+        answer.release = __version__
     else:
         answer.problems_status = ClusterAuthorizationError.code
     answer.time_ms = context.clock.now_ms()
