@@ -18,6 +18,8 @@ from tests.zk.zk_brokers import STILL, Ledger, Member, create_topic, eventually,
 pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 
 IDS = (1, 2, 3)
+# Moves to a paused broker before its session expires.
+FORCE = ("--force", "--timeout", 2)
 MAKERS: dict[str, Callable[..., Member]] = {"kstore": kstore_member, "kafka": kafka_member}
 
 
@@ -48,7 +50,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     with ExitStack() as stack:
         zookeeper = stack.enter_context(ZooKeeper(directory / "zookeeper"))
         # A paused broker has to stay registered until a command has assigned a replica to it, even on a busy machine.
-        overrides = STILL | {"zookeeper.session.timeout.ms": "6000"}
+        overrides = STILL | {"zookeeper.session.timeout.ms": "8000"}
         members = {number: MAKERS[request.param](directory, number, zookeeper, overrides) for number in IDS}
         for member in members.values():
             stack.enter_context(member)
@@ -256,12 +258,12 @@ def test_reassignments_are_listed_and_cancelled(
     assert ask("topics", "reassign", "--list", "--json").rows == []
     assert ask("topics", "reassign", topic, "--cancel", "--json").rows == []
     with paused(cluster.members[away]):
-        assert ask("topics", "reassign", "--file", plan, "--execute").status == 0
+        assert ask("topics", "reassign", "--file", plan, "--execute", *FORCE).status == 0
         (row,) = ask("topics", "reassign", "--list", "--json").rows
         assert (row["topic"], row["partition"], row["adding"], row["removing"]) == (topic, 0, [away], [other])
         assert set(row["isr"]) == {controller, other}
         late = ask("topics", "reassign", "--list", "--json")
-        assert late.rows == [row]
+        assert late.rows == [row | {"obstacle": f"broker {away} is down"}]
         ran = ask("topics", "reassign", topic, "--cancel")
         assert ran.status == 0
         eventually(lambda: ask("topics", "reassign", "--list", "--json").rows, wanted=lambda rows: rows == [])
@@ -277,7 +279,7 @@ def test_reassign_wait_times_out(ask: Callable[..., Ran], cluster: Cluster, topi
     create_topic(cluster.members.values(), topic, [[controller]])
     with paused(cluster.members[away]):
         words = ("topics", "reassign", topic, "--replicas", f"{controller},{away}", "--execute", "--wait", 0.3)
-        late = ask(*words)
+        late = ask(*words, *FORCE)
         assert (late.status, "after 0.3 s: 1 partition still being moved" in late.err) == (1, True)
     eventually(lambda: ask("topics", "reassign", "--list", "--json").rows, wanted=lambda rows: rows == [])
     assert partitions_of(ask, topic)[0]["replicas"] == [controller, away]

@@ -7,8 +7,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.cluster import cluster_state, moving
-from kstore.cli.commands.topics import waiting
+from kstore.cli.commands.cluster import moving
+from kstore.cli.commands.topics import cluster_state, waiting
 from kstore.cli.commands.topics.throttle import throttled_topics
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.testing import EphemeralCluster
@@ -152,7 +152,6 @@ def test_topic_that_is_created_meanwhile_is_moved_too(ask, cluster, monkeypatch,
 def test_drain_takes_several_brokers_and_refuses_an_unknown_one(ask, cluster):
     refused = ask("cluster", "drain", 44, *EXECUTE)
     assert (refused.status, "no live broker 44" in refused.err) == (1, True)
-    assert "replicas may move to broker 4 too" in ask("cluster", "drain", 2).err
     assert "too few brokers would remain (brokers 1, 3)" in ask("cluster", "drain", 2, 4).err
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from kstore.security.client_security import ClientSecurity
 
 MAX_IDLE = 4
-METADATA_VERSIONS = range(4, 10)
+METADATA_VERSIONS = range(4, 11)
 RETRY_S = 0.1
 
 

@@ -4,6 +4,7 @@ import argparse
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from copy import copy
 
 from kstore.cli.clients.broker_connection import Address, UnsupportedRequestError
 from kstore.cli.clients.options import DEFAULT_TIMEOUT
@@ -36,6 +37,7 @@ class Survey:
         self.unreachable: set[int] = set()
         self.notices: set[str] = set()
         self.has_all_groups = True
+        self.topic_ids = {each.name: each.topic_id for each in metadata.topics}
         self.topics: dict[str, list[Partition]] = {}
         for topic in metadata.topics:
             name = topic.name or ""
@@ -50,6 +52,12 @@ class Survey:
                 for each in topic.partitions
             )
         self.partitions = {(name, each.number): each for name in sorted(self.topics) for each in self.topics[name]}
+
+    def aside(self) -> "Survey":
+        """A copy for requests that may wait for ZooKeeper or a controller, so that a timeout marks no broker silent."""
+        other = copy(self)
+        other.silent, other.unreachable, other.notices = dict(self.silent), set(self.unreachable), set()
+        return other
 
     def chosen(self, topic: str, numbers: Sequence[int]) -> list[Key]:
         """These partitions of a topic, or all. Raises CommandError."""

@@ -1,9 +1,10 @@
 """The configuration of topics and brokers."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from kstore.cli.clients.survey import Survey
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
+from kstore.errors import InvalidRequestError
 from kstore.model import JsonObject
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest as Request
 from kstore.protocol.messages.describe_configs import DescribeConfigsResponse
@@ -12,6 +13,8 @@ VERSIONS = range(1, 4)
 # The places that a value may come from (DescribeConfigsResponse.java).
 SOURCES = {1: "topic", 2: "broker", 3: "cluster", 4: "file"}
 DEFAULT = "default"
+
+Values = dict[str, str]
 
 
 def read_topic_configs(
@@ -25,6 +28,39 @@ def read_broker_config(survey: Survey, broker: int) -> list[JsonObject] | None:
     """None if the broker is silent or refuses."""
     request = _request(BROKER_RESOURCE, [str(broker)], None)
     return _rows(survey.ask_each({broker: request}, VERSIONS).get(broker)).get(str(broker))
+
+
+def read_topic_values(
+    survey: Survey, brokers: Iterable[int], topics: Sequence[str], keys: list[str]
+) -> dict[int, dict[str, Values]]:
+    """The values that each broker applies to each topic, which include that broker's own defaults."""
+    responses = survey.ask_each(dict.fromkeys(brokers, _request(TOPIC_RESOURCE, topics, keys)), VERSIONS)
+    return {broker: _values(response) for broker, response in responses.items()}
+
+
+def read_broker_values(survey: Survey, keys: list[str]) -> dict[int, Values]:
+    """Leaves out the brokers that are silent or refuse."""
+    responses = _ask_brokers(survey, keys)
+    return {broker: values for broker, response in responses.items() for values in _values(response).values()}
+
+
+def misdirected_brokers(survey: Survey) -> set[int]:
+    """The brokers whose address leads to another broker, which describes only its own configuration."""
+    responses = _ask_brokers(survey, ["broker.id"])
+    return {
+        id for id, each in responses.items() for part in each.results if part.error_code == InvalidRequestError.code
+    }
+
+
+def _ask_brokers(survey: Survey, keys: list[str]) -> dict[int, DescribeConfigsResponse]:
+    return survey.ask_each({id: _request(BROKER_RESOURCE, [str(id)], keys) for id in survey.brokers}, VERSIONS)
+
+
+def _values(response: DescribeConfigsResponse) -> dict[str, Values]:
+    return {
+        name: {row["key"]: row["value"] for row in rows if row["value"] is not None}
+        for name, rows in _rows(response).items()
+    }
 
 
 def _request(kind: int, names: Sequence[str], keys: list[str] | None) -> Request:

@@ -22,6 +22,7 @@ class Disks(NamedTuple):
     future_paths: dict[Key, str]
     # The total and the free bytes of each directory's disk.
     spaces: dict[str, tuple[int, int]]
+    future_sizes: dict[Key, int]
 
 
 def read_disks(survey: Survey, *, skipped: Set[int] = frozenset()) -> dict[int, Disks]:
@@ -41,13 +42,14 @@ def read_disks(survey: Survey, *, skipped: Set[int] = frozenset()) -> dict[int, 
 def _disks_of(response: DescribeLogDirsResponse) -> Disks:
     spaces = {each.log_dir: (each.total_bytes, each.usable_bytes) for each in response.results if each.total_bytes > 0}
     total, free = min(spaces.values(), key=lambda each: each[1] / each[0]) if spaces else (None, None)
-    disks = Disks({}, total, free, [each.log_dir for each in response.results if not each.error_code], {}, {}, spaces)
+    online = [each.log_dir for each in response.results if not each.error_code]
+    disks = Disks({}, total, free, online, {}, {}, spaces, {})
     for directory in response.results:
         for topic in directory.topics:
             for each in topic.partitions:
                 key = (topic.name, each.partition_index)
                 if each.is_future_key:
-                    disks.future_paths[key] = directory.log_dir
+                    disks.future_paths[key], disks.future_sizes[key] = directory.log_dir, each.partition_size
                 else:
                     disks.current_paths[key], disks.replicas[key] = directory.log_dir, each.partition_size
     return disks

@@ -29,6 +29,8 @@ class Status(NamedTuple):
     not_preferred: int
     # `min.insync.replicas` of the topics with a problem, as far as it could be read.
     min_isr: Mapping[str, int]
+    # The number of partitions for which a move is still copying a replica.
+    moving: int
     quorum: "Quorum | None" = None
     problems: "Problems | None" = None
 
@@ -50,10 +52,10 @@ class Status(NamedTuple):
         """0 if a broker may be stopped. Disks and damage do not count, because a restart may be their remedy.
 
         The ISRs alone are not enough: they stay as they are until the session of a dead broker has expired, and for as
-        long as ZooKeeper is down.
+        long as ZooKeeper is down. Moves have to end first, because they change the replicas that a partition relies on.
         """
         is_in_doubt = self.problems is not None and self.problems.leaves_brokers_in_doubt
-        return self._sync_status or (UNDER_REPLICATED if is_in_doubt or self.controller is None else 0)
+        return self._sync_status or (UNDER_REPLICATED if is_in_doubt or self.moving or self.controller is None else 0)
 
     @property
     def _sync_status(self) -> int:
@@ -63,19 +65,30 @@ class Status(NamedTuple):
 
 
 def status_of(
-    cluster_id: str, nodes: Nodes, controller_id: int, partitions: Sequence[Partition], min_isr: Mapping[str, int]
+    cluster_id: str,
+    nodes: Nodes,
+    controller_id: int,
+    partitions: Sequence[Partition],
+    min_isr: Mapping[str, int],
+    older_brokers: Set[int],
 ) -> Status:
-    """`min_isr` needs only the topics that lack replicas."""
+    """`min_isr` needs only the `topics_out_of_sync`."""
+    rows = [row_of(each, min_isr, older_brokers) for each in partitions if each.lacks_replicas or each.copying]
     controller = controller_id if controller_id in nodes else None
     return Status(
         cluster_id,
         controller,
         broker_rows(nodes, controller, partitions),
         len(partitions),
-        [row_of(partition, min_isr) for partition in partitions if partition.lacks_replicas],
+        [row for row in rows if row["state"]],
         sum(bool(each.replicas) and each.leader not in (None, each.replicas[0]) for each in partitions),
         min_isr,
+        sum(bool(each.copying) for each in partitions),
     )
+
+
+def topics_out_of_sync(partitions: Sequence[Partition]) -> list[str]:
+    return sorted({each.topic for each in partitions if each.lacks_replicas or each.copying})
 
 
 def with_quorum(status: Status, quorum: "Quorum | None") -> Status:
@@ -92,7 +105,10 @@ def with_problems(
     """`seen_ms` is the time of each broker's last response, as far as it is known."""
     silent = () if problems.is_unreachable else silent
     absent = [row["broker"] for row in status.brokers if not row["alive"] or row["broker"] in silent]
-    return status._replace(problems=problems.with_silent({each: (seen_ms or {}).get(each, -1) for each in absent}))
+    return status._replace(
+        brokers=[row | {"version": problems.versions.get(row["broker"])} for row in status.brokers],
+        problems=problems.with_silent({each: (seen_ms or {}).get(each, -1) for each in absent}),
+    )
 
 
 def partition_groups(status: Status) -> list[JsonObject]:
@@ -109,10 +125,11 @@ def partition_groups(status: Status) -> list[JsonObject]:
 
 def _cause(row: JsonObject, down: Set[int]) -> str:
     absent = sorted(down & set(row["replicas"]))
-    behind = sorted(set(row["replicas"]) - down - set(row["isr"]))
+    copying = sorted(set(row["copying"]) - down)
+    behind = sorted(set(row["replicas"]) - {*down, *copying, *row["isr"]})
     causes = [
         f"{brokers_text(ids)} {'are' if ids[1:] else 'is'} {state}"
-        for ids, state in ((absent, "down"), (behind, "out of sync"))
+        for ids, state in ((absent, "down"), (behind, "out of sync"), (copying, "being added"))
         if ids
     ]
     return "; ".join(causes) or "no leader is elected"
@@ -127,22 +144,23 @@ def _summary(numbers: Sequence[int]) -> str:
     return f"{len(numbers)} partitions: {', '.join(shown)}{', ...' if runs[MAX_RUNS:] else ''}"
 
 
-def row_of(partition: Partition, min_isr: Mapping[str, int]) -> JsonObject:
+def row_of(partition: Partition, min_isr: Mapping[str, int], older_brokers: Set[int]) -> JsonObject:
     needed = min_isr.get(partition.topic, 1)
     return {
         "topic": partition.topic,
         "partition": partition.number,
-        "state": partition.state(needed),
+        "state": partition.state(needed, has_older_leader=partition.leader in older_brokers),
         "leader": partition.leader,
         "replicas": partition.replicas,
         "isr": partition.isr,
+        "copying": list(partition.copying),
         "min_isr": needed,
     }
 
 
 def broker_row(broker: int, nodes: Nodes, controller: int | None) -> JsonObject:
     address, rack = nodes.get(broker, (None, None))
-    counts = dict.fromkeys(("leads", "preferred", "replicas", "out_of_sync"), 0)
+    counts = dict.fromkeys(("leads", "preferred", "replicas", "out_of_sync", "copying"), 0)
     state = {"alive": broker in nodes, "controls": broker == controller}
     return {"broker": broker, "address": address, "rack": rack, **state, **counts}
 
@@ -157,7 +175,7 @@ def broker_rows(nodes: Nodes, controller: int | None, partitions: Sequence[Parti
             row["replicas"] += 1
             row["preferred"] += place == 0
             row["leads"] += replica == partition.leader
-            row["out_of_sync"] += replica not in partition.isr
+            row["copying" if replica in partition.copying else "out_of_sync"] += replica not in partition.isr
     return list(rows.values())
 
 
@@ -168,6 +186,7 @@ def summary(status: Status) -> JsonObject:
         "under_min_isr": status.count_failing(UNDER_MIN_ISR),
         "under_replicated": sum(row["leader"] is not None for row in status.failing),
         "not_preferred": status.not_preferred,
+        "moving": status.moving,
     }
 
 

@@ -13,7 +13,7 @@ from kstore.cli.figures.disks import Disks, partition_sizes, read_disks
 from kstore.cli.figures.groups import Group, read_groups
 from kstore.cli.figures.health import Status
 from kstore.cli.figures.history import KEPT_S, History, Series
-from kstore.cli.figures.moves import read_moves
+from kstore.cli.figures.moves import Move, copy_progress, read_moves, with_moves
 from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.figures.problems import UNREACHABLE, Problems, read_problems
 from kstore.cli.figures.quorum import read_quorum
@@ -32,7 +32,10 @@ MIN_ISR = "min.insync.replicas"
 
 
 class Figures(NamedTuple):
-    """`rate` is records per second in all topics but the internal ones. `lag` is the sum of all groups."""
+    """`rate` is records per second in all topics but the internal ones. `lag` is the sum of all groups.
+
+    `known_lag` leaves out the partitions and groups whose lag is unknown.
+    """
 
     time_s: float
     status: Status
@@ -47,11 +50,20 @@ class Figures(NamedTuple):
     notices: list[str]
     rate: float | None
     lag: int | None
+    known_lag: int | None
 
     def overview(self) -> JsonObject:
-        totals = {"topic_count": sum(not is_internal(name) for name in self.topics), "group_count": len(self.groups)}
-        figures = {"records_per_s": self.rate, "lag": self.lag, "moves": self.moves, "notices": self.notices}
-        return health.as_json(self.status) | totals | figures
+        sizes = [len(partitions) for name, partitions in self.partitions.items() if not is_internal(name)]
+        return health.as_json(self.status) | {
+            "topic_count": len(sizes),
+            "internal_partition_count": self.status.partition_count - sum(sizes),
+            "group_count": len(self.groups),
+            "records_per_s": self.rate,
+            "lag": self.lag,
+            "known_lag": self.known_lag,
+            "moves": self.moves,
+            "notices": self.notices,
+        }
 
 
 class Monitor:
@@ -66,6 +78,8 @@ class Monitor:
         self._ends: dict[Key, tuple[int, float]] = {}
         self._last_seen_s: dict[int, float] = {}
         self._answered_ms: dict[int, int] = {}
+        self._racks: dict[int, str | None] = {}
+        self._moves: dict[Key, Move] = {}
 
     def refresh(self) -> float:
         """Returns the seconds until the next call is due."""
@@ -76,7 +90,7 @@ class Monitor:
             self.error = str(error)
             self.history.add(time.time(), {})
             return MIN_PAUSE_S
-        values: dict[Series, float | None] = {("rate", ""): figures.rate, ("lag", ""): figures.lag}
+        values: dict[Series, float | None] = {("rate", ""): figures.rate, ("lag", ""): figures.known_lag}
         values |= {("rate", name): row["rate"] for name, row in figures.topics.items()}
         values |= {("group", name): row["lag"] for name, row in figures.group_rows.items()}
         self.history.add(figures.time_s, values)
@@ -87,13 +101,17 @@ class Monitor:
         return min(MAX_PAUSE_S, max(MIN_PAUSE_S, busy_s / BUSY_SHARE - busy_s))
 
     def _look(self, survey: Survey) -> Figures:
-        problems = read_problems(survey)
+        problems = read_problems(survey).with_differences(survey)
         # The commits come first, so that none lies behind the end of its partition.
         groups = read_groups(survey)
         bounds = read_bounds(survey, survey.partitions)
         rates = self._rates(survey, bounds)
         disks = read_disks(survey, skipped=problems.brokers_with(ProblemKind.HUNG_DISK))
         sizes = partition_sizes(disks)
+        transactions = read_open_transactions(survey, bounds)
+        earlier, self._moves = self._moves, read_moves(survey)
+        recent = earlier | self._moves
+        by_topic = {name: with_moves(partitions, recent) for name, partitions in sorted(survey.topics.items())}
         topics = {
             name: topic_row(name, partitions, bounds, sizes)
             | {
@@ -101,26 +119,27 @@ class Monitor:
                 "failing": sum(each.lacks_replicas for each in partitions),
                 "offline": sum(each.leader is None for each in partitions),
             }
-            for name, partitions in sorted(survey.topics.items())
+            for name, partitions in by_topic.items()
         }
         rows = {name: group.row(bounds) for name, group in groups.items()}
-        transactions, moves = read_open_transactions(survey, bounds), read_moves(survey, disks)
-        status = self._status(survey, disks, problems)
+        lag = total(row["lag"] for row in rows.values()) if survey.has_all_groups else None
+        status = self._status(survey, [each for own in by_topic.values() for each in own], disks, problems)
         has_rate = self.figures is not None and not survey.silent
         return Figures(
             time.time(),
             status,
-            survey.topics,
+            by_topic,
             bounds,
             sizes,
             topics,
             groups,
             rows,
             transactions,
-            moves,
+            [move.row(key) | copy_progress(key, move.adding, disks) for key, move in self._moves.items()],
             sorted(survey.notices),
             rate=sum(rate for name, rate in rates.items() if not is_internal(name)) if has_rate else None,
-            lag=total(row["lag"] for row in rows.values()) if survey.has_all_groups else None,
+            lag=lag,
+            known_lag=_known_lag(groups, bounds) if lag is None else lag,
         )
 
     def _rates(self, survey: Survey, bounds: Mapping[Key, Bounds]) -> dict[str, float]:
@@ -134,26 +153,34 @@ class Monitor:
         self._ends = kept | {key: (each.end_offset, now_s) for key, each in bounds.items()}
         return rates
 
-    def _status(self, survey: Survey, disks: Mapping[int, Disks], problems: Problems) -> Status:
+    def _status(
+        self, survey: Survey, partitions: list[Partition], disks: Mapping[int, Disks], problems: Problems
+    ) -> Status:
         """A broker without replicas stays for some minutes after it has left, because it may have failed."""
-        partitions = list(survey.partitions.values())
-        configs = read_topic_configs(
-            survey, sorted({each.topic for each in partitions if each.lacks_replicas}), [MIN_ISR]
-        )
+        configs = read_topic_configs(survey, health.topics_out_of_sync(partitions), [MIN_ISR])
         min_isr = {topic: int(each["value"] or 1) for topic, found in configs.items() for each in found}
         nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
-        status = health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr)
+        status = health.status_of(
+            survey.cluster_id, nodes, survey.controller_id, partitions, min_isr, problems.older_brokers
+        )
         rows = {row["broker"]: row for row in status.brokers}
         self._last_seen_s |= dict.fromkeys(survey.brokers, now_s := time.monotonic())
+        self._racks |= survey.racks
         excused = problems.brokers_with(ProblemKind.HUNG_DISK) | problems.brokers_with(UNREACHABLE)
         for id, address in self._pool.known.copy().items():
             if id not in rows and now_s - self._last_seen_s.get(id, now_s) > KEPT_S:
                 continue
             row = rows.setdefault(id, health.broker_row(id, {}, None))
             row |= {"address": str(address), "alive": row["alive"] and (id not in survey.silent or id in excused)}
+            row["rack"] = self._racks.get(id)
         for id, each in disks.items():
             rows[id] |= {"size": sum(each.replicas.values()), "disk": each.total, "free": each.free}
         self._answered_ms |= {id: int(1000 * time.time()) for id, row in rows.items() if row["alive"]}
         status = status._replace(brokers=[rows[id] for id in sorted(rows)])
         status = health.with_problems(status, problems, seen_ms=self._answered_ms)
         return health.with_quorum(status, read_quorum(self._pool))
+
+
+def _known_lag(groups: Mapping[str, Group], bounds: Mapping[Key, Bounds]) -> int | None:
+    lags = [lag for each in groups.values() for key in each.partitions if (lag := each.lag_of(key, bounds)) is not None]
+    return sum(lags) if lags else None

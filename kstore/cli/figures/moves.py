@@ -1,7 +1,9 @@
 """Reassignments in progress, and how much of them is copied."""
 
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
+from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import raise_if_refused
 from kstore.cli.clients.survey import Survey
@@ -17,44 +19,60 @@ from kstore.protocol.messages.list_partition_reassignments import (
 VERSIONS = range(1)
 
 
-def list_moves(pool: Pool) -> list[JsonObject]:
+class Move(NamedTuple):
+    """While a partition moves, its `replicas` include both the old and the new ones."""
+
+    replicas: list[int]
+    adding: list[int]
+    removing: list[int]
+
+    @property
+    def original(self) -> list[int]:
+        return [each for each in self.replicas if each not in self.adding]
+
+    @property
+    def target(self) -> list[int]:
+        return [each for each in self.replicas if each not in self.removing]
+
+    def row(self, key: Key) -> JsonObject:
+        return {"topic": key[0], "partition": key[1], **self._asdict()}
+
+
+def list_moves(pool: Pool) -> dict[Key, Move]:
     """Waits for a controller. Raises CommandError."""
     response = pool.ask_controller(_request(pool), VERSIONS, codes=lambda found: [found.error_code])
     raise_if_refused(response)
-    return _rows(response)
+    return _moves(response)
 
 
-def read_moves(survey: Survey, disks: Mapping[int, Disks]) -> list[JsonObject]:
-    """The moves with their progress. It does not wait, because the other figures need no controller."""
+def read_moves(survey: Survey) -> dict[Key, Move]:
+    """It does not wait, because the other figures need no controller."""
     response = survey.ask_one(_request(survey.pool), VERSIONS)
     if response is None:
-        return []
+        return {}
     if response.error_code == ClusterAuthorizationError.code:
         survey.notices.add("moves are unknown without the permission Describe on the cluster")
-    rows = _rows(response)
-    for row in rows:
-        del row["replicas"]
-        row |= copy_progress((row["topic"], row["partition"]), row["adding"], disks)
-    return rows
+    return _moves(response)
 
 
 def _request(pool: Pool) -> ListPartitionReassignmentsRequest:
     return ListPartitionReassignmentsRequest(timeout_ms=pool.timeout_ms, topics=None)
 
 
-def _rows(response: ListPartitionReassignmentsResponse) -> list[JsonObject]:
-    rows: list[JsonObject] = [
-        {
-            "topic": topic.name,
-            "partition": each.partition_index,
-            "replicas": each.replicas,
-            "adding": each.adding_replicas,
-            "removing": each.removing_replicas,
-        }
+def _moves(response: ListPartitionReassignmentsResponse) -> dict[Key, Move]:
+    moves = {
+        (topic.name, each.partition_index): Move(each.replicas, each.adding_replicas, each.removing_replicas)
         for topic in response.topics
         for each in topic.partitions
+    }
+    return dict(sorted(moves.items()))
+
+
+def with_moves(partitions: Iterable[Partition], moves: Mapping[Key, Move]) -> list[Partition]:
+    """`moves` should include those from before the metadata was read, because they may have ended since."""
+    return [
+        each.with_adding(move.adding) if (move := moves.get((each.topic, each.number))) else each for each in partitions
     ]
-    return sorted(rows, key=lambda row: (row["topic"], row["partition"]))
 
 
 def copy_progress(key: Key, adding: Iterable[int], disks: Mapping[int, Disks]) -> dict[str, int]:

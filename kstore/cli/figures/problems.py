@@ -5,6 +5,8 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from kstore.cli.clients.survey import Survey
+from kstore.cli.figures.retention import read_defaults
+from kstore.cli.terminal.output import brokers_text
 from kstore.cli.terminal.progress import duration_text
 from kstore.errors import NONE, ClusterAuthorizationError
 from kstore.model import JsonObject
@@ -15,7 +17,11 @@ VERSIONS = range(3)
 SILENT_BROKER = "silent-broker"
 UNREACHABLE = "unreachable-addresses"
 WRONG_CLOCK = "wrong-clock"
+OTHER_RETENTION = "different-retention"
+OTHER_VERSIONS = "different-versions"
 MAX_CLOCK_DIFFERENCE_S = 60
+# The versions of brokers that do not report one.
+OLDER_KSTORE, KAFKA = "0.5.0 or older", "Kafka or old kstore"
 
 # The reasons why the problems of a broker are unknown.
 DENIED = "this client lacks the permission Describe on the cluster"
@@ -50,8 +56,8 @@ WORDINGS: Mapping[str, Wording] = {
     ProblemKind.FULL_DISK: Wording(
         "Disk full",
         "bad",
-        "Enlarge the disk, lower the retention, or delete a topic. Do not remove files by hand. The broker continues"
-        " by itself (docs/full-disk.md).",
+        "Enlarge the disk, lower the retention, or delete a topic. Do not remove files by hand. If a move has filled"
+        " the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself (docs/full-disk.md).",
     ),
     SILENT_BROKER: Wording(
         "Broker silent",
@@ -85,6 +91,12 @@ WORDINGS: Mapping[str, Wording] = {
         "Synchronize the clocks of all machines, for example with NTP. A broker whose clock is ahead deletes records"
         " and group offsets too early (docs/limits.md).",
     ),
+    OTHER_RETENTION: Wording(
+        "Retention differs",
+        "warn",
+        "All replicas delete the records that their leader deletes, so a change of leader can lose records. Give all"
+        " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster-operations.md).",
+    ),
     ProblemKind.DAMAGED_RECORDS: Wording(
         "Repair running",
         "warn",
@@ -111,6 +123,12 @@ WORDINGS: Mapping[str, Wording] = {
         " is waiting for. If that broker is lost, start a broker with its id and an empty log directory"
         " (docs/cluster-operations.md).",
     ),
+    OTHER_VERSIONS: Wording(
+        "Versions differ",
+        "warn",
+        "This is expected during an upgrade or a migration. Otherwise, install the same release on all brokers"
+        " (docs/cluster-operations.md).",
+    ),
     ProblemKind.REPAIRED_RECORDS: Wording(
         "Records repaired", "good", "No record was lost. Check the disk with `dmesg` and SMART (docs/damage.md)."
     ),
@@ -122,8 +140,19 @@ class Problems(NamedTuple):
     rows: list[JsonObject]
     # The reason for each broker whose state is unknown.
     unknown: Mapping[int, str] = {}
-    # True if a broker could not be asked, for example because the login has failed there.
+    # True if a broker could not be asked, although this client has a login for it.
     has_failed_check: bool = False
+    versions: Mapping[int, str] = {}
+
+    @property
+    def failures(self) -> dict[int, str]:
+        """The brokers that could not be asked, for example because the login has failed there."""
+        return {broker: reason for broker, reason in self.unknown.items() if reason not in (DENIED, NOT_REPORTED)}
+
+    @property
+    def older_brokers(self) -> set[int]:
+        """The brokers that run Kafka, or kstore up to 0.5.0."""
+        return {broker for broker, version in self.versions.items() if version in (OLDER_KSTORE, KAFKA)}
 
     @property
     def has_unreadable_records(self) -> bool:
@@ -157,6 +186,15 @@ class Problems(NamedTuple):
         silent = [_row(kind(kind=SILENT_BROKER, since_ms=each), broker) for broker, each in since_ms.items()]
         return self._replace(rows=_merged([*self.rows, *silent]))
 
+    def with_differences(self, survey: Survey) -> "Problems":
+        """Adds the versions and the retention defaults in which the brokers differ."""
+        defaults = {} if self.has_broker_out_of_touch else read_defaults(survey.aside())
+        rows = [*self.rows, *_difference(OTHER_VERSIONS, self.versions)]
+        for key in sorted({key for values in defaults.values() for key in values}):
+            settings = {broker: f"{key}={values[key]}" for broker, values in defaults.items() if key in values}
+            rows += _difference(OTHER_RETENTION, settings)
+        return self._replace(rows=_merged(rows))
+
     def as_json(self) -> JsonObject:
         unknown = [{"broker": broker, "reason": reason} for broker, reason in sorted(self.unknown.items())]
         return {"problems": self.rows, "problems_unknown": unknown}
@@ -180,9 +218,22 @@ def read_problems(survey: Survey) -> Problems:
             is_denied = responses[broker].problems_status == ClusterAuthorizationError.code
             unknown[broker] = DENIED if is_denied else NOT_REPORTED
     rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
-    return Problems(
-        _merged(rows + clocks), unknown, has_failed_check=bool({*unknown.values()} - {DENIED, NOT_REPORTED})
-    )
+    versions = {broker: responses[broker].release or OLDER_KSTORE for broker in reported}
+    versions |= {broker: KAFKA for broker, reason in unknown.items() if reason == NOT_REPORTED}
+    problems = Problems(_merged(rows + clocks), unknown, versions=versions)
+    return problems._replace(has_failed_check=bool(problems.failures))
+
+
+def _difference(kind: str, values: Mapping[int, str]) -> Iterator[JsonObject]:
+    """A row for each value other than the most common one."""
+    brokers: dict[str, list[int]] = {}
+    for broker, value in sorted(values.items()):
+        brokers.setdefault(value, []).append(broker)
+    ranked = sorted(brokers, key=lambda value: -len(brokers[value]))
+    for value in ranked[1:]:
+        detail = f"{value}, but {ranked[0]} on {brokers_text(brokers[ranked[0]])}"
+        problem = DescribeClusterResponse.BrokerProblem(kind=kind, since_ms=-1, detail=detail)
+        yield _row(problem, -1) | {"brokers": brokers[value]}
 
 
 def _is_behind_forwarding(survey: Survey) -> bool:

@@ -161,7 +161,7 @@ class Planner:
     @cached_property
     def _adding(self) -> dict[tuple[str, int], list[int]]:
         """The replicas that moves are adding. They may have no records yet."""
-        return {(row["topic"], row["partition"]): row["adding"] for row in list_moves(self._survey.pool)}
+        return {key: move.adding for key, move in list_moves(self._survey.pool).items()}
 
     def _has_all_records(self, leader: int, log: StoredLog, key: TopicPartition) -> bool:
         """Asks as a follower does, because new records may have the offsets of lost ones (KIP-101)."""

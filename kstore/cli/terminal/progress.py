@@ -32,6 +32,8 @@ class Progress:
         self.what = what
         self.total = total
         self.done = 0
+        # Replaces the time left, for a caller that knows better. An empty text hides it.
+        self.outlook: str | None = None
         self.is_enabled = enabled and sys.stderr.isatty()
         self._has_bar = has_bar
         self._amount_text = amount_text
@@ -60,6 +62,8 @@ class Progress:
         if not self.total:
             return f"{self.what}: {text(self.done)}, {text(round(rate))}/s"
         left = f", {duration_text(max(0, self.total - self.done) / rate)} left" if rate > 0 else ""
+        if self.outlook is not None:
+            left = self.outlook and f", {self.outlook}"
         percent = min(100, 100 * self.done // self.total)
         bar = f"[{'#' * (percent * BAR_COLUMNS // 100):.<{BAR_COLUMNS}}] " if self._has_bar and not is_plain else ""
         return f"{self.what}: {bar}{percent} % of {text(self.total)}, {text(round(rate))}/s{left}"

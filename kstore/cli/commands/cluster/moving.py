@@ -9,20 +9,25 @@ import sys
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
+from itertools import groupby
 
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.cluster.cluster_state import State
+from kstore.cli.commands.cluster.removal import Removal, warn_of_replication_factors
+from kstore.cli.commands.topics.alter_replicas import start_moves
+from kstore.cli.commands.topics.cluster_state import State
 from kstore.cli.commands.topics.elect import elect_preferred
+from kstore.cli.commands.topics.move_check import check_moves
 from kstore.cli.commands.topics.placement import Placement, evacuate, spread
-from kstore.cli.commands.topics.reassign import PLAN_COLUMNS, Plan, alter, throttling
-from kstore.cli.commands.topics.throttle import throttled_topics
-from kstore.cli.commands.topics.waiting import Deadline, through_failover, wait_for_moves
-from kstore.cli.figures.problems import read_problems
+from kstore.cli.commands.topics.plan import PLAN_COLUMNS, Plan, print_totals
+from kstore.cli.commands.topics.throttle import UNTIL_REMOVED, throttled_topics, throttling
+from kstore.cli.commands.topics.waiting import Deadline, wait_for_moves
+from kstore.cli.figures.topics import is_internal, total
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import Column, brokers_text, count_text, one_line, print_table, size_text, some_of, warn
 from kstore.cli.terminal.places import Key
+from kstore.model import JsonObject
 from kstore.protocol.problem_kinds import ProblemKind
 
 COLUMNS = (*PLAN_COLUMNS, Column("TO COPY", "bytes", right=True, text=size_text))
@@ -31,8 +36,8 @@ MAX_ROUNDS = 5
 
 
 def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
-    deadline = Deadline.after(options.wait or 0)
-    for is_first, state in _states(client):
+    deadline = Deadline.after(options.wait)
+    for is_first, state in _states(client, deadline):
         target = _plan_rebalance(state)
         if not is_first and target == state.placement:
             break
@@ -41,7 +46,7 @@ def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
         copied = [state.survey.partitions[key] for key, new in target.items() if set(new) - set(state.placement[key])]
         if offline := [each for each in copied if each.leader is None]:
             raise CommandError(f"nothing was moved, because {_offline_text(offline)}")
-        if not (moves := Round(client, options, state, target, target.keys())).run(deadline):
+        if not (moves := Round(client, options, state, target, target.keys())).run(deadline, is_first=is_first):
             return 0
         if not moves.has_work:
             break
@@ -50,19 +55,21 @@ def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
 
 
 def drain(client: ClusterClient, options: argparse.Namespace) -> int:
-    brokers, deadline = sorted(set(options.brokers)), Deadline.after(options.wait or 0)
-    for is_first, state in _states(client):
+    brokers, deadline = sorted(set(options.brokers)), Deadline.after(options.wait)
+    for is_first, state in _states(client, deadline):
         held = {key: each for key, each in state.survey.partitions.items() if set(each.replicas) & set(brokers)}
         # These must not keep the others from getting their replicas back after the loss of a broker.
         offline = {key: each for key, each in held.items() if each.leader is None}
         movable = held.keys() - offline.keys()
         if is_first:
-            _check_drained(state, brokers)
+            removal = Removal(client, state, brokers)
         elif not movable:
             break
         target = _plan_drain(state, brokers, offline) if movable else state.placement
+        if is_first:
+            warn_of_replication_factors(state, brokers)
         # A first round without moves removes the throttle of an interrupted run.
-        if not Round(client, options, state, target, movable).run(deadline):
+        if not Round(client, options, state, target, movable).run(deadline, is_first=is_first):
             if offline:
                 warn(_offline_text(offline.values()))
             return 0
@@ -70,20 +77,21 @@ def drain(client: ClusterClient, options: argparse.Namespace) -> int:
             break
     if offline:
         raise CommandError(_offline_text(offline.values()))
-    for row in read_problems(state.survey).rows:
+    for row in state.problems.rows:
         if row["kind"] == ProblemKind.WAITING_DELETION:
             warn(f"topic {row['topic']}: {row['detail']}; see `kstore cluster status`")
     for broker in brokers:
-        result = "can be stopped" if broker in state.brokers else "is not live"
+        result = removal.finish(state, broker, may_change=options.execute)
         _say(options, f"broker {broker} has no replicas, and {result}")
     return 0
 
 
-def _states(client: ClusterClient) -> Iterator[tuple[bool, State]]:
+def _states(client: ClusterClient, deadline: Deadline) -> Iterator[tuple[bool, State]]:
     """The state before each round, and whether it is the first. Raises CommandError after too many."""
-    yield True, State(client)
-    for _ in range(MAX_ROUNDS):
-        yield False, through_failover(partial(State, client))
+    for number in range(MAX_ROUNDS + 1):
+        state = deadline.retry(partial(State, client)) if number else State(client)
+        state.check_hidden_topics(client)
+        yield number == 0, state
     raise CommandError("the replicas keep changing: is another command moving them, or creating topics?")
 
 
@@ -103,18 +111,6 @@ def _warn_of_uneven_totals(state: State, target: Placement) -> None:
     (fullest, most), (emptiest, fewest) = totals.most_common()[0], totals.most_common()[-1]
     if most - fewest > 1:
         warn(f"because of the racks, broker {fullest} gets {most} replicas, and broker {emptiest} only {fewest}")
-
-
-def _check_drained(state: State, brokers: Sequence[int]) -> None:
-    """Refuses a mistyped id, because a script would go on to stop the broker that was meant."""
-    in_use = {broker for each in state.survey.partitions.values() for broker in each.replicas}
-    if unknown := sorted(set(brokers) - in_use - set(state.brokers)):
-        raise CommandError(
-            f"nothing was moved, because the cluster has no live {brokers_text(unknown)}, and no replicas there. It has"
-            f" {brokers_text(state.brokers)}"
-        )
-    if in_use & set(brokers) and (empty := sorted(set(state.brokers) - in_use - set(brokers))):
-        warn(f"replicas may move to {brokers_text(empty)} too. Name all brokers that you want to remove in one command")
 
 
 def _plan_drain(state: State, brokers: Sequence[int], offline: Collection[Key]) -> Placement:
@@ -165,21 +161,28 @@ class Round:
         self._client = client
         self._options = options
         self._state = state
-        self._plan = Plan(state.placement, target)
-        self._changes = self._plan.changes
-        self._moves = {key: target[key] for key in {*self._changes, *(state.running.keys() & scope)}}
+        self._plan = Plan(
+            state, {key: new for key, new in target.items() if key in scope or new != state.placement[key]}
+        )
+        self._changes, self._moves = self._plan.changes, self._plan.moves
         # A broker that was down from the start leads again when it returns, or when it is drained too.
-        self._to_lead = {key for key in {*scope, *self._moves} if target[key][0] in state.brokers}
+        self._to_lead = {key for key in self._plan.target if target[key][0] in state.brokers}
         self._elections = {key for key in self._to_lead if state.survey.partitions[key].leader != target[key][0]}
         self.has_work = bool(self._moves or self._elections)
 
-    def run(self, deadline: Deadline) -> bool:
+    def run(self, deadline: Deadline, *, is_first: bool) -> bool:
         """Shows the plan, and carries it out with --execute. True if nothing is left to do."""
+        if not is_first and deadline.has_passed:
+            raise deadline.error("partitions were created or moved meanwhile. Run the same command again")
+        if self.has_work and not self._options.json:
+            print_totals(self._plan)
         if absent := self._state.absent_in(self._moves):
             warn(f"moves may wait for {brokers_text(absent)}: start it, or run `kstore cluster drain {absent[0]}`")
         is_done = not self.has_work
         if not self._options.execute:
             self._print_plan(refused=())
+        check_moves(self._plan, self._elections, is_forced=self._options.force)
+        if not self._options.execute:
             if not is_done:
                 print("nothing was changed: add --execute to do so", file=sys.stderr)
             return is_done
@@ -198,27 +201,20 @@ class Round:
 
     def _execute(self, deadline: Deadline) -> None:
         client, options = self._client, self._options
-        if options.throttle is None and through_failover(partial(throttled_topics, client)):
-            warn("an earlier throttle slows the copying until you run `kstore topics reassign --unthrottle`")
-        with throttling(client, options.throttle, self._plan.current, self._moves, covers_all_topics=True):
-            refused = through_failover(partial(alter, client, self._changes, keeps_counts=True))
+        if options.throttle is None and deadline.retry(partial(throttled_topics, client)):
+            warn(f"an earlier throttle slows the copying {UNTIL_REMOVED}")
+        with throttling(client, options.throttle, self._plan, deadline, covers_all_topics=True):
+            refused = deadline.retry(partial(start_moves, client, self._plan, keeps_counts=True))
             self._print_plan(refused)
             if refused:
                 reasons = some_of([f"{self._plan.name_of(key)}: {reason}" for key, reason in refused.items()])
                 raise CommandError(f"{reasons}. The other moves have begun; run the same command again")
             if options.wait is not None:
-                wait_for_moves(client, self._moves, deadline)
+                wait_for_moves(self._state.survey, self._moves, deadline)
         if options.wait is None:
             elect_preferred(client, self._elections - self._moves.keys())
             return
-        through_failover(self._check_replicas)
-        deadline.with_failover().wait_until(self._elect)
-
-    def _check_replicas(self) -> None:
-        """Raises CommandError until the metadata shows the result of the moves."""
-        found = Survey(self._client).partitions
-        if other := [found[key] for key, new in self._moves.items() if key in found and found[key].replicas != new]:
-            raise CommandError(f"another command has cancelled or replaced the moves of {_names(other)}")
+        deadline.with_grace().wait_until(self._elect)
 
     def _elect(self) -> str | None:
         """Elects the preferred leaders. Returns what is still missing, or None."""
@@ -228,7 +224,7 @@ class Round:
         return f"the preferred replica is not the leader of {_names(wrong)}" if wrong else None
 
     def _copies(self, key: Key) -> int:
-        return len(set(self._plan.target[key]) - set(self._plan.current[key]))
+        return len(set(self._plan.target[key]) - set(self._state.placement[key]))
 
     def _bytes(self, key: Key) -> int | None:
         """None if the size of the partition is unknown."""
@@ -238,12 +234,11 @@ class Round:
     def _print_plan(self, refused: Collection[Key]) -> None:
         options, sizes = self._options, {key: self._bytes(key) for key in self._changes}
         rows = [
-            {"topic": key[0], "partition": key[1], "replicas": self._plan.current[key], "new": new, "bytes": sizes[key]}
-            | {"executed": options.execute and key not in refused}
-            for key, new in self._changes.items()
+            self._plan.row(key) | {"bytes": sizes[key], "executed": options.execute and key not in refused}
+            for key in self._changes
         ]
         if rows:
-            print_table(COLUMNS, rows, as_json=options.json)
+            print_table(COLUMNS, rows if options.json else _condensed(rows), as_json=options.json)
         copies, running = sum(map(self._copies, self._changes)), len(self._moves) - len(self._changes)
         amount = "size unknown" if None in sizes.values() else size_text(sum(filter(None, sizes.values())))
         parts = [
@@ -252,4 +247,15 @@ class Round:
             running and f"{count_text(running, 'move')} in progress",
             self._elections and f"{count_text(len(self._elections), 'leader')} to elect",
         ]
-        _say(options, ", ".join(str(part) for part in parts if part) or "nothing to do")
+        summary = ", ".join(str(part) for part in parts if part)
+        _say(options, summary or f"nothing to do: the cluster has {brokers_text(self._state.brokers)}")
+
+
+def _condensed(rows: Iterable[JsonObject]) -> Iterator[JsonObject]:
+    """Gives each internal topic one line, because their many partitions would hide the other topics."""
+    for topic, group in groupby(rows, key=lambda row: row["topic"]):
+        own = list(group)
+        if is_internal(topic) and len(own) > 1:
+            yield {"topic": topic, "partition": f"{len(own)} of them", "bytes": total(row["bytes"] for row in own)}
+        else:
+            yield from own

@@ -6,16 +6,25 @@
 import argparse
 import sys
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import DEFAULT_TIMEOUT, add_connection
-from kstore.cli.clients.partition import partitions_of
+from kstore.cli.clients.partition import Partition, partitions_of
 from kstore.cli.commands.cluster.problems import print_problems
 from kstore.cli.commands.topics.min_isr import MIN_ISR, min_isr_of
-from kstore.cli.figures.health import Status, as_json, partition_groups, status_of, summary, with_problems, with_quorum
+from kstore.cli.figures.health import (
+    Status,
+    as_json,
+    partition_groups,
+    status_of,
+    summary,
+    topics_out_of_sync,
+    with_problems,
+    with_quorum,
+)
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
@@ -23,6 +32,7 @@ from kstore.cli.terminal.output import Column, count_text, heading, one_line, pr
 if TYPE_CHECKING:
     from confluent_kafka.admin import AdminClient, ClusterMetadata
 
+    from kstore.cli.clients.survey import Survey
     from kstore.cli.figures.monitor import Figures
 
 POLL_S = 0.2
@@ -45,6 +55,7 @@ SIZE_COLUMNS = (
     Column("SIZE", "size", right=True, text=size_text),
     Column("DISK FREE", "free", right=True, text=size_text),
 )
+VERSION_COLUMN = Column("VERSION", "version")
 EPOCH_COLUMN = Column("EPOCH", "epoch", right=True)
 GROUP_COLUMNS = (
     Column("TOPIC", "topic"),
@@ -74,7 +85,8 @@ def add_status(group: Commands) -> None:
             "  1  no broker responds\n"
             "  3  replicas are out of sync, or a broker does not respond or has lost ZooKeeper or its controller\n"
             "  4  partitions are offline or below min.insync.replicas, or a disk is full, hung or has failed\n"
-            "  5  records cannot be read\nWith --wait, disk problems and unreadable records do not count."
+            "  5  records cannot be read\nWith --wait, disk problems and unreadable records do not count,"
+            " but a move that is still copying gives 3."
         ),
         examples=EXAMPLES,
     )
@@ -123,7 +135,8 @@ def run_status(options: argparse.Namespace) -> int:
         else:
             print_status(status, () if epochs is None else (EPOCH_COLUMN,))
     if options.wait and status.wait_status:
-        warn(f"the cluster is not healthy after {options.wait:g} s")
+        state = "is still moving replicas" if status.moving and not status.exit_status else "is not healthy"
+        warn(f"the cluster {state} after {options.wait:g} s")
     return status.exit_status if options.wait is None else status.wait_status
 
 
@@ -148,13 +161,17 @@ def look(connection: Connection, admin: "AdminClient", options: argparse.Namespa
         pool.known |= {id: Address(each.host, each.port) for id, each in brokers.items()}
         timeout, pool.timeout = pool.timeout, OPTIONAL_TIMEOUT_S if pool.timeout is DEFAULT_TIMEOUT else pool.timeout
         try:
-            problems, silent = read_problems(survey := Survey(pool, [])), set(survey.silent)
+            survey = Survey(pool, [])
+            problems, silent = read_problems(survey).with_differences(survey), set(survey.silent)
+            for_moves = None if problems.has_broker_out_of_touch else survey
         except CommandError as error:
             problems, silent = Problems([], dict.fromkeys(brokers, str(error)), has_failed_check=True), set()
-        pool.timeout = timeout
+            for_moves = None
         # librdkafka drops the bootstrap connection once it knows the advertised addresses, so it may not get another
         # response behind a port forward.
-        status = read_status(connection, admin, first if problems.is_unreachable else None)
+        known = first if problems.is_unreachable else None
+        status = read_status(connection, admin, known, for_moves, problems.older_brokers)
+        pool.timeout = timeout
         return with_problems(with_quorum(status, read_quorum(pool)), problems, silent)
 
 
@@ -180,16 +197,29 @@ def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
     return {broker.id: broker.epoch for broker in brokers.values()}
 
 
-def read_status(connection: Connection, admin: "AdminClient", known: "ClusterMetadata | None" = None) -> Status:
-    """With `known` it asks no broker."""
+def read_status(
+    connection: Connection,
+    admin: "AdminClient",
+    known: "ClusterMetadata | None" = None,
+    survey: "Survey | None" = None,
+    older_brokers: Set[int] = frozenset(),
+) -> Status:
+    """With `known` it asks no broker. Without a `survey`, a replica that is being added counts as out of sync."""
+    from kstore.cli.figures.moves import read_moves, with_moves
+
     metadata = connection.metadata(admin) if known is None else known
-    partitions = [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
-    # Fetch min.insync.replicas only for topics that lack replicas, because it matters for no others.
-    lacking = sorted({partition.topic for partition in partitions if partition.lacks_replicas})
+    partitions = all_partitions(metadata)
+    if known is None and survey is not None and topics_out_of_sync(partitions):
+        earlier, metadata = read_moves(survey), connection.metadata(admin)
+        partitions = with_moves(all_partitions(metadata), earlier | read_moves(survey))
     racks = racks_of(connection, admin) if known is None else {}
-    min_isr = min_isr_of(connection, admin, lacking) if known is None else {}
+    min_isr = min_isr_of(connection, admin, topics_out_of_sync(partitions)) if known is None else {}
     nodes = {node.id: (f"{node.host}:{node.port}", racks.get(node.id)) for node in metadata.brokers.values()}
-    return status_of(metadata.cluster_id, nodes, metadata.controller_id, partitions, min_isr)
+    return status_of(metadata.cluster_id, nodes, metadata.controller_id, partitions, min_isr, older_brokers)
+
+
+def all_partitions(metadata: "ClusterMetadata") -> list[Partition]:
+    return [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
 
 
 def racks_of(connection: Connection, admin: "AdminClient") -> dict[int, str | None]:
@@ -214,13 +244,15 @@ def print_status(status: Status, more_columns: Sequence[Column], most: int | Non
         | {"address": row["address"] if row["alive"] else "not there", "controls": "yes" if row["controls"] else None}
         for row in status.brokers
     ]
-    print_table((*BROKER_COLUMNS, *more_columns), rows)
+    print_table((*BROKER_COLUMNS, *more_columns, VERSION_COLUMN), rows)
     found = summary(status)
     state = (
         f"{found['offline']} offline, {found['under_min_isr']} under min.insync.replicas,"
         f" {found['under_replicated']} under-replicated, {found['not_preferred']} not led by the preferred replica"
     )
     print(f"{count_text(status.partition_count, 'partition')}: {state}")
+    if status.moving:
+        print(f"{count_text(status.moving, 'partition')} being moved; see `kstore topics reassign --list`")
     if groups := partition_groups(status):
         print_table(GROUP_COLUMNS, groups[:most])
     if most is not None and len(groups) > most:
@@ -255,7 +287,8 @@ def watch(options: argparse.Namespace) -> NoReturn:
 
 def print_figures(figures: "Figures") -> None:
     print_status(figures.status, SIZE_COLUMNS, WATCHED_ROWS)
-    rate, lag = ("-" if value is None else f"{value:,.0f}" for value in (figures.rate, figures.lag))
+    rate, lag = ("-" if value is None else f"{value:,.0f}" for value in (figures.rate, figures.known_lag))
+    lag = lag if figures.lag == figures.known_lag else f"at least {lag}"
     groups, moves = count_text(len(figures.groups or ()), "group"), count_text(len(figures.moves), "move")
     print(f"{rate} records/s, lag {lag} in {groups}, {moves} in progress")
     for notice in figures.notices:

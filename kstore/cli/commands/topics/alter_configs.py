@@ -6,7 +6,7 @@ All functions raise CommandError.
 from collections.abc import Mapping
 
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.clients.refusals import raise_if_refused
+from kstore.cli.clients.refusals import UNKNOWN_TOPIC, raise_if_refused
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest as Request
 
@@ -17,9 +17,11 @@ Values = Mapping[str, str | None]
 
 
 def alter_topics(client: ClusterClient, topics: Mapping[str, Values]) -> None:
+    """Skips the topics that no longer exist."""
     if topics:
         resources = [_resource(TOPIC_RESOURCE, name, values) for name, values in topics.items()]
-        raise_if_refused(*client.send(Request(resources=resources), VERSION).responses)
+        results = client.send(Request(resources=resources), VERSION).responses
+        raise_if_refused(*(each for each in results if each.error_code != UNKNOWN_TOPIC))
 
 
 def alter_broker(client: ClusterClient, broker: int | None, values: Values) -> None:

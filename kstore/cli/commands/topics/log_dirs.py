@@ -8,7 +8,7 @@ from kstore.cli.clients.pool import RETRY_S, Pool
 from kstore.cli.clients.refusals import reason
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.topics.plan_file import Entry
-from kstore.cli.figures.disks import read_disks
+from kstore.cli.figures.disks import Disks, read_disks
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key
 from kstore.error_names import error_codes
@@ -33,9 +33,8 @@ class DirectoryMove(NamedTuple):
         return replica | {"log_dir": self.source, "new_log_dir": self.target}
 
 
-def plan_moves(pool: Pool, entries: Mapping[Key, Entry]) -> Iterator[DirectoryMove]:
+def plan_moves(disks: Mapping[int, Disks], entries: Mapping[Key, Entry]) -> Iterator[DirectoryMove]:
     """The replicas that are in another directory than `entries` name, or on their way to another one."""
-    disks = read_disks(Survey(pool, [])) if any(each.log_dirs for each in entries.values()) else {}
     for key, entry in sorted(entries.items()):
         for broker, path in entry.log_dirs.items():
             where = f"{entry.where}.log_dirs: broker {broker}"
@@ -47,18 +46,23 @@ def plan_moves(pool: Pool, entries: Mapping[Key, Entry]) -> Iterator[DirectoryMo
                 yield DirectoryMove(key, broker, own.current_paths.get(key), path)
 
 
-def running_moves(pool: Pool, keys: Collection[Key] | None) -> list[DirectoryMove]:
+def running_moves(disks: Mapping[int, Disks], keys: Collection[Key] | None) -> list[DirectoryMove]:
     return sorted(
         DirectoryMove(key, broker, own.current_paths.get(key), path)
-        for broker, own in read_disks(Survey(pool, [])).items()
+        for broker, own in disks.items()
         for key, path in own.future_paths.items()
         if keys is None or key in keys
     )
 
 
 def unfinished_moves(pool: Pool, moves: Sequence[DirectoryMove]) -> list[DirectoryMove]:
-    paths = {broker: own.current_paths for broker, own in read_disks(Survey(pool, [])).items()} if moves else {}
-    return [each for each in moves if paths.get(each.broker, {}).get(each.key) != each.target]
+    """Leaves out the topics that were deleted."""
+    if not moves:
+        return []
+    survey = Survey(pool)
+    paths = {broker: own.current_paths for broker, own in read_disks(survey).items()}
+    existing = [each for each in moves if each.key in survey.partitions]
+    return [each for each in existing if paths.get(each.broker, {}).get(each.key) != each.target]
 
 
 def start_moves(pool: Pool, moves: Sequence[DirectoryMove]) -> None:
@@ -66,7 +70,7 @@ def start_moves(pool: Pool, moves: Sequence[DirectoryMove]) -> None:
         deadline = time.monotonic() + pool.timeout
         while (code := _ask(pool, move)) in NO_REPLICA_YET and time.monotonic() < deadline:
             time.sleep(RETRY_S)
-        if code:
+        if code and move.key in Survey(pool).partitions:
             raise CommandError(
                 f"{move.key[0]}-{move.key[1]} cannot move to {move.target} of broker {move.broker}:"
                 f" {reason(code, None)}; {started} of {len(moves)} moves between directories were started"

@@ -52,7 +52,7 @@ def add_reassign(group: Commands) -> None:
     how.add_argument(
         "--cancel",
         action="store_true",
-        help="cancel the reassignments of these topics, or of all topics if you name none",
+        help="cancel the reassignments of these topics, or of all topics if you name none, and remove their throttles",
     )
     how.add_argument(
         "--unthrottle",
@@ -80,6 +80,11 @@ def add_execution(parser: argparse.ArgumentParser) -> None:
         metavar="RATE",
         help="limit the copying to this many bytes per second on each broker, such as 10MB",
     )
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="move even if a broker would run out of disk space, delete records or refuse writes, or cannot be reached",
+    )
     add_json(parser)
     add_connection(parser, client_options=False)
 
@@ -105,8 +110,9 @@ def check(options: argparse.Namespace) -> None:
         raise UsageError("--file already lists the partitions to move: do not name any topics")
     if options.copies is not None and not options.brokers:
         raise UsageError("--copies requires --brokers")
-    if (options.list or options.cancel or options.unthrottle) and (options.execute or options.throttle):
-        raise UsageError(f"{'--execute' if options.execute else '--throttle'} requires --brokers, --replicas or --file")
+    for name in ("execute", "throttle", "force"):
+        if getattr(options, name) and not (plans or options.file):
+            raise UsageError(f"--{name} requires --brokers, --replicas or --file")
     check_execution(options)
 
 

@@ -1,30 +1,69 @@
 """Limits the rate of reassignments with the same configurations as kafka-reassign-partitions.sh (KIP-73)."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 
 from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.clients.pool import NoResponseError
 from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.topics import log_dirs, stalls
 from kstore.cli.commands.topics.alter_configs import alter_broker, alter_topics
+from kstore.cli.commands.topics.plan import Plan
+from kstore.cli.commands.topics.waiting import Deadline
 from kstore.cli.figures.configs import read_topic_configs
-from kstore.cli.terminal.places import Key
+from kstore.cli.figures.disks import read_disks
+from kstore.cli.figures.moves import list_moves
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import warn
 
-RATES = (
-    "leader.replication.throttled.rate",
-    "follower.replication.throttled.rate",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-)
-SOURCES, TARGETS = "leader.replication.throttled.replicas", "follower.replication.throttled.replicas"
+RATES = (*stalls.RATES, "replica.alter.log.dirs.io.max.bytes.per.second")
+SOURCES, TARGETS = stalls.LISTS
+UNTIL_REMOVED = "until you run `kstore topics reassign --unthrottle`"
 
 
-def set_throttle(
-    client: ClusterClient, rate: int, current: Mapping[Key, Sequence[int]], target: Mapping[Key, Sequence[int]]
-) -> None:
+@contextmanager
+def throttling(
+    client: ClusterClient, rate: int | None, plan: Plan, deadline: Deadline, *, covers_all_topics: bool = False
+) -> Iterator[None]:
+    """Afterwards the throttle stays only on topics that are still being moved, and a notice says so."""
+    if rate is None:
+        yield
+        return
+
+    def end_throttle() -> None:
+        # An earlier run that was interrupted has left its throttle on the topics that have finished since.
+        topics = {topic for topic, _ in (plan.moves if covers_all_topics else plan.target)}
+        if unthrottle_finished(client, topics | throttled_topics(client) if covers_all_topics else topics):
+            warn(f"the throttle stays {UNTIL_REMOVED}")
+
+    try:
+        set_throttle(client, rate, plan)
+        yield
+    except BaseException:
+        with warning_of_throttle():
+            end_throttle()
+        raise
+    deadline.retry(end_throttle)
+
+
+@contextmanager
+def warning_of_throttle() -> Iterator[None]:
+    """Turns a failure to remove the throttle into a warning."""
+    try:
+        yield
+    except CommandError as error:
+        warn(f"a throttle may stay {UNTIL_REMOVED}: {error}")
+
+
+def set_throttle(client: ClusterClient, rate: int, plan: Plan) -> None:
     """Each present replica may send, and each new one may fetch, `rate` bytes per second. Raises CommandError."""
-    topics: dict[str, dict[str, list[str]]] = {}
-    for (topic, number), replicas in target.items():
-        lists, old = topics.setdefault(topic, {SOURCES: [], TARGETS: []}), current[topic, number]
-        lists[SOURCES] += [f"{number}:{broker}" for broker in old]
-        lists[TARGETS] += [f"{number}:{broker}" for broker in replicas if broker not in old]
+    state = plan.state
+    topics: dict[str, dict[str, list[str]]] = {topic: {SOURCES: [], TARGETS: []} for topic, _ in plan.moves}
+    # The lists replace those of the topic's other running moves.
+    for topic, number in sorted({*plan.moves, *state.running} & state.placement.keys()):
+        if lists := topics.get(topic):
+            lists[SOURCES] += [f"{number}:{broker}" for broker in state.original((topic, number))]
+            lists[TARGETS] += [f"{number}:{broker}" for broker in sorted(plan.receivers((topic, number)))]
     _alter_brokers(client, str(rate))
     alter_topics(client, {name: {key: _list_of(each) for key, each in found.items()} for name, found in topics.items()})
 
@@ -42,6 +81,18 @@ def remove_throttle(client: ClusterClient, topics: Collection[str], *, is_last: 
         _alter_brokers(client, None)
 
 
+def unthrottle_finished(client: ClusterClient, topics: set[str]) -> set[str]:
+    """Removes the throttle of those `topics` that no longer move. Returns all topics that still move."""
+    moving = moving_topics(client)
+    remove_throttle(client, topics - moving, is_last=not moving)
+    return moving
+
+
+def moving_topics(client: ClusterClient) -> set[str]:
+    directories = log_dirs.running_moves(read_disks(Survey(client, [])), None)
+    return {topic for topic, _ in list_moves(client)} | {each.key[0] for each in directories}
+
+
 def throttled_topics(client: ClusterClient) -> set[str]:
     survey = Survey(client)
     configs = read_topic_configs(survey, sorted(survey.topics), [SOURCES, TARGETS])
@@ -50,4 +101,7 @@ def throttled_topics(client: ClusterClient) -> set[str]:
 
 def _alter_brokers(client: ClusterClient, rate: str | None) -> None:
     for broker in client.metadata([]).brokers:
-        alter_broker(client, broker.node_id, dict.fromkeys(RATES, rate))
+        try:
+            alter_broker(client, broker.node_id, dict.fromkeys(RATES, rate))
+        except NoResponseError as error:
+            warn(f"the throttle of broker {broker.node_id} was not {'set' if rate else 'removed'}: {error}")

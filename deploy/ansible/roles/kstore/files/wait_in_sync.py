@@ -25,6 +25,8 @@ def find_faults(status: dict[str, Any], expected: set[int], scope: str, own_id: 
             faults[row["broker"]] = MISSING
         elif row["out_of_sync"]:
             faults[row["broker"]] = f"{row['out_of_sync']} replicas are out of sync"
+        elif row.get("copying"):
+            faults[row["broker"]] = f"{row['copying']} replicas are still being moved here"
     # Such a broker stays in the ISRs until its session expires, or for as long as ZooKeeper is down.
     for problem in status.get("problems", ()):
         if problem["kind"] in OUT_OF_TOUCH:

@@ -1,4 +1,4 @@
-"""The state from which `kstore cluster rebalance` and `drain` plan, and the reasons to refuse any plan."""
+"""The state from which `rebalance`, `drain` and `topics reassign` plan, and the reasons to refuse any plan."""
 
 import time
 from collections.abc import Iterable
@@ -9,11 +9,14 @@ from kstore.cli.clients.refusals import DeniedError
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.topics.placement import Placement
 from kstore.cli.figures.disks import partition_sizes, read_disks
-from kstore.cli.figures.moves import list_moves
+from kstore.cli.figures.moves import Move, list_moves
+from kstore.cli.figures.problems import read_problems
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import brokers_text, some_of
+from kstore.cli.terminal.output import brokers_text, some_of, warn
+from kstore.cli.terminal.places import Key
 from kstore.errors import TopicAuthorizationError
 from kstore.protocol.messages.metadata import MetadataRequest
+from kstore.protocol.problem_kinds import ProblemKind
 
 # A broker shows the union of the old and the new replicas for a moment after the controller has finished a move. A plan
 # from that would add a replica for good. Older controllers cannot be told to refuse it.
@@ -22,20 +25,34 @@ DELAY_WHILE_MOVING_S = 3.0
 
 
 class State:
-    """`placement` has the replicas that each partition will have. `running` has those of the moves in progress."""
+    """`placement` has the replicas that each partition will have when the `running` moves have ended."""
 
-    def __init__(self, client: ClusterClient) -> None:
-        """Raises CommandError."""
-        self.running = _read_targets(client)
-        time.sleep(DELAY_WHILE_MOVING_S if self.running else METADATA_DELAY_S)
-        self.survey = Survey(client)
-        self.running |= _read_targets(client)
-        self.placement = {key: self.running.get(key, each.replicas) for key, each in self.survey.partitions.items()}
+    def __init__(self, client: ClusterClient, tolerated: tuple[type[CommandError], ...] = ()) -> None:
+        """Raises CommandError. After a `tolerated` error it continues without knowing the running moves."""
+        self.running: dict[Key, Move] = {}
+        try:
+            self.running = list_moves(client)
+        except tolerated as error:
+            warn(f"the plan does not consider moves in progress, because they cannot be listed: {error}")
+            self.survey = Survey(client)
+        else:
+            time.sleep(DELAY_WHILE_MOVING_S if self.running else METADATA_DELAY_S)
+            self.survey = Survey(client)
+            self.running |= list_moves(client)
+        self.placement = {
+            key: self.running[key].target if key in self.running else each.replicas
+            for key, each in self.survey.partitions.items()
+        }
         self.brokers = sorted(self.survey.brokers)
-        self.sizes = partition_sizes(read_disks(self.survey))
-        self._check_hidden_topics(client)
+        self.problems = read_problems(self.survey)
+        self.disks = read_disks(self.survey, skipped=self.problems.brokers_with(ProblemKind.HUNG_DISK))
+        self.sizes = partition_sizes(self.disks)
 
-    def _check_hidden_topics(self, client: ClusterClient) -> None:
+    def original(self, key: Key) -> list[int]:
+        """The replicas of a partition without those that a running move adds."""
+        return self.running[key].original if key in self.running else self.placement[key]
+
+    def check_hidden_topics(self, client: ClusterClient) -> None:
         """The metadata silently leaves out the topics that the client may not describe, but the disks show them."""
         if unlisted := sorted({topic for topic, _ in self.sizes} - self.survey.topics.keys()):
             topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in unlisted]
@@ -55,10 +72,3 @@ class State:
     def absent_in(self, placement: Placement) -> list[int]:
         """The brokers that have replicas there, but are not live."""
         return sorted({each for replicas in placement.values() for each in replicas} - set(self.brokers))
-
-
-def _read_targets(client: ClusterClient) -> Placement:
-    return {
-        (row["topic"], row["partition"]): [each for each in row["replicas"] if each not in row["removing"]]
-        for row in list_moves(client)
-    }
