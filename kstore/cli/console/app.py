@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+# In a clone, `static/docs` contains links to the pages of the manual that the advice for problems cites.
 STATIC = Path(__file__).with_name("static")
 MAX_BODY_BYTES = 8 * 1024 * 1024
 # Requests to the brokers at the same time. Each may hold some megabytes of records.
@@ -60,7 +61,7 @@ class Console:
             routes=[
                 Route("/api/pages/{page}", self._page),
                 *(Route(f"/api/{name}", self._asking(work), methods=["POST"]) for name, work in requests.items()),
-                Mount("/", StaticFiles(directory=STATIC, html=True)),
+                Mount("/", StaticFiles(directory=STATIC, html=True, follow_symlink=True)),
             ],
             exception_handlers={CommandError: _error_response},
         )

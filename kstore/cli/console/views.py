@@ -32,7 +32,7 @@ def topic(monitor: Monitor, figures: Figures, name: str) -> JsonObject:
     if name not in figures.topics:
         raise NotFoundError(f"There is no topic {name}.")
     rows = [
-        partition_row(each, figures.bounds) | {"size": figures.sizes.get((name, each.number))}
+        partition_row(each, figures.bounds) | {"size": figures.sizes.get((name, each.number)), "copying": each.copying}
         for each in sorted(figures.partitions[name], key=lambda each: each.leader is not None)
     ]
     readers = [

@@ -36,7 +36,9 @@ def test_brokers_and_plots_stay_on_the_first_screen_and_ids_have_their_nouns(pag
     page("overview", "tr", "orders under-replicated", f"broker {down} is down", "50 partitions: 0-49")
     bottom = "Math.max(...[...document.querySelectorAll('.plot')].map((each) => each.getBoundingClientRect().bottom))"
     assert browser.execute_script(f"return {bottom}") < 750
-    browser.find(".tile", "1 partition offline")
+    browser.find(".tile", "1 partition offline (single)")
+    browser.find(".tile", "53 partitions, without internal topics")
+    browser.find(".advice a", "docs/hung-disk.md")
     page("topics/orders/partitions", "tr", f"broker {down} out of sync")
     page("topics/single/records", ".banner", "The records of partition 0 are missing")
 
@@ -52,7 +54,8 @@ def test_running_moves_show_their_progress(page, kstore, kstore_cluster, monkeyp
     words = ("topics", "reassign", "single", "--replicas", "1,2", "--execute", "-b", kstore_cluster.bootstrap_servers)
     assert kstore(*words).status == 0
     page("overview", ".all-moves", "3 partitions: 0 B of", "KiB copied")
-    page("overview", ".tile", "3 moves", "KiB left")
+    page("overview", ".tile", "Healthy", "3 moves", "KiB left")
+    page("topics/single/partitions", "tr", "being added")
 
 
 def test_port_forward_does_not_show_the_brokers_as_down(browser, kstore_broker):

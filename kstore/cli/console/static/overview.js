@@ -13,6 +13,7 @@ export const REPLICAS = {
   title: "Replicas",
   key: "replicas",
   cell: (row) => row.replicas.map((id) => {
+    if (row.copying.includes(id)) return html`<${Badge}>broker ${id} being added<//>`;
     if (!row.isr.includes(id)) return html`<${Badge} tone="bad">broker ${id} out of sync<//>`;
     return id === row.leader ? html`<${Badge} tone="accent">broker ${id} leads<//>` : html`<${Badge}>broker ${id}<//>`;
   }),
@@ -29,6 +30,7 @@ const BROKERS = [
   },
   { title: "Address", key: "address" },
   { title: "Rack", key: "rack" },
+  { title: "Version", key: "version" },
   numeric("Leads", "leads"),
   numeric("Replicas", "replicas"),
   numeric("Out of sync", "out_of_sync"),
@@ -66,8 +68,12 @@ const MOVES = [
 
 const brokerNames = (ids) => named("broker", ids);
 
+/** The console serves the pages of the manual that its advice cites. */
+const withLinks = (words) => words.split(/(docs\/[\w-]+)\.md/).map((part, at) => (
+  at % 2 ? html`<a href="${part}.txt" target="_blank">${part}.md</a>` : part));
+
 /** Text between backticks is a command. */
-const withCode = (words) => words.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : part));
+const withCode = (words) => words.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : withLinks(part)));
 
 function Problem({ row }) {
   const place = row.topic ? html`<a href=${link("topics", row.topic)}>${row.place}</a>` : row.place;
@@ -105,9 +111,16 @@ function AllMoves({ moves }) {
   return html`<p class="all-moves"><${Meter} value=${copied} max=${total} label=${label} /></p>`;
 }
 
-function stateDetail({ offline, under_replicated, moves }) {
+const NAMED_TOPICS = 3;
+
+function offlineTopics(groups) {
+  const names = [...new Set(groups.filter((row) => row.state === "offline").map((row) => row.topic))];
+  return names.slice(0, NAMED_TOPICS).join(", ") + (names.length > NAMED_TOPICS ? ` and ${names.length - NAMED_TOPICS} more` : "");
+}
+
+function stateDetail({ offline, under_replicated, moves, partition_groups }) {
   const parts = [
-    offline && `${count(offline, "partition")} offline`,
+    offline && `${count(offline, "partition")} offline (${offlineTopics(partition_groups)})`,
     under_replicated && `${count(under_replicated, "partition")} out of sync`,
     moves.length && `${count(moves.length, "move")}, ${size(sum(moves, "total") - sum(moves, "copied"))} left`,
   ];
@@ -135,14 +148,17 @@ function verdict(data, down) {
 export function Overview({ data }) {
   const down = data.brokers.filter((each) => !each.alive).length;
   const [state, tone] = verdict(data, down);
+  const isLagPartial = data.lag !== data.known_lag;
   return html`
     <h1>Overview <small>cluster ${data.cluster_id}</small></h1>
     <dl class="tiles">
       <${Tile} label="State" value=${state} tone=${tone} detail=${stateDetail(data)} />
       <${Tile} label="Brokers" value="${data.brokers.length - down} of ${data.brokers.length}" detail=${controllerDetail(data)} />
-      <${Tile} label="Topics" value=${number(data.topic_count)} detail=${count(data.partition_count, "partition")} />
+      <${Tile} label="Topics" value=${number(data.topic_count)}
+        detail="${count(data.partition_count - data.internal_partition_count, "partition")}, without internal topics" />
       <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
-      <${Tile} label="Lag" value=${number(data.lag)} detail="in ${count(data.group_count, "group")}" />
+      <${Tile} label="Lag" value="${isLagPartial ? "≥ " : ""}${number(data.known_lag)}"
+        detail="in ${count(data.group_count, "group")}${isLagPartial ? ", partly unknown" : ""}" />
     </dl>
     <${Card} title="Brokers"><${Table} columns=${BROKERS} rows=${data.brokers} id=${(row) => row.broker} /><//>
     <div class="columns">

@@ -1,0 +1,17 @@
+"""The console serves each page of the manual that its advice cites."""
+
+import re
+from pathlib import Path
+from urllib.request import urlopen
+
+from kstore.cli.figures.problems import WORDINGS
+from tests.judge.browser import running_console
+
+ROOT = Path(__file__).parents[3]
+
+
+def test_cited_pages_are_served(kstore_server):
+    with running_console(kstore_server.bootstrap) as console:
+        for page in {page for each in WORDINGS.values() for page in re.findall(r"(docs/[\w-]+)\.md", each.advice)}:
+            with urlopen(f"{console.url}{page}.txt", timeout=60) as response:
+                assert response.read() == (ROOT / f"{page}.md").read_bytes()
