@@ -1,12 +1,11 @@
 """Fetching from one leader, without I/O of its own. `_native/replica/fetcher.pyx` has the work of every request.
 
-Each partition is in one of these states: fetched; delayed after an error; waiting for the leader's log bounds because
-its offset was out of range; throttled; or failed, which lasts until the controller sends the partition again. A
-response only counts for partitions that have not changed since the request: the same leader epoch and the same offset
-(rules no-later-epoch and follower-out-of-range; AbstractFetcherThread.scala, ReplicaFetcherThread.scala).
+All that is known of a fetched partition is in its `PartitionFetchState`, and ends with it. A response only counts for
+partitions that have not changed since the request: the same leader epoch and the same offset (rules no-later-epoch and
+follower-out-of-range; AbstractFetcherThread.scala, ReplicaFetcherThread.scala).
 
-No append or truncation waits for the disk. A partition that needs an fsync is left out of the requests until the caller
-has run it (`take_blocked`, `take_unflushed`), and the others go on.
+No append or truncation waits for the disk. The state notes a `Need` instead, and its partition is left out of the
+requests until the caller has done the work (`take_disk_work`, `on_disk_work_ended`), while the others continue.
 
 A partition on a full disk is not fetched, because it would join the ISR again (rule full-disk). It only asks for the
 leader's log bounds. When the log start has moved, it fetches to take it over and to report it, so that DeleteRecords
@@ -14,13 +13,13 @@ succeeds and frees space here too.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.codec.follower_fetch import FetchedPartition
-from kstore._native.replica.fetcher import FetcherCore, FollowerSession, PartitionFetchState
+from kstore._native.replica.fetcher import FetcherCore, FollowerSession, Need, PartitionFetchState
 from kstore._native.replica.leader import NEVER_MS
 from kstore.error_names import error_codes, error_name
 from kstore.errors import (
@@ -100,7 +99,7 @@ class Fetcher(FetcherCore):
     `partitions` returns the replica of a partition, or None if it is gone.
     """
 
-    __slots__ = ("_cleared", "_quotas", "_rarely", "_truncations", "failed_partitions", "leader_id")
+    __slots__ = ("_quotas", "_rarely", "failed_partitions", "leader_id")
 
     def __init__(
         self,
@@ -122,29 +121,12 @@ class Fetcher(FetcherCore):
         self.last_response_ms = NEVER_MS
         # Requests before this time wait only briefly. `has_long_wait` tells whether the last one may wait longer.
         self.short_waits_until_ms = NEVER_MS
-        # Partitions on a full disk whose log start the request in flight reports.
-        self._start_reports: dict[TopicPartition, PartitionFetchState] = {}
-        self._unflushed: dict[TopicPartition, Partition] = {}
-        self._blocked: dict[TopicPartition, Partition] = {}
-        # Writers that have to wait for a disk: a partition, or this fetcher for all partitions that catch up.
-        self._congested_writers: dict[tuple[LogDir, Partition | Fetcher], None] = {}
-        # Partitions whose log start is to be stored. They are fetched meanwhile, and report the previous one.
-        self._unstored: dict[TopicPartition, Partition] = {}
         self._is_storing = False
-        # Number of fsyncs that the caller has taken for a partition and not ended yet.
+        # The number of running disk jobs of each partition. They outlive its state, and hold back the next one too.
         self._on_disk: dict[TopicPartition, int] = {}
         self._partitions = partitions
         self._quotas = quotas or ReplicationQuotas(broker_id)
         self._session = FollowerSession()
-        # Partitions added since the last request.
-        self._added: set[TopicPartition] = set()
-        # True from the time a partition needs the leader's log bounds until `bounds_request` finds none that does.
-        self._wants_bounds = False
-        # The caller asks the leader about each suspicion. It has cleared the odd batches at these offsets.
-        self.suspicions: dict[TopicPartition, Suspicion] = {}
-        self._cleared: dict[TopicPartition, int] = {}
-        # The last truncation of each partition: the leader's word, and the offset.
-        self._truncations: dict[TopicPartition, tuple[EpochEndOffset, int]] = {}
         self._session_errors = 0
         self._rarely = RateLimitedLogger(logger)
 
@@ -155,25 +137,16 @@ class Fetcher(FetcherCore):
         be truncated (rule truncate-on-fetch).
         """
         key = partition.topic_partition
-        self.drop_state(key)
+        self.remove(key)
         state = self.fetch_states[key] = PartitionFetchState(key, partition.leader_epoch, partition.log.log_end_offset)
-        self.failed_partitions.discard(key)
         self.mark_changed(state)
-        self._added.add(key)
         self.after_copy(partition, state)
         if partition.log.must_flush:
-            self._unflushed[key] = partition
+            self.require(state, Need.FLUSH)
 
     def remove(self, topic_partition: TopicPartition) -> None:
         self.drop_state(topic_partition)
         self.failed_partitions.discard(topic_partition)
-        self._unflushed.pop(topic_partition, None)
-        self._blocked.pop(topic_partition, None)
-        self._unstored.pop(topic_partition, None)
-        self._added.discard(topic_partition)
-        self.suspicions.pop(topic_partition, None)
-        self._cleared.pop(topic_partition, None)
-        self._truncations.pop(topic_partition, None)
 
     def mark_failed(self, topic_partition: TopicPartition) -> None:
         """Stops fetching the partition until the next LeaderAndIsr request or restart."""
@@ -184,16 +157,11 @@ class Fetcher(FetcherCore):
     def max_lag(self) -> int:
         return max((state.lag for state in self.fetch_states.values()), default=0)
 
-    @property
-    def has_added_partitions(self) -> bool:
-        """True if a partition was added that the request in flight does not fetch."""
-        return bool(self._added)
-
     # --- full disks and throttles ---
 
     def on_full_disk(self, state: PartitionFetchState, monotonic_ms: int) -> None:
         if monotonic_ms - state.bounds_asked_ms >= FULL_DISK_BOUNDS_MS:
-            state.needs_bounds = self._wants_bounds = True
+            self.require(state, Need.BOUNDS)
             state.bounds_asked_ms = monotonic_ms
 
     def is_throttled(self, partition: Partition, lag: int, monotonic_ms: int) -> bool:
@@ -203,14 +171,6 @@ class Fetcher(FetcherCore):
     def count_for_throttle(self, partition: Partition, lag: int, size: int, monotonic_ms: int) -> None:
         if self._quotas.limits_fetching(partition, lag, monotonic_ms):
             self._quotas.follower.record(size, monotonic_ms)
-
-    def end_start_reports(self) -> None:
-        """Ends the reports of partitions that the response has left out, because the leader has nothing new."""
-        while self._start_reports:
-            _, state = self._start_reports.popitem()
-            if not state.is_changed:
-                state.reports_start = False
-                self.mark_changed(state)
 
     # --- unfinished copies (rule one-source) ---
 
@@ -224,7 +184,7 @@ class Fetcher(FetcherCore):
         log, mark = partition.log, partition.log.copy_mark
         end_copy(partition)
         if mark is not None and log.recovery_point < mark.end_offset <= log.log_end_offset:
-            self._unflushed[partition.topic_partition] = partition
+            self.require(state, Need.FLUSH)
             self.mark_changed(state)
         state.is_copying = is_copying(partition)
 
@@ -236,7 +196,7 @@ class Fetcher(FetcherCore):
         log = partition.log
         first, *others = islice(iter_batches(bytes(data.records), allow_partial_tail=True), 2)
         follows_gap, rise = first.base_offset > state.offset, first.partition_leader_epoch - log.latest_epoch
-        if self._cleared.get(log.topic_partition) == state.offset:
+        if state.cleared_offset == state.offset:
             if follows_gap:
                 note_compaction(log)
             return first.size_in_bytes
@@ -259,18 +219,24 @@ class Fetcher(FetcherCore):
         self, partition: Partition, state: PartitionFetchState, monotonic_ms: int, cheap: Suspicion | None = None
     ) -> None:
         self._retry_later(partition, state, monotonic_ms)
-        self.suspicions[partition.topic_partition] = cheap or Suspicion(partition, state.offset)
+        state.suspicion = cheap or Suspicion(partition, state.offset)
+        self.require(state, Need.ANSWER)
+
+    def take_suspicions(self) -> list[Suspicion]:
+        """The questions for the leader. One that gets no `on_answer` arises again at the next fetch."""
+        return [state.suspicion for state in self.waiting_for(Need.ANSWER, take=True)]
 
     def on_answer(self, suspicion: Suspicion, response: FetchResponse) -> None:
         key = suspicion.partition.topic_partition
         if (state := self.fetch_states.get(key)) is None or state.offset != suspicion.offset:
             return
         if suspicion.is_cleared_by(response):
-            if self._cleared.get(key) != state.offset:
-                self._cleared[key], state.delayed_until_ms = state.offset, 0
+            if state.cleared_offset != state.offset:
+                state.cleared_offset, state.delayed_until_ms = state.offset, 0
                 self._session.ask_again(key)
         elif isinstance(suspicion, FirstOfEpoch):
-            self.suspicions[key] = Suspicion(suspicion.partition, state.offset)
+            state.suspicion = Suspicion(suspicion.partition, state.offset)
+            self.require(state, Need.ANSWER)
         else:
             line = "%s: replication waits, because the leader's log may be damaged, leader=%d offset=%d"
             self._rarely.log("suspicion", logging.WARNING, line, key, self.leader_id, state.offset)
@@ -291,7 +257,7 @@ class Fetcher(FetcherCore):
     ) -> None:
         key = partition.topic_partition
         if error_code == OffsetOutOfRangeError.code:
-            state.needs_bounds = self._wants_bounds = True
+            self.require(state, Need.BOUNDS)
         elif error_code == FencedLeaderEpochError.code:
             # Stop fetching the partition until the controller names its newer leader (rule no-later-epoch).
             logger.info("%s: fetch fenced, leader=%d leader_epoch=%d", key, self.leader_id, state.leader_epoch)
@@ -319,15 +285,21 @@ class Fetcher(FetcherCore):
             # The records may have been damaged on their way, so they are fetched again.
             logger.error("%s: damaged records received, leader=%d: %s", key, self.leader_id, error)
             self._question(partition, state, monotonic_ms)
-        elif isinstance(error, UnexpectedAppendOffsetError) and self._cleared.get(key) != state.offset:
+        elif isinstance(error, UnexpectedAppendOffsetError) and state.cleared_offset != state.offset:
             self._question(partition, state, monotonic_ms)  # a damaged offset is one reason for it
-        elif not isinstance(error, KafkaStorageError):
-            logger.error("%s: replication stopped: %s", key, error, exc_info=not isinstance(error, KafkaError))
-            self.mark_failed(key)
-        elif partition.log.log_dir.failure is None:  # a full disk may have room again later
-            logger.error("%s: append failed, retrying: %s", key, error)
+        else:
+            self._retry_or_fail(partition, state, "append", error, monotonic_ms)
+
+    def _retry_or_fail(
+        self, partition: Partition, state: PartitionFetchState, step: str, error: Exception, monotonic_ms: int
+    ) -> None:
+        """Retries only after a storage error that leaves the directory online: a full disk may have room later."""
+        key = partition.topic_partition
+        if isinstance(error, KafkaStorageError) and partition.log.log_dir.failure is None:
+            self._rarely.log(step, logging.ERROR, "%s: %s failed, retrying: %s", key, step, error)
             self._retry_later(partition, state, monotonic_ms)
         else:
+            logger.error("%s: replication stopped: %s", key, error, exc_info=not isinstance(error, KafkaError))
             self.mark_failed(key)
 
     def _wait_for_disk(
@@ -341,7 +313,7 @@ class Fetcher(FetcherCore):
             data.copy_records()
             state.kept = data
         state.offset = end_offset
-        self._blocked[key] = partition
+        self.require(state, Need.SYNC)
         self._session.ask_again(key)
 
     def _retry_later(self, partition: Partition, state: PartitionFetchState, monotonic_ms: int) -> None:
@@ -356,49 +328,76 @@ class Fetcher(FetcherCore):
             state.offset = partition.truncate_to_diverging(leader_end, now_ms=now_ms, wait=False)
         finally:
             state.is_copying = is_copying(partition)
-        key = partition.topic_partition
-        if self._truncations.get(key) == (leader_end, state.offset):
+        if state.last_truncation == (leader_end, state.offset):
             # The same records were fetched again, so the leader's batches contradict its epochs.
             self.on_useless_records(partition, state, self.last_response_ms)
-        self._truncations[key] = leader_end, state.offset
+        state.last_truncation = leader_end, state.offset
 
     # --- waiting for the disk ---
 
-    def take_unflushed(self) -> list[Partition]:
-        """Partitions that `flush.messages` wants flushed before a request reports their records as replicated. Each is
-        not fetched until `on_flush_ended`."""
-        return self._take(self._unflushed)
+    def take_disk_work(self, need: Need) -> list[Partition]:
+        """The partitions that need a SYNC or a FLUSH. Each is not fetched until `on_disk_work_ended`."""
+        return self._hold(self._partitions_of(self.waiting_for(need, take=True)))
 
-    def take_blocked(self) -> list[Partition]:
-        """Partitions whose append or truncation has raised DiskWaitError. Each is not fetched until `on_sync_ended`."""
-        return self._take(self._blocked)
+    def on_disk_work_ended(
+        self, need: Need, partition: Partition, error: KafkaError | None, *, now_ms: int, monotonic_ms: int
+    ) -> tuple[Effect, ...]:
+        key = partition.topic_partition
+        self._on_disk[key] -= 1
+        if not self._on_disk[key]:
+            del self._on_disk[key]
+        state = self.fetch_states.get(key)
+        if state is None or self._partitions(key) is not partition:
+            return NO_EFFECTS
+        self.mark_changed(state)
+        if error is not None:
+            state.kept = None
+            if need is Need.FLUSH:
+                self.require(state, need)  # No request may report the records before they are flushed.
+            self._retry_or_fail(partition, state, "fsync", error, monotonic_ms)
+        elif need is Need.SYNC:
+            return self._apply_kept(partition, state, now_ms, monotonic_ms)
+        elif state.is_copying and need is Need.FLUSH:
+            self.after_copy(partition, state)
+        return NO_EFFECTS
+
+    def _apply_kept(
+        self, partition: Partition, state: PartitionFetchState, now_ms: int, monotonic_ms: int
+    ) -> tuple[Effect, ...]:
+        kept, state.kept = state.kept, None
+        if kept is None or partition.leader_epoch != state.leader_epoch:
+            return NO_EFFECTS
+        has_committed = self.apply(partition, state, kept, now_ms, monotonic_ms)
+        if self.has_other_work():  # it may begin only after the next response
+            self.short_waits_until_ms = max(self.short_waits_until_ms, monotonic_ms + self.limits.wait_max_ms)
+        if not has_committed:
+            return NO_EFFECTS
+        return (HighWatermarkAdvanced(partition.topic_partition, partition.log.high_watermark),)
 
     def on_congestion(self, partition: Partition, state: PartitionFetchState, size: int) -> None:
+        if partition.log.log_dir.charge(self._writer_of(partition), size):
+            self.require(state, Need.PAUSE)
+
+    def _writer_of(self, partition: Partition) -> "Partition | Fetcher":
         """All partitions that catch up have one share of the disk together (rule largest-writer-waits)."""
-        log_dir = partition.log.log_dir
-        writer: Partition | Fetcher = self if state.lag > 0 else partition
-        if log_dir.charge(writer, size):
-            self._congested_writers[log_dir, writer] = None
+        return self if self.fetch_states[partition.topic_partition].lag > 0 else partition
 
     def take_waiting_writers(self) -> list[WaitingWriter]:
-        """Their partitions are not fetched until `on_writer_released`."""
-        writers, self._congested_writers = self._congested_writers, {}
-        return [WaitingWriter(log_dir, writer, self._take_for(log_dir, writer)) for log_dir, writer in writers]
-
-    def _take_for(self, log_dir: LogDir, writer: "Partition | Fetcher") -> list[Partition]:
-        states, found = self.fetch_states, {}
-        lagging = (key for key, state in states.items() if state.lag > 0)
-        for key in [writer.topic_partition] if isinstance(writer, Partition) else lagging:
-            if key in states and (partition := self._partitions(key)) is not None and partition.log.log_dir is log_dir:
-                self.mark_changed(states[key])
-                found[key] = partition
-        return self._take(found)
+        """The writers that need a PAUSE. Each of their partitions is not fetched until `on_disk_work_ended`."""
+        paused = self._partitions_of(self.waiting_for(Need.PAUSE, take=True))
+        writers = []
+        for log_dir, writer in {(each.log.log_dir, self._writer_of(each)): None for each in paused}:
+            lagging = (state for state in self.fetch_states.values() if state.lag > 0)
+            members = [writer] if isinstance(writer, Partition) else self._partitions_of(lagging)
+            held = self._hold([each for each in members if each.log.log_dir is log_dir])
+            writers.append(WaitingWriter(log_dir, writer, held))
+        return writers
 
     def take_unstored(self) -> list[Partition]:
-        """Partitions whose log start has to be stored. If there are any, later ones wait for `on_store_ended`."""
+        """The partitions that need a STORE. If there are any, later ones wait for `on_store_ended`."""
         if self._is_storing:
             return []
-        waiting, self._unstored = self._unstored.values(), {}
+        waiting = self._partitions_of(self.waiting_for(Need.STORE, take=True))
         taken = [each for each in waiting if each.log.stored_start_offset < each.log.log_start_offset]
         self._is_storing = bool(taken)
         return taken
@@ -409,61 +408,15 @@ class Fetcher(FetcherCore):
             if (state := self.fetch_states.get(partition.topic_partition)) is not None:
                 self.mark_changed(state)
 
-    def _take(self, waiting: dict[TopicPartition, Partition]) -> list[Partition]:
-        taken = list(waiting.values())
-        for key in waiting:
+    def _partitions_of(self, states: Iterable[PartitionFetchState]) -> list[Partition]:
+        return [found for state in states if (found := self._partitions(state.topic_partition)) is not None]
+
+    def _hold(self, partitions: list[Partition]) -> list[Partition]:
+        for partition in partitions:
+            key = partition.topic_partition
             self._on_disk[key] = self._on_disk.get(key, 0) + 1
-        waiting.clear()
-        return taken
-
-    def on_flush_ended(self, partition: Partition, error: KafkaError | None, *, monotonic_ms: int) -> None:
-        """After an error the partition is fetched only after another flush."""
-        state = self._end_disk_wait(partition, error, monotonic_ms)
-        if state is not None and error is not None:
-            self._unflushed[partition.topic_partition] = partition
-        elif state is not None and state.is_copying:
-            self.after_copy(partition, state)
-
-    def on_sync_ended(
-        self, partition: Partition, error: KafkaError | None, *, now_ms: int, monotonic_ms: int
-    ) -> tuple[Effect, ...]:
-        state = self._end_disk_wait(partition, error, monotonic_ms)
-        if state is None or state.kept is None:
-            return NO_EFFECTS
-        kept, state.kept = state.kept, None
-        if error is not None or partition.leader_epoch != state.leader_epoch:
-            return NO_EFFECTS
-        has_committed = self.apply(partition, state, kept, now_ms, monotonic_ms)
-        if self.has_other_work():  # it may begin only after the next response
-            self.short_waits_until_ms = max(self.short_waits_until_ms, monotonic_ms + self.limits.wait_max_ms)
-        if not has_committed:
-            return NO_EFFECTS
-        return (HighWatermarkAdvanced(partition.topic_partition, partition.log.high_watermark),)
-
-    def on_writer_released(self, waiting: WaitingWriter, *, monotonic_ms: int) -> None:
-        for partition in waiting.partitions:
-            self._end_disk_wait(partition, None, monotonic_ms)
-
-    def _end_disk_wait(
-        self, partition: Partition, error: KafkaError | None, monotonic_ms: int
-    ) -> PartitionFetchState | None:
-        """Returns the state of the partition if it is still fetched."""
-        key = partition.topic_partition
-        self._on_disk[key] -= 1
-        if not self._on_disk[key]:
-            del self._on_disk[key]
-        state = self.fetch_states.get(key)
-        if state is None or self._partitions(key) is not partition:
-            return None
-        self.mark_changed(state)
-        if error is None:
-            return state
-        if partition.log.log_dir.failure is None:  # a full disk may have room again later
-            state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
-            return state
-        logger.error("%s: replication stopped: %s", key, error)
-        self.mark_failed(key)
-        return None
+            self.mark_changed(self.fetch_states[key])
+        return partitions
 
     # --- failed requests ---
 
@@ -471,12 +424,10 @@ class Fetcher(FetcherCore):
         """Resets the session and delays the requested partitions, because no response arrived."""
         self._session.on_error()
         self._delay_requested(monotonic_ms)
-        for state in self.fetch_states.values():
-            if state.needs_bounds:
-                # Go back to fetching after the backoff. That fetch finds again that the offset is out of range, and the
-                # leader's log start and end are requested after it.
-                state.needs_bounds = False
-                state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
+        for state in self.waiting_for(Need.BOUNDS, take=True):
+            # Go back to fetching after the backoff. That fetch finds again that the offset is out of range, and the
+            # leader's log start and end are requested after it.
+            state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
 
     def on_request_cancelled(self) -> None:
         """Resets the session, so the next request is a full fetch. A request is cancelled when partitions are added."""
@@ -495,16 +446,13 @@ class Fetcher(FetcherCore):
         None if there are none."""
         assert timestamp in (EARLIEST_TIMESTAMP, LATEST_TIMESTAMP)
         topics: dict[str, list[ListOffsetsRequest.ListOffsetsPartition]] = {}
-        for topic_partition, state in self.fetch_states.items():
-            if state.needs_bounds:
-                topics.setdefault(topic_partition.topic, []).append(
-                    ListOffsetsRequest.ListOffsetsPartition(
-                        partition_index=topic_partition.partition,
-                        current_leader_epoch=state.leader_epoch,
-                        timestamp=timestamp,
-                    )
+        for state in self.waiting_for(Need.BOUNDS):
+            topic, index = state.topic_partition
+            topics.setdefault(topic, []).append(
+                ListOffsetsRequest.ListOffsetsPartition(
+                    partition_index=index, current_leader_epoch=state.leader_epoch, timestamp=timestamp
                 )
-        self._wants_bounds = bool(topics)
+            )
         if not topics:
             return None
         return ListOffsetsRequest(
@@ -521,17 +469,15 @@ class Fetcher(FetcherCore):
         """
         self.last_response_ms = monotonic_ms
         first, last = _offsets_in(starts), _offsets_in(ends)
-        for topic_partition, state in list(self.fetch_states.items()):
+        for state in self.waiting_for(Need.BOUNDS):
             yield
-            is_fetched = self.fetch_states.get(topic_partition) is state
-            partition = self._partitions(topic_partition) if is_fetched else None
-            if not state.needs_bounds or partition is None or state.leader_epoch != partition.leader_epoch:
+            partition = self._partitions(key := state.topic_partition)
+            if not state.needs & Need.BOUNDS or partition is None or state.leader_epoch != partition.leader_epoch:
                 continue
-            start, end = first.get(topic_partition, -1), last.get(topic_partition, -1)
-            self.mark_changed(state)
+            start, end = first.get(key, -1), last.get(key, -1)
+            self.satisfy(state, Need.BOUNDS)
             if start < 0 or end < 0:
                 state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
-                state.needs_bounds = False
                 continue
             try:
                 if partition.log.log_dir.space.is_full and not state.reports_start:
@@ -541,15 +487,9 @@ class Fetcher(FetcherCore):
                     state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
             except DiskWaitError:
                 # The next fetch finds again that the offset is out of range.
-                self._blocked[topic_partition] = partition
+                self.require(state, Need.SYNC)
             except KafkaError as error:
-                if not isinstance(error, KafkaStorageError) or partition.log.log_dir.failure is not None:
-                    logger.error("%s: replication stopped: %s", topic_partition, error)
-                    self.mark_failed(topic_partition)
-                    continue
-                logger.error("%s: truncation failed, retrying: %s", topic_partition, error)
-                state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
-            state.needs_bounds = False
+                self._retry_or_fail(partition, state, "truncation", error, monotonic_ms)
             state.offset = partition.log.log_end_offset
 
     def _fit_to_bounds(self, partition: Partition, bounds: LogBounds, now_ms: int) -> bool:

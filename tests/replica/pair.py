@@ -5,6 +5,7 @@ from typing import Any
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_fetch_response
+from kstore._native.replica.fetcher import Need
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
@@ -31,9 +32,9 @@ def sync(log: PartitionLog) -> None:
 def sync_blocked(fetcher: Fetcher, monotonic_ms: int = START) -> tuple:
     """Runs the fsyncs that the fetcher asks for, as the server does."""
     effects: tuple = ()
-    for partition in fetcher.take_blocked():
+    for partition in fetcher.take_disk_work(Need.SYNC):
         sync(partition.log)
-        effects += fetcher.on_sync_ended(partition, None, now_ms=NOW, monotonic_ms=monotonic_ms)
+        effects += fetcher.on_disk_work_ended(Need.SYNC, partition, None, now_ms=NOW, monotonic_ms=monotonic_ms)
     return effects
 
 
@@ -140,7 +141,9 @@ class Broker:
             as_received(FetchResponse(responses=[topic])), now_ms=NOW, monotonic_ms=monotonic_ms
         )
         effects = tuple(HighWatermarkAdvanced(KEY, each.log.high_watermark) for each in committed)
+        self.fetcher.check_invariants()
         effects += sync_blocked(self.fetcher, monotonic_ms)
+        self.fetcher.check_invariants()
         if data.diverging_epoch.epoch >= 0:
             sync(self.log)  # The next append would wait for it, and need another fetch.
         return effects

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kstore._native.replica.fetcher import DISK_WAIT_MS, FollowerSession
+from kstore._native.replica.fetcher import DISK_WAIT_MS, FollowerSession, Need
 from kstore.errors import CorruptRecordError, KafkaStorageError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
@@ -48,6 +48,7 @@ def fetcher(partitions: Any) -> Fetcher:
 
 
 def ask(fetcher: Fetcher, monotonic_ms: int = START) -> Any:
+    fetcher.check_invariants()
     return as_message(fetcher.fetch_request(broker_epoch=9, monotonic_ms=monotonic_ms))
 
 
@@ -267,7 +268,7 @@ def test_partition_on_a_full_disk_only_asks_for_bounds(fetcher: Fetcher, partiti
     space = partitions[KEYS[0]].log.log_dir.space
     space.is_full = True
     assert named(ask(fetcher)) == [1, 2]
-    assert [key for key, state in fetcher.fetch_states.items() if state.needs_bounds] == [KEYS[0]]
+    assert [key for key, state in fetcher.fetch_states.items() if state.needs & Need.BOUNDS] == [KEYS[0]]
     answer(fetcher)
     fetcher.on_request_failed(START)
     space.is_full = False
@@ -279,14 +280,14 @@ def test_partition_is_not_fetched_until_a_refused_flush_is_repeated(fetcher: Fet
     partition.log.update_config(LogConfig(flush_messages=1))
     append(partition.log, batch())
     fetcher.add(partition)
-    assert fetcher.take_unflushed() == [partition]
-    fetcher.on_flush_ended(partition, KafkaStorageError("no space"), monotonic_ms=START)
+    assert fetcher.take_disk_work(Need.FLUSH) == [partition]
+    fetcher.on_disk_work_ended(Need.FLUSH, partition, KafkaStorageError("no space"), now_ms=NOW, monotonic_ms=START)
     assert named(ask(fetcher, later)) == [1, 2]
     answer(fetcher)
-    assert fetcher.take_unflushed() == [partition]
+    assert fetcher.take_disk_work(Need.FLUSH) == [partition]
     assert named(ask(fetcher, later)) == []
     answer(fetcher)
-    fetcher.on_flush_ended(partition, None, monotonic_ms=later)
+    fetcher.on_disk_work_ended(Need.FLUSH, partition, None, now_ms=NOW, monotonic_ms=later)
     assert named(ask(fetcher, later)) == [0]
 
 
@@ -302,7 +303,8 @@ def test_partitions_that_catch_up_wait_together_for_a_congested_disk(fetcher: Fe
     (waiting,) = fetcher.take_waiting_writers()
     assert forgotten(ask(fetcher)) == [0, 1]
     answer(fetcher)
-    fetcher.on_writer_released(waiting, monotonic_ms=START)
+    for each in waiting.partitions:
+        fetcher.on_disk_work_ended(Need.PAUSE, each, None, now_ms=NOW, monotonic_ms=START)
     assert named(ask(fetcher)) == [0, 1]
 
 
@@ -316,12 +318,12 @@ def test_partition_that_needs_an_fsync_waits_alone_and_is_asked_for_again(
     answer(fetcher, part(0, records=bytes(batch())), part(1, records=bytes(batch())))
     assert [partitions[key].log.log_end_offset for key in KEYS] == [0, 1, 0]
     if is_slow:
-        assert fetcher.take_blocked() == [waiting]
+        assert fetcher.take_disk_work(Need.SYNC) == [waiting]
         meanwhile = ask(fetcher)
         assert (named(meanwhile), forgotten(meanwhile), meanwhile.max_wait_ms) == ([1], [0], DISK_WAIT_MS)
         answer(fetcher)
         sync(waiting.log)
-        fetcher.on_sync_ended(waiting, None, now_ms=NOW, monotonic_ms=START)
+        fetcher.on_disk_work_ended(Need.SYNC, waiting, None, now_ms=NOW, monotonic_ms=START)
     else:
         sync_blocked(fetcher)
     again = ask(fetcher)
@@ -348,3 +350,28 @@ def test_ignored_high_watermark_is_asked_for_again(fetcher: Fetcher, partitions:
     fetcher.add(partitions[KEYS[0]])
     answer(fetcher, part(0, high_watermark=0))
     assert ask(fetcher).session_epoch == 0
+
+
+@pytest.mark.parametrize("need", [Need.SYNC, Need.FLUSH])
+def test_removal_ends_the_needs_of_a_partition_but_not_its_running_disk_work(
+    fetcher: Fetcher, partitions: Any, need: Need
+) -> None:
+    fetcher.require(fetcher.fetch_states[KEYS[0]], need)
+    (running,) = fetcher.take_disk_work(need)
+    fetcher.require(fetcher.fetch_states[KEYS[1]], need)
+    for key in KEYS[:2]:
+        fetcher.remove(key)
+        fetcher.add(partitions[key])
+        fetcher.check_invariants()
+    assert fetcher.take_disk_work(need) == []
+    assert sorted(named(ask(fetcher))) == [1, 2]
+    answer(fetcher)
+    fetcher.on_disk_work_ended(need, running, None, now_ms=NOW, monotonic_ms=START)
+    assert named(ask(fetcher)) == [0]
+
+
+def test_invariant_check_finds_a_waiting_partition_that_would_be_fetched(fetcher: Fetcher) -> None:
+    ask(fetcher)
+    fetcher.require(fetcher.fetch_states[KEYS[0]], Need.FLUSH)
+    with pytest.raises(AssertionError, match="leaves a waiting partition out"):
+        fetcher.check_invariants()

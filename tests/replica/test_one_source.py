@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from kstore._native.batches.batch import iter_batches
+from kstore._native.replica.fetcher import Need
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
@@ -42,14 +43,14 @@ class Follower(Broker):
         self.fetcher.add(self.partition)
 
     def receive(self, **fields: object) -> None:
-        for partition in self.fetcher.take_unflushed():
+        for partition in self.fetcher.take_disk_work(Need.FLUSH):
             self.log.flush(now_ms=NOW)
-            self.fetcher.on_flush_ended(partition, None, monotonic_ms=START)
+            self.fetcher.on_disk_work_ended(Need.FLUSH, partition, None, now_ms=NOW, monotonic_ms=START)
         assert self.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
         self.answer(FetchResponse.PartitionData(log_start_offset=0, **fields))
-        while self.fetcher.suspicions:
+        while suspicions := self.fetcher.take_suspicions():
             result = FetchResponse.FetchableTopicResponse(partitions=[FetchResponse.PartitionData()])
-            self.fetcher.on_answer(self.fetcher.suspicions.popitem()[1], FetchResponse(responses=[result]))
+            self.fetcher.on_answer(suspicions[0], FetchResponse(responses=[result]))
 
     def copy_to(self, end_offset: int, *, high_watermark: int = END, epoch: int = 0) -> list[int]:
         for _ in range(20):

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from kstore._native.replica.fetcher import Need
 from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.leader_epoch import EpochEndOffset
@@ -373,11 +374,11 @@ def test_partition_with_flush_messages_is_listed_for_flush_before_next_fetch(tmp
     follower.log.update_config(LogConfig(flush_messages=2))
     leader.append(b"a")
     follower.fetch(leader)
-    assert follower.fetcher.take_unflushed() == []
+    assert follower.fetcher.take_disk_work(Need.FLUSH) == []
     leader.append(b"b")
     follower.fetch(leader)
-    assert follower.fetcher.take_unflushed() == [follower.partition]
-    assert follower.fetcher.take_unflushed() == []
+    assert follower.fetcher.take_disk_work(Need.FLUSH) == [follower.partition]
+    assert follower.fetcher.take_disk_work(Need.FLUSH) == []
 
 
 def test_follower_restarts_if_its_records_below_leader_log_start_differ(one: Broker, two: Broker) -> None:
@@ -458,7 +459,7 @@ def test_records_are_flushed_before_a_new_leader_hears_of_them(one: Broker, two:
     two.fetcher.remove(KEY)
     two.follow(one, 1)
     assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
-    assert two.fetcher.take_unflushed() == [two.partition]
+    assert two.fetcher.take_disk_work(Need.FLUSH) == [two.partition]
 
 
 def test_follower_that_the_controller_removes_does_not_hold_the_high_watermark(one: Broker, two: Broker) -> None:

@@ -8,6 +8,7 @@ from kstore.errors import KstoreError
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.app import App
+from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
 from tests.sim.loop import Process, SimClock
@@ -86,6 +87,11 @@ class SimBroker:
         """Returns this broker's replica of a partition, or None if it has none or is down."""
         replicas = getattr(self.app.context, "replicas", None) if self.app is not None and self.is_alive else None
         return None if replicas is None else replicas.partitions.get(key)
+
+    def check_fetchers(self) -> None:
+        if self.app is not None and self.has_started:
+            for fetcher in member_of(self.app.context).fetchers:
+                fetcher.check_invariants()
 
     def start(self) -> None:
         if self.is_alive:

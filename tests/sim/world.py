@@ -148,6 +148,7 @@ class World:
                 continue
             try:
                 self.judge.look(name, log)
+                self._by_name[name].check_fetchers()
                 self.transactions.follow(
                     log.topic_partition, self.judge.history_of(*log.topic_partition), self.loop.now
                 )

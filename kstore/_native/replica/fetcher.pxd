@@ -12,6 +12,21 @@ from kstore._native.log.appends cimport MAX_APPENDS
 from kstore._native.log.log cimport Append
 from kstore._native.replica.partition cimport PartitionCore
 
+# The work that a partition needs from the fetcher's caller. A state has a set of these bits.
+cpdef enum Need:
+    # The leader's log start and log end, because the offset is out of range or the disk is full.
+    BOUNDS = 1
+    # The leader's answer to `suspicion`.
+    ANSWER = 2
+    # The fsync or read for which an append or a truncation has raised DiskWaitError.
+    SYNC = 4
+    # A flush, before a request reports the records as replicated.
+    FLUSH = 8
+    # A pause, because it writes more than its share of a slow disk.
+    PAUSE = 16
+    # A write of its log start. It is fetched meanwhile, and reports the previous one.
+    STORE = 32
+
 # One partition of a response, from the plan of its append to the end. It holds a reference to both objects.
 cdef struct Fetched:
     PyObject *state
@@ -58,11 +73,14 @@ cdef class PartitionFetchState:
     cdef bint is_dropped
     # True if the last request could not fetch it, so that the session does not have it.
     cdef bint is_left_out
+    # True until the first request after `add`.
+    cdef bint is_new
+    # Its bits of `Need`. It is in `FetcherCore.waiting` while it has any.
+    cdef readonly int needs
     cdef public int32_t leader_epoch
     cdef public int64_t offset
     cdef public int64_t delayed_until_ms
     cdef public int64_t lag
-    cdef public bint needs_bounds
     cdef public int64_t leader_start
     cdef public int64_t bounds_asked_ms
     cdef public bint reports_start
@@ -72,6 +90,11 @@ cdef class PartitionFetchState:
     cdef int64_t stored_start
     cdef public FetchedPartition kept
     cdef readonly RequestedPartition requested
+    # The question for the leader, and the offset of the odd batch that the leader has cleared last, or -1.
+    cdef public object suspicion
+    cdef public int64_t cleared_offset
+    # The leader's end of the epoch and the resulting offset at the last truncation, or None.
+    cdef public object last_truncation
 
 
 cdef class FetcherCore:
@@ -86,16 +109,13 @@ cdef class FetcherCore:
     cdef readonly bint has_long_wait
     cdef public object _partitions
     cdef public FollowerSession _session
-    cdef public set _added
-    cdef public dict _start_reports
-    cdef public dict _unflushed
-    cdef public dict _blocked
-    cdef public dict _congested_writers
-    cdef public dict _unstored
     cdef public bint _is_storing
     cdef public dict _on_disk
-    cdef public dict suspicions
-    cdef public bint _wants_bounds
+    # The states that have needs, as keys in the order of their arrival, and at least all of their bits.
+    cdef dict waiting
+    cdef int needs
+    # True if the request in flight may report the log start of a partition on a full disk.
+    cdef bint has_start_reports
     cdef public int _session_errors
     # The states that may have changed since the last request.
     cdef list changed
@@ -106,6 +126,8 @@ cdef class FetcherCore:
     cdef int64_t log_starts_checked_ms
 
     cpdef int mark_changed(self, PartitionFetchState state) except -1
+    cpdef int require(self, PartitionFetchState state, int need) except -1
+    cdef int end_start_reports(self) except -1
     cdef PartitionCore find(self, PartitionFetchState state)
     cpdef bint has_other_work(self) except -1
     cpdef FollowerFetchRequest fetch_request(self, int64_t broker_epoch, int64_t monotonic_ms)

@@ -1,11 +1,22 @@
 from abc import abstractmethod
+from enum import IntFlag
 
 from kstore._native.codec.follower_fetch import FetchedPartition, FollowerFetchRequest, FollowerFetchResponse
+from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
+from kstore.replica.suspicions import Suspicion
 
 LOG_START_CHECK_MS: int
 DISK_WAIT_MS: int
+
+class Need(IntFlag):
+    BOUNDS = ...
+    ANSWER = ...
+    SYNC = ...
+    FLUSH = ...
+    PAUSE = ...
+    STORE = ...
 
 class FollowerSession:
     def ask_again(self, key: TopicPartition) -> None: ...
@@ -16,13 +27,19 @@ class PartitionFetchState:
     offset: int
     delayed_until_ms: int
     lag: int
-    needs_bounds: bool
     leader_start: int
     bounds_asked_ms: int
     reports_start: bool
     is_copying: bool
     requested: object | None
     kept: FetchedPartition | None
+    suspicion: Suspicion
+    cleared_offset: int
+    last_truncation: tuple[EpochEndOffset, int] | None
+    @property
+    def topic_partition(self) -> TopicPartition: ...
+    @property
+    def needs(self) -> int: ...
     @property
     def is_changed(self) -> bool: ...
     def __init__(self, topic_partition: TopicPartition, leader_epoch: int, offset: int) -> None: ...
@@ -30,6 +47,12 @@ class PartitionFetchState:
 class FetcherCore:
     @property
     def has_long_wait(self) -> bool: ...
+    @property
+    def has_added_partitions(self) -> bool: ...
+    def check_invariants(self) -> None: ...
+    def require(self, state: PartitionFetchState, need: Need) -> None: ...
+    def satisfy(self, state: PartitionFetchState, need: Need) -> None: ...
+    def waiting_for(self, need: Need, *, take: bool = False) -> list[PartitionFetchState]: ...
     def has_other_work(self) -> bool: ...
     def mark_changed(self, state: PartitionFetchState) -> None: ...
     def drop_state(self, topic_partition: TopicPartition) -> None: ...
@@ -58,10 +81,6 @@ class FetcherCore:
     @abstractmethod
     def count_for_throttle(self, partition: Partition, lag: int, size: int, monotonic_ms: int) -> None:
         """Counts fetched bytes for that quota."""
-
-    @abstractmethod
-    def end_start_reports(self) -> None:
-        """Ends the reports of the log start for partitions that the response has left out."""
 
     @abstractmethod
     def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:

@@ -45,7 +45,7 @@ cdef class FetchTaskCore(Requester):
         cdef FollowerFetchResponse fetched = <FollowerFetchResponse?>response
         for partition in FetcherCore.on_fetch_response(fetcher, fetched, now_ms_of(self.clock), monotonic_ms):
             self.effects.on_commit(partition)
-        if FetcherCore.has_other_work(fetcher) or fetcher.suspicions or config_of(self._context) is not self._config:
+        if FetcherCore.has_other_work(fetcher) or config_of(self._context) is not self._config:
             return None
         self.unchecked += 1
         cdef bint is_busy = fetched.fetched.count > 0 and monotonic_ms - self.checked_ms < UNCHECKED_MS
