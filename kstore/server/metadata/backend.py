@@ -93,6 +93,8 @@ class MetadataBackend(ABC):
 
     dialect: Dialect
     has_other_brokers: bool
+    # False if no controller keeps a list of replicas that it may elect from outside the ISR (KIP-966).
+    may_have_eligible_replicas = True
 
     # --- start ---
 

@@ -68,7 +68,7 @@ def move_of(context: "CoreContext", state: PartitionImage) -> Move:
     adding = frozenset(state.adding_replicas).intersection(state.replicas)
     if not adding:
         return NO_MOVE
-    if context.config.zookeeper_connect is not None:
+    if not context.backend.may_have_eligible_replicas:
         return Move(adding)
     return Move(adding, eligible=frozenset(state.eligible_leader_replicas + state.last_known_elr))
 

@@ -39,6 +39,8 @@ log = logging.getLogger(__name__)
 class ZooKeeperBackend(ClusterBackend):
     """It loads all logs without a check for strays. `leftover_logs.py` decides on them later."""
 
+    may_have_eligible_replicas = False
+
     def __init__(self, context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> None:
         self.member = ClusterMember(context, context.config, boot_id=boot_id, zookeeper=zookeeper)
         super().__init__(context, self.member, self.member.fetchers)
