@@ -13,7 +13,7 @@ succeeds and frees space here too.
 """
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from itertools import islice
 from typing import NamedTuple
 
@@ -335,13 +335,10 @@ class Fetcher(FetcherCore):
 
     # --- waiting for the disk ---
 
-    def take_disk_work(self, need: Need) -> list[Partition]:
-        """The partitions that need a SYNC or a FLUSH. Each is not fetched until `on_disk_work_ended`."""
-        return self._hold(self._partitions_of(self.waiting_for(need, take=True)))
-
     def on_disk_work_ended(
         self, need: Need, partition: Partition, error: KafkaError | None, *, now_ms: int, monotonic_ms: int
     ) -> tuple[Effect, ...]:
+        """Ends one `hold` of the partition, for a SYNC, a FLUSH or a PAUSE."""
         key = partition.topic_partition
         self._on_disk[key] -= 1
         if not self._on_disk[key]:
@@ -355,7 +352,7 @@ class Fetcher(FetcherCore):
             if need is Need.FLUSH:
                 self.require(state, need)  # No request may report the records before they are flushed.
             self._retry_or_fail(partition, state, "fsync", error, monotonic_ms)
-        elif need is Need.SYNC:
+        elif state.kept is not None and need is Need.SYNC:
             return self._apply_kept(partition, state, now_ms, monotonic_ms)
         elif state.is_copying and need is Need.FLUSH:
             self.after_copy(partition, state)
@@ -384,20 +381,20 @@ class Fetcher(FetcherCore):
 
     def take_waiting_writers(self) -> list[WaitingWriter]:
         """The writers that need a PAUSE. Each of their partitions is not fetched until `on_disk_work_ended`."""
-        paused = self._partitions_of(self.waiting_for(Need.PAUSE, take=True))
+        if not (paused := self.take(Need.PAUSE)):
+            return []
         writers = []
         for log_dir, writer in {(each.log.log_dir, self._writer_of(each)): None for each in paused}:
             lagging = (state for state in self.fetch_states.values() if state.lag > 0)
-            members = [writer] if isinstance(writer, Partition) else self._partitions_of(lagging)
-            held = self._hold([each for each in members if each.log.log_dir is log_dir])
+            members = [writer] if isinstance(writer, Partition) else self.partitions_of(lagging)
+            held = self.hold([each for each in members if each.log.log_dir is log_dir])
             writers.append(WaitingWriter(log_dir, writer, held))
         return writers
 
     def take_unstored(self) -> list[Partition]:
         """The partitions that need a STORE. If there are any, later ones wait for `on_store_ended`."""
-        if self._is_storing:
+        if self._is_storing or not (waiting := self.take(Need.STORE)):
             return []
-        waiting = self._partitions_of(self.waiting_for(Need.STORE, take=True))
         taken = [each for each in waiting if each.log.stored_start_offset < each.log.log_start_offset]
         self._is_storing = bool(taken)
         return taken
@@ -407,16 +404,6 @@ class Fetcher(FetcherCore):
         for partition in partitions:
             if (state := self.fetch_states.get(partition.topic_partition)) is not None:
                 self.mark_changed(state)
-
-    def _partitions_of(self, states: Iterable[PartitionFetchState]) -> list[Partition]:
-        return [found for state in states if (found := self._partitions(state.topic_partition)) is not None]
-
-    def _hold(self, partitions: list[Partition]) -> list[Partition]:
-        for partition in partitions:
-            key = partition.topic_partition
-            self._on_disk[key] = self._on_disk.get(key, 0) + 1
-            self.mark_changed(self.fetch_states[key])
-        return partitions
 
     # --- failed requests ---
 

@@ -1,6 +1,5 @@
 """A move is not a failure (rules added-replica, copy-throttle and leftover-log)."""
 
-
 import pytest
 
 from kstore.protocol.messages.leader_and_isr import LeaderAndIsrRequest
