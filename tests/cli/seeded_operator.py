@@ -24,12 +24,20 @@ FIRST_RECORDS, RECORD_BYTES = 60, 1000
 CLIENT = NO_REBOOTSTRAP | {
     "log_level": 0,
     "reconnect.backoff.max.ms": 200,
+    "reconnect.backoff.ms": 20,
     "retry.backoff.ms": 20,
     "retry.backoff.max.ms": 100,
     "topic.metadata.refresh.interval.ms": 500,
 }
 # The refusals that are right while a broker is down, and those that may come just after any change.
-WHILE_DOWN = ("does not list as live", "without a leader", "too few brokers", "has no live broker", "is not live")
+WHILE_DOWN = (
+    "does not list as live",
+    "without a leader",
+    "too few brokers",
+    "has no live broker",
+    "is not live",
+    "would require an unclean leader election",
+)
 AFTER_CHANGE = ("would have", "replication factor is changed", "would discard an in-sync replica")
 
 
@@ -43,6 +51,7 @@ class Topic:
         self._count = 0
         self._is_stopped = threading.Event()
         self._thread = threading.Thread(target=self._keep_writing)
+        self._producer.list_topics(name, PATIENCE_S)  # Otherwise it waits for a timer before its first request.
         for _ in range(FIRST_RECORDS):
             self._write()
         assert self._producer.flush(PATIENCE_S) == 0

@@ -27,6 +27,7 @@ SETTINGS = {
     "controlled.shutdown.max.retries": "1",
     "min.insync.replicas": "2",
     "offsets.topic.num.partitions": "1",
+    "offsets.topic.replication.factor": "3",
     "replica.fetch.max.bytes": "4000",
     "replica.fetch.wait.max.ms": "100",
 }

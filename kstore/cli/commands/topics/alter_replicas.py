@@ -47,7 +47,8 @@ def _prepare_redirects(client: ClusterClient, targets: Mapping[Key, Sequence[int
     cancelled, refused = list[Key](), dict[Key, str]()
     for key in targets.keys() & moves.keys() & partitions.keys():
         move, target, isr = moves[key], set(targets[key]), set(partitions[key].isr)
-        cannot_cancel = isr.isdisjoint(move.original)
+        # If only new replicas have the records, there is no way back.
+        cannot_cancel = bool(isr) and isr.isdisjoint(move.original)
         if target == set(move.target) or (cannot_cancel and _replaces_both_lists(move, target)):
             continue
         if isr.isdisjoint(move.adding) or isr.issuperset(move.original):
