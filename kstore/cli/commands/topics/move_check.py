@@ -49,7 +49,9 @@ class _Check:
         found = read_topic_values(survey, survey.brokers, topics, [*retention.TOPIC_KEYS, MIN_ISR])
         values = {(broker, topic): each for broker, own in found.items() for topic, each in own.items()}
         if GROUPS_TOPIC in topics:
-            for broker, own in read_broker_values(survey, [retention.OFFSETS_RETENTION]).items():
+            if not (defaults := read_broker_values(survey, [retention.OFFSETS_RETENTION])):
+                warn(f"{retention.OFFSETS_RETENTION} was not checked: that needs DescribeConfigs on the cluster")
+            for broker, own in defaults.items():
                 values.get((broker, GROUPS_TOPIC), {}).update(own)
         return values
 
