@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from kstore import __version__
 from kstore.server.config.config_keys import broker_key, reason_for
 from kstore.server.config.server_config import ServerConfig
 from tests.docs.test_readme import commands
@@ -87,6 +88,7 @@ def test_the_walk_on_one_machine_shows_what_it_says(tmp_path: Path) -> None:
 def lines_of(text: str) -> list[list[str]]:
     """Splits each line into words and masks the controller, because column widths and the controller vary."""
     text = CONTROLLER.sub("somebody controls", CLUSTER_ID.sub("cluster ID:", ELECTED.sub("N", text)))
+    text = text.replace(__version__, "X.Y.Z")
     return [["-" if word == "yes" else word for word in line.split()] for line in text.splitlines()]
 
 
