@@ -30,7 +30,7 @@ const BROKERS = [
   },
   { title: "Address", key: "address" },
   { title: "Rack", key: "rack" },
-  { title: "Version", key: "version" },
+  { title: "Version", key: "version", cell: ({ version }) => html`<span title=${version}>${version?.replace(/\.post.*/, "+") ?? "–"}</span>` },
   numeric("Leads", "leads"),
   numeric("Replicas", "replicas"),
   numeric("Out of sync", "out_of_sync"),
@@ -155,7 +155,7 @@ export function Overview({ data }) {
       <${Tile} label="State" value=${state} tone=${tone} detail=${stateDetail(data)} />
       <${Tile} label="Brokers" value="${data.brokers.length - down} of ${data.brokers.length}" detail=${controllerDetail(data)} />
       <${Tile} label="Topics" value=${number(data.topic_count)}
-        detail="${count(data.partition_count - data.internal_partition_count, "partition")}, without internal topics" />
+        detail="${count(data.partition_count - data.internal_partition_count, "partition")}, without internal ones" />
       <${Tile} label="Records per second" value=${rate(data.records_per_s)} detail="without internal topics" />
       <${Tile} label="Lag" value="${isLagPartial ? "≥ " : ""}${number(data.known_lag)}"
         detail="in ${count(data.group_count, "group")}${isLagPartial ? ", partly unknown" : ""}" />
