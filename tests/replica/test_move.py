@@ -1,4 +1,4 @@
-"""Rule added-replica under a model of a KRaft controller with eligible leader replicas (KIP-966)."""
+"""Rule added-replica on one leader, with the eligible leader replicas of a KRaft controller (KIP-966)."""
 
 import random
 from contextlib import closing
@@ -58,3 +58,31 @@ def test_every_replica_that_may_be_elected_has_all_committed_records(
                 in_flight.append(partial(decide, leader.isr_state.proposed, leader.partition_epoch))
             assert all(ends[each] >= broker.log.high_watermark for each in (isr | eligible) - {1})
         assert broker.log.high_watermark > 100
+
+
+@pytest.mark.parametrize(
+    ("replicas", "isr", "move", "visible"),
+    [
+        pytest.param((1,), {1}, Move(), 2, id="only replica"),
+        pytest.param((2, 1), {1}, Move(frozenset({2})), 2, id="added replica is being copied"),
+        pytest.param((2, 1), {1, 2}, Move(frozenset({2})), 0, id="added replica is in sync"),
+        pytest.param((2, 1), {1}, Move(frozenset({2}), frozenset({2})), 0, id="added replica is eligible"),
+        pytest.param((2, 1), {1}, Move(), 0, id="original replica has failed"),
+    ],
+)
+def test_full_disk_hides_no_unflushed_records_of_the_only_replica_that_counts(
+    tmp_path: Path, replicas: tuple[int, ...], isr: set[int], move: Move, visible: int
+) -> None:
+    broker = Broker(tmp_path, 1)
+    with closing(broker.log) as log:
+        log.update_config(LogConfig(flush_messages=1, min_insync_replicas=2))
+        broker.lead(0, isr=(1,), replicas=(1,))
+        broker.append(b"a", b"b")
+        broker.partition.resign()
+        assert (log.must_flush, log.high_watermark) == (True, 0)
+
+        log.log_dir.space.is_full = True
+        broker.partition.become_leader(
+            broker_id=1, epoch=1, replicas=replicas, isr=frozenset(isr), move=move, alive={1, 2}, monotonic_ms=START
+        )
+        assert log.high_watermark == visible
