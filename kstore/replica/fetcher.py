@@ -13,7 +13,7 @@ succeeds and frees space here too.
 """
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import NamedTuple
 
@@ -222,9 +222,18 @@ class Fetcher(FetcherCore):
         state.suspicion = cheap or Suspicion(partition, state.offset)
         self.require(state, Need.ANSWER)
 
-    def take_suspicions(self) -> list[Suspicion]:
-        """The questions for the leader. One that gets no `on_answer` arises again at the next fetch."""
-        return [state.suspicion for state in self.waiting_for(Need.ANSWER, take=True)]
+    def take_suspicions(self) -> Iterator[Suspicion]:
+        """Takes the questions for the leader one at a time, because partitions may be removed while one is asked.
+
+        A question that gets no `on_answer` arises again at the next fetch.
+        """
+        while states := self.waiting_for(Need.ANSWER):
+            for state in states:
+                # The state must not keep the question, which may hold a whole batch.
+                suspicion, state.suspicion = state.suspicion, None
+                if suspicion is not None and state.needs & Need.ANSWER:
+                    self.satisfy(state, Need.ANSWER)
+                    yield suspicion
 
     def on_answer(self, suspicion: Suspicion, response: FetchResponse) -> None:
         key = suspicion.partition.topic_partition

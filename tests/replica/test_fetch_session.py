@@ -1,6 +1,7 @@
 """Fetch sessions of a follower: a request names only changed partitions, and a failed request starts a new session."""
 
 import logging
+import weakref
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -375,3 +376,27 @@ def test_invariant_check_finds_a_waiting_partition_that_would_be_fetched(fetcher
     fetcher.require(fetcher.fetch_states[KEYS[0]], Need.FLUSH)
     with pytest.raises(AssertionError, match="leaves a waiting partition out"):
         fetcher.check_invariants()
+
+
+def receive_damaged_records(fetcher: Fetcher) -> None:
+    damaged = bytearray(batch())
+    damaged[-1] ^= 1
+    ask(fetcher)
+    answer(fetcher, *(part(key.partition, records=bytes(damaged)) for key in KEYS))
+
+
+def test_fetcher_keeps_no_question_that_was_asked(fetcher: Fetcher) -> None:
+    receive_damaged_records(fetcher)
+    asked = [weakref.ref(each) for each in fetcher.take_suspicions()]
+    assert [each() for each in asked] == [None] * len(KEYS)
+    assert not fetcher.has_other_work()
+
+
+def test_question_ends_if_its_partition_is_removed_while_another_is_asked(fetcher: Fetcher) -> None:
+    receive_damaged_records(fetcher)
+    asked = []
+    for suspicion in fetcher.take_suspicions():
+        asked.append(suspicion.partition.topic_partition)
+        fetcher.remove(KEYS[1])
+        fetcher.check_invariants()
+    assert asked == [KEYS[0], KEYS[2]]

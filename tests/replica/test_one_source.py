@@ -48,9 +48,9 @@ class Follower(Broker):
             self.fetcher.on_disk_work_ended(Need.FLUSH, partition, None, now_ms=NOW, monotonic_ms=START)
         assert self.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
         self.answer(FetchResponse.PartitionData(log_start_offset=0, **fields))
-        while suspicions := self.fetcher.take_suspicions():
+        for suspicion in self.fetcher.take_suspicions():
             result = FetchResponse.FetchableTopicResponse(partitions=[FetchResponse.PartitionData()])
-            self.fetcher.on_answer(suspicions[0], FetchResponse(responses=[result]))
+            self.fetcher.on_answer(suspicion, FetchResponse(responses=[result]))
 
     def copy_to(self, end_offset: int, *, high_watermark: int = END, epoch: int = 0) -> list[int]:
         for _ in range(20):

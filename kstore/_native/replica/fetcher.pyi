@@ -34,7 +34,7 @@ class PartitionFetchState:
     is_copying: bool
     requested: object | None
     kept: FetchedPartition | None
-    suspicion: Suspicion
+    suspicion: Suspicion | None
     cleared_offset: int
     last_truncation: tuple[EpochEndOffset, int] | None
     @property
