@@ -130,7 +130,7 @@ class Coordinator(Generic[Runner]):
 
     async def create_topic(self) -> None:
         """Creates the topic if it does not exist. Raises KafkaError."""
-        await create_internal_topic(self._context, self.topic)
+        await create_internal_topic(self._context, self.topic, lambda: self.is_stopping)
 
     # --- requests ---
 

@@ -19,6 +19,8 @@ log = logging.getLogger(__name__)
 # How long a request waits for the first leaders of a new topic. It holds up its connection meanwhile.
 FIRST_LEADERS_S = 10.0
 POLL_S = 0.02
+# The request for the topic is repeated, because it is lost if there is no controller at that moment.
+RETRY_S = 1.0
 
 
 class InternalTopic(NamedTuple):
@@ -29,24 +31,31 @@ class InternalTopic(NamedTuple):
     configs: "Callable[[ServerConfig], Mapping[str, str]]"
 
 
-async def create_internal_topic(context: "CoreContext", topic: InternalTopic) -> None:
+async def create_internal_topic(context: "CoreContext", topic: InternalTopic, is_stopping: Callable[[], bool]) -> None:
     """Creates the topic if it does not exist, and waits until this broker knows it. Raises KafkaError.
 
     The controller responds before its metadata arrives, above all if another broker has asked first. librdkafka hangs
     in a transaction if it is refused a coordinator three times meanwhile (librdkafka issue 5456).
     """
-    config = context.config
-    size = TopicSize(topic.partition_count(config), _replication_factor(context, topic))
+    size = TopicSize(topic.partition_count(context.config), _replication_factor(context, topic))
+    loop = context.loop
+    next_attempt_s, deadline_s = loop.time(), loop.time() + FIRST_LEADERS_S
+    while loop.time() < deadline_s and not is_stopping():
+        if loop.time() >= next_attempt_s:
+            await _request_creation(context, topic, size)
+            next_attempt_s = loop.time() + RETRY_S
+        is_refused = len(context.backend.live_brokers) < size.replication_factor
+        if is_refused or topic.name in context.topics.image.topics:
+            return
+        await sleep(POLL_S)
+
+
+async def _request_creation(context: "CoreContext", topic: InternalTopic, size: TopicSize) -> None:
     try:
-        await create_topic(context, topic.name, size, dict(topic.configs(config)))
+        await create_topic(context, topic.name, size, dict(topic.configs(context.config)))
     except InvalidReplicationFactorError as error:
         log.warning("%s cannot be created, %s: %s", topic.name, topic.replication_factor_key, error)
         raise
-    deadline_s = context.loop.time() + FIRST_LEADERS_S
-    while topic.name not in context.topics.image.topics and context.loop.time() < deadline_s:
-        if len(context.backend.live_brokers) < size.replication_factor:
-            return  # The controller has refused the topic.
-        await sleep(POLL_S)
 
 
 async def create_topic(context: "CoreContext", name: str, size: TopicSize, configs: dict[str, str]) -> None:
