@@ -81,6 +81,8 @@ COMPLETION_RETRY_MS = 100
 IDS_PER_EXPIRY_STEP = 2000
 TIMEOUTS_PER_STEP = 50
 NEXT_STEP_MS = 1
+# A check visits all open transactions, so the deadlines within this time share one.
+MIN_TIMEOUT_CHECK_MS = 1000
 # Maximum size of a batch of tombstones, well below the default max.message.bytes of 1 MB.
 TOMBSTONE_BYTES = 256 * 1024
 
@@ -523,6 +525,11 @@ class TransactionShard:
                 transaction.deadline_ms = call.monotonic_ms + self.config.timeout_check_interval_ms
         if len(timed_out) > TIMEOUTS_PER_STEP:
             self._timers.set(TIMEOUTS, call.monotonic_ms + NEXT_STEP_MS)
+        elif self._ongoing:
+            # Consumers wait behind an open transaction, so the next check comes early if a deadline is near.
+            due_ms = min(transaction.deadline_ms for transaction in self._ongoing.values()) + 1
+            delay_ms = min(max(due_ms - call.monotonic_ms, MIN_TIMEOUT_CHECK_MS), self.config.timeout_check_interval_ms)
+            self._timers.set(TIMEOUTS, call.monotonic_ms + delay_ms)
 
     def _run_expiry_step(self, call: "Call") -> None:
         """Deletes ids that had no transaction for `transactional.id.expiration.ms`."""

@@ -176,6 +176,16 @@ def test_transaction_is_aborted_after_its_timeout(coordinator):
         coordinator.add(producer)
 
 
+@pytest.mark.parametrize(("left_ms", "delay_ms"), [(5, 1000), (4000, 4001)])
+def test_abort_does_not_wait_for_the_next_regular_check(coordinator, left_ms, delay_ms):
+    coordinator.add(coordinator.init())
+    coordinator.advance(TIMEOUT_MS - left_ms)
+    coordinator.advance(delay_ms - 1)
+    assert coordinator.state() == "Ongoing"
+    coordinator.advance(1)
+    assert coordinator.state() == "PrepareAbort"
+
+
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_clock_that_is_set_back_does_not_delay_the_timeout(coordinator, is_restarted):
     coordinator.add(coordinator.init())
