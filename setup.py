@@ -12,11 +12,13 @@ if sys.version_info < (3, 11):  # noqa: UP036 - such as the Python that comes wi
     sys.exit("kstore needs Python 3.11 or newer, not " + sys.version.split()[0])
 
 import re
+import shutil
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
 from setuptools import Extension, setup
+from setuptools.command.build_py import build_py
 
 sys.path.insert(0, str(Path(__file__).parent))  # pip does not put it there
 
@@ -77,6 +79,18 @@ def write_if_changed(file: Path, text: str) -> None:
         file.write_text(text)
 
 
+class BuildWithManual(build_py):
+    """The console links to the manual, which has no public address yet."""
+
+    def run(self) -> None:
+        super().run()
+        console = Path(self.build_lib, "kstore/cli/console")
+        shutil.rmtree(console / "docs", ignore_errors=True)
+        for page in () if self.editable_mode else Path("docs").rglob("*.md"):
+            (console / page).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(page, console / page)
+
+
 def native_modules() -> list[Extension]:
     sources = [str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("kstore/_native/**/*.pyx"))]
     if SHARED_HELPERS:
@@ -88,4 +102,6 @@ def native_modules() -> list[Extension]:
 if __name__ == "__main__":
     version = find_version()
     write_if_changed(VERSION_FILE, f'__version__ = "{version}"\n')
-    setup(version=version, cmdclass={"build_ext": BuildNative}, ext_modules=native_modules())
+    setup(
+        version=version, cmdclass={"build_ext": BuildNative, "build_py": BuildWithManual}, ext_modules=native_modules()
+    )

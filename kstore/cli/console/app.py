@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-# In a clone, `static/docs` contains links to the pages of the manual that the advice for problems cites.
 STATIC = Path(__file__).with_name("static")
+# The advice for problems links to the manual. setup.py copies it into an installed package, and a clone has its own.
+MANUALS = (STATIC.with_name("docs"), STATIC.parents[3] / "docs")
 MAX_BODY_BYTES = 8 * 1024 * 1024
 # Requests to the brokers at the same time. Each may hold some megabytes of records.
 MAX_WORKERS = 4
@@ -40,6 +41,14 @@ class ReadOnlyError(CommandError):
 
 STATUS: dict[type, int] = {UsageError: 400, ReadOnlyError: 403, views.NotFoundError: 404}
 REFUSED = 409
+
+
+def _manual_page(request: Request) -> Response:
+    manual = next(filter(Path.exists, MANUALS), MANUALS[0])
+    for page in manual.rglob("*.md"):
+        if str(page.relative_to(manual)) == request.path_params["page"]:
+            return Response(page.read_bytes(), media_type="text/plain")
+    raise views.NotFoundError("The manual has no such page.")
 
 
 class Console:
@@ -61,7 +70,8 @@ class Console:
             routes=[
                 Route("/api/pages/{page}", self._page),
                 *(Route(f"/api/{name}", self._asking(work), methods=["POST"]) for name, work in requests.items()),
-                Mount("/", StaticFiles(directory=STATIC, html=True, follow_symlink=True)),
+                Route("/docs/{page:path}", _manual_page),
+                Mount("/", StaticFiles(directory=STATIC, html=True)),
             ],
             exception_handlers={CommandError: _error_response},
         )

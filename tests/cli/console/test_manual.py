@@ -2,7 +2,10 @@
 
 import re
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import urlopen
+
+import pytest
 
 from kstore.cli.figures.problems import WORDINGS
 from tests.judge.browser import running_console
@@ -12,6 +15,8 @@ ROOT = Path(__file__).parents[3]
 
 def test_cited_pages_are_served(kstore_server):
     with running_console(kstore_server.bootstrap) as console:
-        for page in {page for each in WORDINGS.values() for page in re.findall(r"(docs/[\w-]+)\.md", each.advice)}:
-            with urlopen(f"{console.url}{page}.txt", timeout=60) as response:
-                assert response.read() == (ROOT / f"{page}.md").read_bytes()
+        for page in {page for each in WORDINGS.values() for page in re.findall(r"docs/[\w/-]+\.md", each.advice)}:
+            with urlopen(f"{console.url}{page}", timeout=60) as response:
+                assert response.read() == (ROOT / page).read_bytes()
+        with pytest.raises(HTTPError, match="404"):
+            urlopen(f"{console.url}docs/../README.md", timeout=60)

@@ -69,8 +69,8 @@ const MOVES = [
 const brokerNames = (ids) => named("broker", ids);
 
 /** The console serves the pages of the manual that its advice cites. */
-const withLinks = (words) => words.split(/(docs\/[\w-]+)\.md/).map((part, at) => (
-  at % 2 ? html`<a href="${part}.txt" target="_blank">${part}.md</a>` : part));
+const withLinks = (words) => words.split(/(docs\/[\w/-]+\.md)/).map((part, at) => (
+  at % 2 ? html`<a href="${part}" target="_blank">${part}</a>` : part));
 
 /** Text between backticks is a command. */
 const withCode = (words) => words.split("`").map((part, at) => (at % 2 ? html`<code>${part}</code>` : withLinks(part)));
