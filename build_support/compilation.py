@@ -77,6 +77,7 @@ class BuildNative(build_ext):
 
     def build_extensions(self) -> None:
         self.compiler_version = subprocess.run([*self.compiler.compiler_so, "--version"], capture_output=True).stdout
+        self.is_gcc = b"Free Software Foundation" in self.compiler_version
         modules = [Translation(module) for module in self.extensions]
         untranslated = [module for module in modules if self.is_outdated(module.output())]
         steps = {module: self.plan_module(module) for module in modules if module not in untranslated}
@@ -126,10 +127,10 @@ class BuildNative(build_ext):
 
     def compile_modules(self, steps: dict[Translation, Step]) -> None:
         with tempfile.TemporaryDirectory() as scratch:
-            if b"Free Software Foundation" in self.compiler_version:
+            if self.is_gcc:
                 for module, step in steps.items():
-                    header = precompile_python_header(scratch, *self.compile_command(options.module_flags(module.name)))
-                    step.command.extend([*options.QUICK_GCC, "-include", str(header)])
+                    command = self.compile_command(options.module_flags(module.name, is_gcc=True))
+                    step.command.extend(["-include", str(precompile_python_header(scratch, *command))])
             self.run_steps("compiled module", list(steps.values()))
 
     def compile_command(self, flags: list[str]) -> list[str]:
@@ -137,7 +138,7 @@ class BuildNative(build_ext):
         return [*self.compiler.compiler_so, *flags, *self.warnings, *includes]
 
     def plan_module(self, module: Translation) -> Step:
-        return self.plan_object(module.path, module.name, options.module_flags(module.name))
+        return self.plan_object(module.path, module.name, options.module_flags(module.name, self.is_gcc))
 
     def plan_object(self, source: Path, name: str, flags: list[str]) -> Step:
         # Python's version stands for its headers, because their directories differ between virtual environments.

@@ -55,12 +55,21 @@ HOT_MODULES = (
     "mutex",
     "storage.file_records",
 )
-# These run once for a file or an error, or only pass their arguments to the kernel. -Og saves half of the time.
-COLD_MODULES = ("library.directory_locks", "storage.new_files", "storage.writeback*", "system.*")
+# These run once for a file or an error, or only pass their arguments to C code. -Og saves half of the time.
+COLD_MODULES = (
+    "library.directory_locks",
+    "storage.file_lock",
+    "storage.new_files",
+    "storage.plan",
+    "storage.writeback*",
+    "system.*",
+)
 
 SANITIZERS = ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"] if is_on("sanitize") else []
-# These save the compiler's time and change no code: no garbage collection below 256 MiB, and no analysis for warnings.
-QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=262144", *([] if is_on("strict") else ["-Wno-all"])]
+# These save GCC's time and change no code: no garbage collection below 256 MiB, and no analysis for warnings.
+QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=262144", "-ftrack-macro-expansion=0", "-Wno-all"]
+# Nearly all pointers of Cython's code escape to libpython, so these passes find little, for a tenth of the time.
+FEWER_GCC_PASSES = ["-fno-tree-pta", "-fno-dse", "-fno-tree-dse"]
 
 
 def common_flags(optimization: str) -> list[str]:
@@ -75,13 +84,17 @@ def core_flags() -> list[str]:
     return ["-std=c11", "-fvisibility=hidden", *common_flags("-O2"), *warnings]
 
 
-def module_flags(name: str) -> list[str]:
+def module_flags(name: str, is_gcc: bool) -> list[str]:
     def is_among(patterns: tuple[str, ...]) -> bool:
         return any(fnmatch(name, f"kstore._native.{pattern}") for pattern in patterns)
 
     optimization = "-O2" if is_among(HOT_MODULES) else "-Og" if is_among(COLD_MODULES) else "-O1"
-    # Most of the time goes into short calls of libpython, which -fno-plt makes direct.
-    return [*common_flags(optimization), *(["-fno-plt"] if sys.platform == "linux" else [])]
+    flags = common_flags(optimization)
+    if sys.platform == "linux":
+        flags.append("-fno-plt")  # Most of the time goes into short calls of libpython, which this makes direct.
+    if is_gcc:
+        flags += QUICK_GCC if is_among(HOT_MODULES) else QUICK_GCC + FEWER_GCC_PASSES
+    return flags
 
 
 def without_warnings(command: list[str]) -> list[str]:
