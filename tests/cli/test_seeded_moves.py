@@ -74,10 +74,33 @@ def test_topics_keep_their_replicas_and_records_and_no_throttle_is_left(kstore, 
             raise
 
 
-def test_drain_redirects_moves_to_a_lost_broker_and_new_topics_avoid_it(kstore, brokers, backend):
-    def ask(line):
-        return kstore(*line.split(), "-b", brokers[1].bootstrap, "--timeout", 60)
+@pytest.fixture
+def ask(kstore, brokers):
+    return lambda line: kstore(*line.split(), "-b", brokers[1].bootstrap, "--timeout", 60)
 
+
+def test_redirect_keeps_the_copy_that_stands_in_for_a_stopped_replica(ask, brokers):
+    zk_brokers.create_topic(brokers.values(), "needed", [[1, 2]])
+    ledger = zk_brokers.Ledger(brokers.values(), "needed", **{"batch.size": 100_000})
+    ledger.produce(20, size=100_000)
+    ledger.flush()
+    assert ask("topics reassign needed --replicas 1,3,4 --execute --throttle 1kB").status == 0
+    for broker, side in ((1, "leader"), (3, "follower")):
+        assert ask(f"cluster config {broker} --set {side}.replication.throttled.rate=1000000000").status == 0
+    brokers[2].stop()
+    try:
+        zk_brokers.wait_for_isr([brokers[1]], "needed", {1, 3})
+        ran = ask("topics reassign needed --replicas 1,4 --execute")
+        assert (ran.status, "would discard an in-sync replica" in ran.err) == (1, True), ran
+        assert sorted(ask("topics reassign needed --list --json").rows[0]["isr"]) == [1, 3]
+    finally:
+        brokers[2].start()
+    zk_brokers.wait_for_isr([brokers[1]], "needed", {1, 2, 3})
+    assert ask("topics reassign needed --replicas 1,4 --execute --wait 120 --throttle 1GB").status == 0
+    assert ask("topics delete needed").status == 0
+
+
+def test_drain_redirects_moves_to_a_lost_broker_and_new_topics_avoid_it(ask, brokers, backend):
     zk_brokers.create_topic(brokers.values(), "orders", [[1, 2, 3]])
     ledger = zk_brokers.Ledger(brokers.values(), "orders")
     ledger.produce(50, size=100_000)

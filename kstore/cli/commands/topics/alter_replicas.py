@@ -19,8 +19,8 @@ ACCEPTED = (NONE, UNKNOWN_TOPIC, NoReassignmentInProgressError.code)
 # The controller has to answer each request within the timeout.
 PARTITIONS_PER_REQUEST = 500
 DISCARDS_COPY = (
-    "changing its move would discard an in-sync replica while an original one is out of sync. Start the original"
-    " broker, or accept that with `kstore topics reassign TOPIC:PARTITION --cancel`"
+    "changing its move would discard an in-sync replica while an original one is out of sync. Let the move end,"
+    " start the original broker, or accept that with `kstore topics reassign TOPIC:PARTITION --cancel`"
 )
 
 
@@ -28,7 +28,7 @@ def start_moves(client: ClusterClient, plan: Plan, *, keeps_counts: bool) -> dic
     """With `keeps_counts`, a controller that knows KIP-860 refuses to change the number of replicas."""
     redirected = {key: new for key, new in plan.changes.items() if key in plan.state.running}
     others = {key: new for key, new in plan.changes.items() if key not in redirected}
-    refused = _prepare_redirects(client, redirected) if redirected and read_quorum(client) is not None else {}
+    refused = _prepare_redirects(client, redirected) if redirected else {}
     refused |= _alter(client, {key: new for key, new in redirected.items() if key not in refused})
     return refused | _alter(client, others, keeps_counts=keeps_counts)
 
@@ -38,23 +38,24 @@ def cancel_moves(client: ClusterClient, keys: Iterable[Key]) -> dict[Key, str]:
 
 
 def _prepare_redirects(client: ClusterClient, targets: Mapping[Key, Sequence[int]]) -> dict[Key, str]:
-    """Cancels the running moves, because a KRaft controller does not fully replace them.
+    """Refuses to discard a copy that a partition relies on, and cancels the running moves of a KRaft controller.
 
-    It takes the replicas that the old move adds for original ones, and keeps the old list of added or removed replicas
-    if the new list is empty (ReplicationControlManager.changePartitionReassignment).
+    That controller takes the replicas that the old move adds for original ones, and keeps the old list of added or
+    removed replicas if the new list is empty (ReplicationControlManager.changePartitionReassignment).
     """
-    moves, partitions = list_moves(client), Survey(client).partitions
+    moves, partitions, has_kraft = list_moves(client), Survey(client).partitions, read_quorum(client) is not None
     cancelled, refused = list[Key](), dict[Key, str]()
     for key in targets.keys() & moves.keys() & partitions.keys():
         move, target, isr = moves[key], set(targets[key]), set(partitions[key].isr)
         # If only new replicas have the records, there is no way back.
         cannot_cancel = bool(isr) and isr.isdisjoint(move.original)
-        if target == set(move.target) or (cannot_cancel and _replaces_both_lists(move, target)):
+        if target == set(move.target) or (has_kraft and cannot_cancel and _replaces_both_lists(move, target)):
             continue
-        if isr.isdisjoint(move.adding) or isr.issuperset(move.original):
-            cancelled.append(key)
-        else:
+        discarded = set(move.adding) if has_kraft else set(move.adding) - target
+        if isr & discarded and not isr.issuperset(move.original):
             refused[key] = DISCARDS_COPY
+        elif has_kraft:
+            cancelled.append(key)
     return refused | cancel_moves(client, cancelled)
 
 
