@@ -7,12 +7,14 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.commands.cluster import moving
-from kstore.cli.commands.topics import cluster_state, stalls, waiting
+from kstore.cli.commands.topics import cluster_state, stalls, throttle, waiting
 from kstore.cli.commands.topics.throttle import throttled_topics
 from kstore.cli.figures.monitor import Monitor
+from kstore.protocol.problem_kinds import ProblemKind
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.handlers import describe_cluster, describe_log_dirs
 from kstore.testing import EphemeralCluster
+from kstore.testing.nodes import Nodes
 from tests.cli.run import commit
 from tests.judge.java import free_port
 from tests.zk.zk_brokers import eventually
@@ -77,8 +79,36 @@ def test_plan_begins_with_the_brokers(ask):
 def test_small_disk_is_refused_unless_forced(ask, monkeypatch):
     monkeypatch.setattr(describe_log_dirs, "volume_of", lambda _: (100_000, 10_240))
     assert_refused(ask, "broker 3 would run out of disk space", "10.0 KiB free")
+    assert "Other files take 87.7 KiB" in ask("cluster rebalance").err
     assert ask("cluster drain 2 --execute --wait 60 --force").status == 0
     assert ask("topics reassign --list --force").status == 2
+
+
+@pytest.mark.usefixtures("no_copying")
+def test_replicas_that_the_receiver_has_yet_to_catch_up_need_space_too(ask, cluster, monkeypatch):
+    create(cluster, "large", [[1, 2, 3]])
+    cluster.faults.stop_broker(3)
+    cluster.fill("large", [b"x" * 1000] * 500)
+    monkeypatch.setattr(Nodes, "settle", lambda _: None)  # Broker 3 stays out of sync.
+    cluster.faults.start_broker(3)
+    monkeypatch.setattr(describe_log_dirs, "volume_of", lambda _: (550_000, 550_000))
+    eventually(lambda: ask(REASSIGN).err, wanted=lambda text: "broker 3 would run out of disk space" in text)
+
+
+def test_full_disk_gets_no_replica_even_if_that_is_empty(ask, cluster, monkeypatch):
+    def with_problems(context, *arguments):
+        answer = yield from find(context, *arguments)
+        if context.node_id == 3:
+            path = context.replicas.logs.dirs[0].path
+            answer.problems = [answer.BrokerProblem(kind=ProblemKind.FULL_DISK, log_dir=path)]
+        return answer
+
+    find = describe_cluster._with_problems
+    monkeypatch.setattr(describe_cluster, "_with_problems", with_problems)
+    create(cluster, "empty", [[1], [3]])
+    ran = ask("topics reassign empty --replicas 3")
+    assert (ran.status, "broker 3 has run out of disk space" in ran.err) == (1, True)
+    assert ask("cluster drain 3").status == 0
 
 
 def test_unknown_facts_cause_warnings(ask, cluster, monkeypatch):

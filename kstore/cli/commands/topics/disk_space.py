@@ -12,7 +12,7 @@ from kstore.cli.terminal.places import Key
 HEADROOM_PERCENT = 5
 
 
-def missing_bytes(disks: Disks, sizes: Mapping[Key, int], chosen_paths: Mapping[Key, str]) -> Counter[str]:
+def missing_bytes(disks: Disks, sizes: Mapping[Key, int], chosen_paths: Mapping[Key, str]) -> dict[str, int]:
     """`sizes` are the partitions that arrive, and `chosen_paths` the directories that were named for some of them.
 
     A broker creates any other new replica in the directory with the fewest partitions (LogManager.nextLogDirs).
@@ -26,7 +26,7 @@ def missing_bytes(disks: Disks, sizes: Mapping[Key, int], chosen_paths: Mapping[
             copied = disks.future_sizes[key] if path == disks.future_paths.get(key) else 0
             counts[path] += 1
         missing[path] += max(0, sizes[key] - copied)
-    return +missing
+    return missing
 
 
 def required_bytes(missing: int, capacity: int) -> int:

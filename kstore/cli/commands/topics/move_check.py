@@ -10,6 +10,7 @@ from kstore.cli.commands.topics.min_isr import MIN_ISR, warn_of_min_isr
 from kstore.cli.commands.topics.plan import Plan
 from kstore.cli.figures import retention
 from kstore.cli.figures.configs import Values, misdirected_brokers, read_broker_values, read_topic_values
+from kstore.cli.figures.disks import Disks
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, size_text, some_of, warn
 from kstore.cli.terminal.places import Key
@@ -93,10 +94,16 @@ class _Check:
             yield from self._full_disks_of(broker)
 
     def _full_disks_of(self, broker: int) -> Iterator[str]:
-        plan, state, disks = self._plan, self._state, self._state.disks[broker]
+        plan, state, partitions, disks = self._plan, self._state, self._partitions, self._state.disks[broker]
         paths = disks.future_paths | {each.key: each.target for each in plan.directories if each.broker == broker}
-        keys = [key for key in state.placement if key in paths or broker in plan.receivers(key)]
-        missing = missing_bytes(disks, {key: state.sizes.get(key, 0) for key in keys}, paths)
+        # A broker that has replaced a lost one still has to copy its own replicas too.
+        behind = [key for key, new in plan.final.items() if broker in new and broker not in partitions[key].isr]
+        missing = missing_bytes(disks, {key: state.sizes.get(key, 0) for key in (*paths, *behind)}, paths)
+        if not any(broker in plan.receivers(key) for key in plan.moves):
+            # A move between directories may be the remedy for a full one, so only its targets matter.
+            missing = {path: size for path, size in missing.items() if path in paths.values()}
+        own_problems = [row for row in state.problems.rows if broker in row["brokers"]]
+        full = {row["log_dir"] for row in own_problems if row["kind"] == ProblemKind.FULL_DISK}
         for path in sorted(missing.keys() & disks.spaces.keys()):
             capacity, free = disks.spaces[path]
             # DescribeLogDirs cannot tell one disk with two directories from two disks of the same kind.
@@ -106,7 +113,12 @@ class _Check:
                     f"broker {broker} would run out of disk space: {size_text(missing[path])} are still to be copied"
                     f" to {path}, which needs {size_text(required)} with room for new records, but has"
                     f" {size_text(free)} free. Enlarge the disk, add a broker, lower the retention, or move fewer"
-                    " partitions with `kstore topics reassign`"
+                    f" partitions with `kstore topics reassign`{_other_files_text(disks, path, required - free)}"
+                )
+            elif path in full:
+                yield (
+                    f"broker {broker} has run out of disk space: {path} has {size_text(free)} free, and refuses new"
+                    " records. Enlarge the disk, lower the retention, or move partitions away from it first"
                 )
             elif required_bytes(shared, capacity) > free:
                 warn(f"broker {broker}: if {path} shares its disk with another log directory, the copies do not fit")
@@ -158,3 +170,11 @@ class _Check:
         }
         for topic, min_isr, replicas in sorted(found):
             warn_of_min_isr(topic, min_isr, replicas)
+
+
+def _other_files_text(disks: Disks, path: str, shortage: int) -> str:
+    """A broker that was down during its drain still has the old logs, which it does not report."""
+    capacity, free = disks.spaces[path]
+    others = capacity - free - sum(size for key, size in disks.replicas.items() if disks.current_paths[key] == path)
+    text = f". Other files take {size_text(others)} of that disk: look for `*-stray` and logs from before a drain"
+    return text if others >= shortage else ""

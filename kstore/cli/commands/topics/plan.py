@@ -38,6 +38,7 @@ class Plan:
         """`target` covers the partitions that the command concerns. `places` are their places in a file."""
         self.state = state
         self.target = target
+        self.final = state.placement | target
         self.directories = directories
         self._places = places
         self.changes = {key: new for key, new in sorted(target.items()) if state.placement[key] != new}
@@ -48,7 +49,7 @@ class Plan:
 
     def receivers(self, key: Key) -> set[int]:
         """The brokers that get a copy of a partition, by this plan or by a running move."""
-        return set(self.target.get(key, self.state.placement[key])) - set(self.state.original(key))
+        return set(self.final[key]) - set(self.state.original(key))
 
     def row(self, key: Key) -> JsonObject:
         return {"topic": key[0], "partition": key[1], "replicas": self.state.placement[key], "new": self.target[key]}
@@ -56,8 +57,7 @@ class Plan:
 
 def print_totals(plan: Plan) -> None:
     """One line for each broker: now, and after all moves and the election of the plan's preferred leaders."""
-    state, partitions = plan.state, plan.state.survey.partitions
-    final = state.placement | plan.target
+    state, partitions, final = plan.state, plan.state.survey.partitions, plan.final
     old_replicas = Counter(broker for key in final for broker in state.original(key))
     new_replicas = Counter(broker for replicas in final.values() for broker in replicas)
     old_leaders = Counter(each.leader for each in partitions.values())
