@@ -1,5 +1,7 @@
 """The rules behind the check of moves, their progress, and the status during a move. No broker runs."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from kstore.cli.clients.partition import Partition
@@ -7,6 +9,7 @@ from kstore.cli.commands.topics.disk_space import missing_bytes, required_bytes
 from kstore.cli.commands.topics.stalls import Pace
 from kstore.cli.figures.disks import Disks
 from kstore.cli.figures.health import status_of
+from kstore.cli.figures.moves import copy_progress
 from kstore.cli.figures.retention import stricter_keys
 
 FOREVER = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "delete.retention.ms": "100"}
@@ -38,6 +41,14 @@ def test_only_missing_bytes_count_in_the_directory_that_gets_them():
     assert missing_bytes(disks, {half: 100, new: 70}, {}) == {"/a": 50, "/b": 70}
     assert missing_bytes(disks, {half: 50, new: 70}, {half: "/b", new: "/a"}) == {"/a": 70, "/b": 30}
     assert (required_bytes(500, 1000), required_bytes(3, 1000)) == (550, 6)
+
+
+def test_half_a_copy_does_not_look_complete_while_its_source_is_down():
+    key = ("t", 0)
+    survey = SimpleNamespace(partitions={key: Partition(*key, None, [2, 1], [1])})
+    source, half = (Disks({key: size}, None, None, [], {}, {}, {}, {}) for size in (100, 50))
+    assert copy_progress(survey, key, [2], {1: source, 2: half}) == {"copied": 50, "total": 100}
+    assert copy_progress(survey, key, [2], {2: half}) == {"copied": 0, "total": 0}
 
 
 def test_copy_that_falls_behind_the_producers_has_no_time_left():

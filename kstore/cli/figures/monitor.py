@@ -135,7 +135,7 @@ class Monitor:
             groups,
             rows,
             transactions,
-            [move.row(key) | copy_progress(key, move.adding, disks) for key, move in self._moves.items()],
+            [move.row(key) | copy_progress(survey, key, move.adding, disks) for key, move in self._moves.items()],
             sorted(survey.notices),
             rate=sum(rate for name, rate in rates.items() if not is_internal(name)) if has_rate else None,
             lag=lag,

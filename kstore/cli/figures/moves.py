@@ -75,8 +75,13 @@ def with_moves(partitions: Iterable[Partition], moves: Mapping[Key, Move]) -> li
     ]
 
 
-def copy_progress(key: Key, adding: Iterable[int], disks: Mapping[int, Disks]) -> dict[str, int]:
-    """The bytes that the new replicas have (`copied`), and that they need (`total`)."""
+def copy_progress(survey: Survey, key: Key, adding: Iterable[int], disks: Mapping[int, Disks]) -> dict[str, int]:
+    """The bytes that the new replicas have (`copied`), and that they need (`total`).
+
+    Both are 0 if no in-sync replica reports its size, because an unfinished copy would then look complete.
+    """
+    if key not in survey.partitions or disks.keys().isdisjoint(survey.partitions[key].isr):
+        return {"copied": 0, "total": 0}
     size = max((each.replicas.get(key, 0) for each in disks.values()), default=0)
     copied = [disks[broker].replicas.get(key, 0) if broker in disks else 0 for broker in adding]
     return {"copied": sum(copied), "total": size * len(copied)}

@@ -163,7 +163,7 @@ def not_live_text(broker: int, alive: Collection[int]) -> str:
 def list_running(client: ClusterClient, keys: Collection[Key] | None, *, as_json: bool) -> int:
     moves, causes, rows = _chosen_moves(client, keys), Causes(Survey(client)), []
     for key, move in moves.items():
-        progress = copy_progress(key, move.adding, causes.disks)
+        progress = copy_progress(causes.survey, key, move.adding, causes.disks)
         percent = 100 * progress["copied"] // progress["total"] if progress["total"] else None
         outlook = {"percent": percent, "obstacle": causes.obstacle(key, move)}
         rows.append(_row(causes.survey, key, move) | progress | outlook)

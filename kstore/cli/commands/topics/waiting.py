@@ -153,9 +153,9 @@ class _Meter:
     def _measure(self, moves: Mapping[Key, Move], causes: Causes) -> None:
         is_first, missing = not self._sizes, 0
         for key, move in moves.items():
-            found = copy_progress(key, move.adding, causes.disks)
-            self._sizes[key] = found["total"]
-            missing += found["total"] - found["copied"]
+            found = copy_progress(causes.survey, key, move.adding, causes.disks)
+            self._sizes[key] = found["total"] or self._sizes.get(key, 0)
+            missing += self._sizes[key] - found["copied"]
         self.progress.total = sum(self._sizes.values())
         self.progress.done = self.progress.total - missing
         self._pace.add(time.monotonic(), missing)
