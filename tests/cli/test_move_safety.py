@@ -171,6 +171,7 @@ def test_running_move_is_healthy_and_can_be_repeated_and_cancelled(ask, cluster)
     status = eventually(lambda: ask("cluster status"), wanted=lambda ran: "3 partitions being moved" in ran.out)
     assert (status.status, ask("cluster status --wait 0").status) == (0, 3)
     assert ask(f"{REASSIGN} --execute --throttle 2kB --json")[:2] == (0, "")
+    assert "an earlier throttle slows the copying" in ask(f"{REASSIGN} --execute").err
     assert sum(row["total"] - row["copied"] for row in ask("topics reassign --list --json").rows) > 90_000
     assert (ask("topics reassign orders:0 --cancel").status, throttled(cluster)) == (0, {"orders"})
     assert (ask("topics reassign orders --cancel").status, throttled(cluster)) == (0, set())
@@ -191,6 +192,29 @@ def test_move_without_progress_says_why(ask, cluster, monkeypatch):
     cluster.faults.stop_broker(3)
     wait_for("held up: broker 3 is down")
     assert "broker 3 is down" in ask("topics reassign --list").out
+    assert [row["bytes"] for row in ask("cluster drain 3 --json").rows] == [0, 0, 0], "broker 2 still has the records"
+
+
+@pytest.mark.usefixtures("no_copying")
+def test_wait_ends_soon_after_another_command_cancels(ask, monkeypatch):
+    def cancel_first(*arguments):
+        ask("topics reassign --cancel")
+        waiting.wait_for_moves(*arguments)
+
+    monkeypatch.setattr(waiting, "METADATA_LAG_S", 0)
+    monkeypatch.setattr(waiting, "FAILOVER_S", 3600)
+    monkeypatch.setattr(moving, "wait_for_moves", cancel_first)
+    ran = ask("cluster drain 2 --execute --wait 3600")
+    assert (ran.status, "kstore: another command has cancelled" in ran.err) == (1, True)
+
+
+def test_repeated_drain_of_a_lost_broker_removes_its_throttle(ask, cluster, monkeypatch):
+    cluster.faults.stop_broker(2)
+    with monkeypatch.context() as patch:
+        patch.setattr(throttle, "moving_topics", lambda _: {"orders"})
+        assert "the throttle stays" in ask("cluster drain 2 --execute --wait 60 --throttle 1GB").err
+    assert ask("cluster drain 22 --execute --wait 60 --throttle 1GB").status == 1
+    assert (ask("cluster drain 2 --execute --wait 60 --throttle 1GB").status, throttled(cluster)) == (0, set())
 
 
 @pytest.mark.parametrize("step", ["check_moves", "wait_for_moves"])

@@ -21,7 +21,7 @@ from kstore.cli.commands.topics.elect import elect_preferred
 from kstore.cli.commands.topics.move_check import check_moves
 from kstore.cli.commands.topics.placement import Placement, evacuate, spread
 from kstore.cli.commands.topics.plan import PLAN_COLUMNS, Plan, print_totals
-from kstore.cli.commands.topics.throttle import UNTIL_REMOVED, throttled_topics, throttling
+from kstore.cli.commands.topics.throttle import throttling
 from kstore.cli.commands.topics.waiting import Deadline, wait_for_moves
 from kstore.cli.figures.topics import is_internal, total
 from kstore.cli.terminal.errors import CommandError
@@ -201,8 +201,6 @@ class Round:
 
     def _execute(self, deadline: Deadline) -> None:
         client, options = self._client, self._options
-        if options.throttle is None and deadline.retry(partial(throttled_topics, client)):
-            warn(f"an earlier throttle slows the copying {UNTIL_REMOVED}")
         with throttling(client, options.throttle, self._plan, deadline, covers_all_topics=True):
             refused = deadline.retry(partial(start_moves, client, self._plan, keeps_counts=True))
             self._print_plan(refused)
@@ -224,7 +222,7 @@ class Round:
         return f"the preferred replica is not the leader of {_names(wrong)}" if wrong else None
 
     def _copies(self, key: Key) -> int:
-        return len(set(self._plan.target[key]) - set(self._state.placement[key]))
+        return len(self._plan.receivers(key) - set(self._state.placement[key]))
 
     def _bytes(self, key: Key) -> int | None:
         """None if the size of the partition is unknown."""

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import raise_if_refused
 from kstore.cli.commands.topics.cluster_state import State
+from kstore.cli.commands.topics.throttle import throttled_brokers
 from kstore.cli.figures.configs import read_broker_values
 from kstore.cli.figures.quorum import read_quorum
 from kstore.cli.terminal.errors import CommandError
@@ -35,6 +36,9 @@ class Removal:
         self._unknown = set(brokers).difference(
             state.brokers, *(each.replicas for each in state.survey.partitions.values())
         )
+        if self._unknown:
+            # After an interrupted drain of a lost broker, only the throttle that is still to be removed names it.
+            self._unknown -= throttled_brokers(state.survey.aside())
         if self._unknown and self._has_kraft:
             response = state.survey.ask_one(DescribeClusterRequest(include_fenced_brokers=True), LISTS_FENCED)
             if response is None:
@@ -63,7 +67,8 @@ class Removal:
 
 def _unknown_text(state: State, brokers: Sequence[int]) -> str:
     return (
-        f"the cluster has no live {brokers_text(brokers)}, and no replicas there. It has {brokers_text(state.brokers)}"
+        f"the cluster has no live {brokers_text(brokers)}, and no replicas there. It has {brokers_text(state.brokers)}."
+        " If an earlier drain has removed that broker, nothing is left to do"
     )
 
 

@@ -1,5 +1,6 @@
 """Limits the rate of reassignments with the same configurations as kafka-reassign-partitions.sh (KIP-73)."""
 
+import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
@@ -27,6 +28,9 @@ def throttling(
 ) -> Iterator[None]:
     """Afterwards the throttle stays only on topics that are still being moved, and a notice says so."""
     if rate is None:
+        earlier = deadline.retry(lambda: throttled_topics(client))
+        if earlier and (covers_all_topics or any(topic in earlier for topic, _ in plan.target)):
+            warn(f"an earlier throttle slows the copying {UNTIL_REMOVED}")
         yield
         return
 
@@ -94,9 +98,17 @@ def moving_topics(client: ClusterClient) -> set[str]:
 
 
 def throttled_topics(client: ClusterClient) -> set[str]:
-    survey = Survey(client)
-    configs = read_topic_configs(survey, sorted(survey.topics), [SOURCES, TARGETS])
-    return {topic for topic, found in configs.items() if any(each["source"] == "topic" for each in found)}
+    return {topic for topic, _ in _throttle_lists(Survey(client))}
+
+
+def throttled_brokers(survey: Survey) -> set[int]:
+    """The brokers that the throttle of some topic names."""
+    return {int(broker) for _, text in _throttle_lists(survey) for broker in re.findall(r":(\d+)", text)}
+
+
+def _throttle_lists(survey: Survey) -> Iterator[tuple[str, str]]:
+    for topic, rows in read_topic_configs(survey, sorted(survey.topics), [SOURCES, TARGETS]).items():
+        yield from ((topic, row["value"] or "") for row in rows if row["source"] == "topic")
 
 
 def _alter_brokers(client: ClusterClient, rate: str | None) -> None:

@@ -27,6 +27,8 @@ PLAIN_LINE_S = 10.0
 FAILOVER_S = 60
 # A short step gets so long even if --wait has run out, because brokers learn of each change with a delay.
 GRACE_S = 3
+# A move counts as cancelled if the metadata lacks its new replicas so long after its end.
+METADATA_LAG_S = 10
 SLOW_COPY = "the new replicas fetch nothing, or less than producers write. Check the network and the brokers' output"
 # The brokers spend at most this share of their time on the questions of this command.
 BUSY_SHARE = 0.2
@@ -52,14 +54,16 @@ class Deadline(NamedTuple):
     def with_grace(self) -> "Deadline":
         return self._replace(end_s=max(self.end_s, time.monotonic() + GRACE_S))
 
+    def for_step(self, seconds: float) -> "Deadline":
+        return min(self.with_grace(), self.after(seconds), key=lambda each: each.end_s)
+
     def error(self, obstacle: str) -> CommandError:
         return CommandError(f"not finished after {self.seconds:g} s: {obstacle}")
 
     def retry(self, step: Callable[[], Value]) -> Value:
         """Repeats a short step that fails, for example because the controller changes. Raises CommandError."""
         results: list[Value] = []
-        limit = min(self.with_grace(), self.after(FAILOVER_S), key=lambda each: each.end_s)
-        limit.wait_until(lambda: results.append(step()))
+        self.for_step(FAILOVER_S).wait_until(lambda: results.append(step()))
         return results[0]
 
     def wait_until(self, find_obstacle: Callable[[], str | None]) -> None:
@@ -104,16 +108,23 @@ def wait_for_moves(
     finally:
         meter.progress.clear()
     if targets:
-        deadline.retry(lambda: _check_replicas(before, targets))
+        _check_replicas(before, targets, deadline)
         print(f"done: {count_text(len(targets), 'partition')} moved", file=sys.stderr)
 
 
-def _check_replicas(before: Survey, targets: Mapping[Key, Sequence[int]]) -> None:
-    """Raises CommandError until the metadata shows the result of the moves."""
-    now = Survey(before.pool)
-    kept = [key for key in targets if key in now.partitions and now.topic_ids[key[0]] == before.topic_ids[key[0]]]
-    if other := [f"{key[0]}-{key[1]}" for key in kept if now.partitions[key].replicas != targets[key]]:
-        raise CommandError(f"another command has cancelled or replaced the moves of {some_of(other)}")
+def _check_replicas(before: Survey, targets: Mapping[Key, Sequence[int]], deadline: Deadline) -> None:
+    """Waits until the metadata shows the result of the moves. Raises CommandError if it shows other replicas."""
+    short, long = deadline.for_step(METADATA_LAG_S), deadline.for_step(FAILOVER_S)
+    while True:
+        now = deadline.retry(lambda: Survey(before.pool))
+        kept = [key for key in targets if key in now.partitions and now.topic_ids[key[0]] == before.topic_ids[key[0]]]
+        if not (other := [f"{key[0]}-{key[1]}" for key in kept if now.partitions[key].replicas != targets[key]]):
+            return
+        # Metadata that still shows the moves is only late, for example because the controller has changed.
+        shows_moves = all(set(targets[key]) <= set(now.partitions[key].replicas) for key in kept)
+        if (long if shows_moves else short).has_passed:
+            raise CommandError(f"another command has cancelled or replaced the moves of {some_of(other)}")
+        time.sleep(POLL_S)
 
 
 def _laggards(survey: Survey, moves: Mapping[Key, Move]) -> str:
