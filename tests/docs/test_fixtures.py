@@ -1,4 +1,4 @@
-"""The examples of docs/fixtures.md run as a user would run them: in an empty directory, without a conftest.py."""
+"""The examples of docs/testing run as a user would run them: in an empty directory, without a conftest.py."""
 
 import os
 import re
@@ -10,11 +10,14 @@ import pytest
 
 from tests.testing.helpers import run_pytest
 
-PAGE = (Path(__file__).parents[2] / "docs" / "fixtures.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+# The first page has the imports and the tested function, which the others use too.
+PAGES = sorted((DOCS / "testing").glob("*.md"), key=lambda page: (page.name != "pytest.md", page.name))
+GUIDE = "".join(page.read_text() for page in PAGES)
 
 
 def blocks(language):
-    return "\n\n".join(re.findall(rf"(?ms)^```{language}\n(.*?)^```$", PAGE))
+    return "\n\n".join(re.findall(rf"(?ms)^```{language}\n(.*?)^```$", GUIDE))
 
 
 @pytest.mark.extended
@@ -39,8 +42,8 @@ def test_shell_example_passes():
     assert (done.returncode, done.stdout) == (0, '{"result": 0}\n{"result": null}\n'), done.stderr
 
 
-def test_every_method_is_on_the_page_or_in_the_reference(kstore_broker, kstore_cluster, kstore_issuer):
-    text = PAGE + (Path(__file__).parents[2] / "docs" / "api-testing.md").read_text()
+def test_every_method_is_in_the_guide_or_in_the_reference(kstore_broker, kstore_cluster, kstore_issuer):
+    text = GUIDE + (DOCS / "reference" / "api-testing.md").read_text()
     names = [
         name
         for each in (kstore_broker, kstore_cluster, kstore_cluster.faults, kstore_cluster.time, kstore_issuer)
