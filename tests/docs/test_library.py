@@ -10,15 +10,16 @@ from pathlib import Path
 
 import pytest
 
-DOCS = Path(__file__).parents[2] / "docs"
+GUIDES = Path(__file__).parents[2] / "docs" / "library"
+PAGES = sorted(page.name for page in GUIDES.iterdir() if page.suffix == ".md" and "```python" in page.read_text())
 BLOCK = re.compile(r"^```(python|text)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-@pytest.mark.parametrize("page", ["library.md", "library-details.md", "queues.md"])
+@pytest.mark.parametrize("page", PAGES)
 def test_the_examples_print_what_is_shown(page: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     namespace: dict[str, object] = {}
-    blocks = BLOCK.findall((DOCS / page).read_text())
+    blocks = BLOCK.findall((GUIDES / page).read_text())
     for (language, source), (following, shown) in zip(blocks, [*blocks[1:], ("", "")], strict=True):
         if language != "python":
             continue
