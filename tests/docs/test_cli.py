@@ -1,4 +1,4 @@
-"""The examples of docs/cli.md and log-tools.md print what they show, one after the other on one kstore-server."""
+"""The examples of docs/tools print what they show, one after the other on one kstore-server."""
 
 import os
 import re
@@ -13,7 +13,9 @@ from tests.docs.test_readme import commands
 from tests.fix_kstore import StartKstore
 
 ROOT = Path(__file__).parents[2]
-CLI = "".join((ROOT / "docs" / name).read_text() for name in ("cli.md", "log-tools.md"))
+# The first page creates the topic that the others use.
+PAGES = ("records.md", "import.md", "admin.md", "log-files.md", "verify.md")
+CLI = "".join((ROOT / "docs" / "tools" / name).read_text() for name in PAGES)
 # A size depends on how the producer has put the records into batches.
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=\"timestamp\":)\d+|(?<=producer )\d{16}|(?<=3  )\d{3} B")
 CLUSTER = re.compile(r"(?<=cluster )[\w-]{22}|(?<=127\.0\.0\.1:)\d+")
