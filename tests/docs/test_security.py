@@ -1,4 +1,4 @@
-"""The secured broker of docs/security.md. tests/security/test_rolling_changes.py has the steps for a cluster."""
+"""The broker of docs/security/setup.md. tests/security/test_rolling_changes.py has the steps for a cluster."""
 
 import os
 import re
@@ -12,7 +12,7 @@ from tests.docs.test_readme import commands
 from tests.judge.java import free_port, wait_until
 from tests.judge.kstore import KstoreServer
 
-PAGE = (Path(__file__).parents[2] / "docs" / "security.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "security" / "setup.md").read_text()
 
 
 def blocks(text, language):
