@@ -20,8 +20,8 @@ from kstore.server.config.config_check import GONE, REFUSALS
 from kstore.server.config.config_keys import OWN_DEFAULTS, broker_key, broker_key_names
 from kstore.server.config.dynamic_config import ONLY_AT_START
 
-DOCS = Path(__file__).parent
-PAGES = ("compatibility.md", "configuration.md", "files.md")
+FOLDER = Path(__file__).parent / "reference"
+PAGES = ("configuration.md", "files.md", "protocol.md")
 PLACE = re.compile(r"(<!-- table ([a-z-]+): .*? -->\n).*?(<!-- end of table -->\n)", re.DOTALL)
 
 SUPPORTED = "honoured"
@@ -211,7 +211,7 @@ def with_new_tables(text: str) -> str:
 
 def main() -> None:
     for name in PAGES:
-        page = DOCS / name
+        page = FOLDER / name
         page.write_text(with_new_tables(page.read_text()))
 
 

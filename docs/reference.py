@@ -13,7 +13,8 @@ from pathlib import Path
 import griffe
 
 DOCS = Path(__file__).parent
-PAGES = {"api.md": ("kstore", "library.md"), "api-testing.md": ("kstore.testing", "fixtures.md")}
+FOLDER = DOCS / "reference"
+PAGES = {"api.md": ("kstore", "../library/start.md"), "api-testing.md": ("kstore.testing", "../testing/pytest.md")}
 TYPES = "Types in signatures"
 # The sections of each page, by topic. A name with a dot is not exported, and is given by its path below `kstore`.
 TOPICS = {
@@ -47,7 +48,7 @@ TOPICS = {
 NOTES = {
     TYPES: "Signatures use these names to describe arguments and results. You do not need to import them.",
     "Options": "[The table of topic keys](configuration.md#topic-keys) lists the valid values of a log's options, and"
-    " [the guide](library.md#options) gives the library's defaults.",
+    " [the guide](../library/logs.md#options) gives the library's defaults.",
 }
 # A program calls the constructors of these classes. It gets all other objects from a method.
 CREATED = {"Broker", "EphemeralBroker", "EphemeralCluster", "ManualClock", "TokenIssuer"}
@@ -196,4 +197,4 @@ def page(name: str) -> str:
 
 if __name__ == "__main__":
     for name in PAGES:
-        (DOCS / name).write_text(page(name))
+        (FOLDER / name).write_text(page(name))

@@ -1,4 +1,4 @@
-"""docs/metrics.md names every metric that there is, and none that is not."""
+"""docs/reference/metrics.md names every metric that there is, and none that is not."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from kstore.server.metrics.metrics_server import readiness
 from tests.fix_metrics import collect
 from tests.fix_tls import StartSecured
 
-TEXT = (Path(__file__).parents[2] / "docs" / "metrics.md").read_text()
+TEXT = (Path(__file__).parents[2] / "docs" / "reference" / "metrics.md").read_text()
 
 
 @pytest.fixture
