@@ -1,4 +1,4 @@
-"""docs/cluster-setup.md: its commands print what is shown, and its keys are Kafka's and have an effect."""
+"""docs/cluster/try.md and setup.md: the commands print what is shown, and the keys are Kafka's and have an effect."""
 
 import contextlib
 import os
@@ -19,10 +19,10 @@ from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 
 ROOT = Path(__file__).parents[2]
-TEXT = (ROOT / "docs" / "cluster-setup.md").read_text()
+WALK = (ROOT / "docs/cluster/try.md").read_text()
+SETUP = (ROOT / "docs/cluster/setup.md").read_text()
 SECTION = re.compile(r"^## (.+?)\n(.*?)(?=^## |\Z)", re.MULTILINE | re.DOTALL)
-SECTIONS = dict(SECTION.findall(TEXT))
-WALK = "Try it on one machine"
+SECTIONS = dict(SECTION.findall(SETUP))
 # The cluster id and the controller differ from run to run.
 CLUSTER_ID = re.compile(r"cluster [\w-]{22}:")
 CONTROLLER = re.compile(r"broker \d controls")
@@ -34,8 +34,8 @@ AWAITED = {
 }
 
 
-def blocks(language: str, section: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", SECTIONS[section], re.MULTILINE | re.DOTALL)
+def blocks(language: str, page: str) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
 
 
 @contextlib.contextmanager
@@ -97,8 +97,8 @@ def logs(directory: Path) -> str:
 
 
 def test_the_files_of_nodes_are_understood(tmp_path: Path) -> None:
-    for section in (WALK, "Three machines"):
-        for text in blocks("properties", section):
+    for page in (WALK, SETUP):
+        for text in blocks("properties", page):
             file = tmp_path / "server.properties"
             file.write_text(text)
             config = ServerConfig.from_file(str(file))

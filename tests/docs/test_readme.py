@@ -1,4 +1,4 @@
-"""The README's examples, run as a reader would: what it shows is what happens."""
+"""The examples of the README and docs/broker/run.md, run as a reader would: what they show is what happens."""
 
 import os
 import re
@@ -10,7 +10,7 @@ import kstore
 from tests.fix_kstore import StartKstore
 
 ROOT = Path(__file__).parents[2]
-README = (ROOT / "README.md").read_text() + (ROOT / "docs/more-examples.md").read_text()
+README = (ROOT / "README.md").read_text() + (ROOT / "docs/broker/run.md").read_text()
 
 
 def blocks(language: str) -> list[str]:
@@ -66,11 +66,8 @@ def test_the_python_example_does_what_it_shows(start_kstore: StartKstore, tmp_pa
 
 
 def test_the_example_of_the_library_runs(tmp_path: Path) -> None:
-    first, second = python_example("kstore.Log.open"), python_example("LogStore.open")
-    with kstore.LogStore.open(tmp_path / "data") as store:
-        store.create("orders", partitions=3)
-    finished = subprocess.run(
-        [sys.executable, "-c", first + second],
+    subprocess.run(
+        [sys.executable, "-c", python_example("kstore.Log.open")],
         cwd=tmp_path,
         env=os.environ | {"PYTHONPATH": str(ROOT)},
         timeout=60,
@@ -78,7 +75,8 @@ def test_the_example_of_the_library_runs(tmp_path: Path) -> None:
         text=True,
         check=True,
     )
-    assert finished.stdout == "{'orders': 3}\n"
+    with kstore.Log.open(tmp_path / "events") as log:
+        assert log[0].value == b"paid"
 
 
 def test_the_example_of_a_test_passes(kstore_broker) -> None:
