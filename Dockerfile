@@ -1,4 +1,4 @@
-# kstore with the paths, the user and the variables of the image apache/kafka (docs/container.md).
+# kstore with the paths, the user and the variables of the image apache/kafka (docs/broker/container.md).
 # BASE is a Debian with Python 3.11 or newer, in which the user id 1000 is free.
 ARG BASE=docker.io/library/python:3.13-slim
 

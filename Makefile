@@ -338,7 +338,7 @@ bundle: ## builds wheels with all dependencies
 wheel-test: $(VENV)/.test ## installs and starts the wheels
 	$(BIN)/pytest -q tests/setup/test_wheels.py
 
-# As root, without a registry (docs/container.md). With Docker, `docker build -t kstore .` is enough.
+# As root, without a registry (docs/broker/container.md). With Docker, `docker build -t kstore .` is enough.
 image: build ## builds the container image with podman
 	@$(PYTHON) tests/setup/prepare.py podman
 	$(BIN)/python -m deploy.image.podman

@@ -2,7 +2,8 @@
 #
 #   docker compose -f examples/compose-cluster.yaml up
 #
-# kstore is no KRaft controller for other nodes, so the brokers meet in ZooKeeper. docs/backends.md has the other choice.
+# kstore is no KRaft controller for other nodes, so the brokers meet in ZooKeeper.
+# docs/cluster/back-ends.md has the other choice.
 name: kstore-cluster
 
 x-broker: &broker

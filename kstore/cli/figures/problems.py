@@ -40,31 +40,34 @@ WORDINGS: Mapping[str, Wording] = {
         "Records lost",
         "bad",
         "No replica has an intact copy. Stop the broker, and run `kstore log repair {log_dir} --from BACKUP"
-        " --execute`. Without a backup, `--give-up` lets readers skip the damaged records (docs/damage.md).",
+        " --execute`. Without a backup, `--give-up` lets readers skip the damaged records"
+        ' (docs/failures/damage.md, "Without an intact copy").',
     ),
     ProblemKind.HUNG_DISK: Wording(
         "Disk hangs",
         "bad",
         "Do not restart the broker: it recovers by itself when the disk responds. Check the volume and `dmesg`. If the"
-        " disk does not recover, switch the machine off and replace it (docs/hung-disk.md).",
+        " disk does not recover, switch the machine off and replace it (docs/failures/hung-disk.md).",
     ),
     ProblemKind.FAILED_DISK: Wording(
         "Disk failed",
         "bad",
-        "The directory is offline. Repair or replace its disk, and then restart the broker (docs/troubleshooting.md).",
+        "The directory is offline. Repair or replace its disk, and then restart the broker"
+        " (docs/failures/failed-disk.md).",
     ),
     ProblemKind.FULL_DISK: Wording(
         "Disk full",
         "bad",
         "Enlarge the disk, lower the retention, or delete a topic. Do not remove files by hand. If a move has filled"
-        " the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself (docs/full-disk.md).",
+        " the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself"
+        " (docs/failures/full-disk.md).",
     ),
     SILENT_BROKER: Wording(
         "Broker silent",
         "warn",
         "It is down, or its disk hangs. Check its machine before you restart it. If the process is still running, and"
-        " `/readyz` says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it (docs/hung-disk.md)."
-        " Replace a machine that is lost (docs/cluster-operations.md).",
+        " `/readyz` says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it"
+        " (docs/failures/hung-disk.md). Replace a machine that is lost (docs/failures/lost-broker.md).",
     ),
     UNREACHABLE: Wording(
         "Addresses unreachable",
@@ -77,13 +80,13 @@ WORDINGS: Mapping[str, Wording] = {
         "No controller",
         "warn",
         "The broker is starting, or does not hear from its controller, so its view of the cluster may be outdated. It"
-        " continues by itself when the controller responds (docs/cluster-operations.md).",
+        " continues by itself when the controller responds (docs/cluster/status.md).",
     ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",
         "warn",
         "No leader can be elected. Check ZooKeeper's machines, and look for `ZooKeeper is not used` in the broker's"
-        " output. The broker reconnects by itself (docs/cluster-operations.md).",
+        " output. The broker reconnects by itself (docs/failures/zookeeper.md).",
     ),
     WRONG_CLOCK: Wording(
         "Clocks differ",
@@ -95,13 +98,13 @@ WORDINGS: Mapping[str, Wording] = {
         "Retention differs",
         "warn",
         "All replicas delete the records that their leader deletes, so a change of leader can lose records. Give all"
-        " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster-operations.md).",
+        " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster/status.md).",
     ),
     ProblemKind.DAMAGED_RECORDS: Wording(
         "Repair running",
         "warn",
         "The broker fetches these records from other replicas. If it waits for one of them, start that broker"
-        " (docs/damage.md).",
+        ' (docs/failures/damage.md, "The repair").',
     ),
     ProblemKind.HANGING_TRANSACTION: Wording(
         "Transaction hangs",
@@ -121,16 +124,18 @@ WORDINGS: Mapping[str, Wording] = {
         "warn",
         "The name of the topic cannot be used until all its replicas are deleted. Start the broker that the deletion"
         " is waiting for. If that broker is lost, start a broker with its id and an empty log directory"
-        " (docs/cluster-operations.md).",
+        ' (docs/failures/cluster.md, "A deleted topic waits for a broker").',
     ),
     OTHER_VERSIONS: Wording(
         "Versions differ",
         "warn",
         "This is expected during an upgrade or a migration. Otherwise, install the same release on all brokers"
-        " (docs/cluster-operations.md).",
+        ' (docs/cluster/operate.md, "Restart all brokers").',
     ),
     ProblemKind.REPAIRED_RECORDS: Wording(
-        "Records repaired", "good", "No record was lost. Check the disk with `dmesg` and SMART (docs/damage.md)."
+        "Records repaired",
+        "good",
+        "No record was lost. Check the disk with `dmesg` and SMART (docs/failures/damage.md).",
     ),
 }
 NEWER_KIND = Wording("Other problem", "warn", "A newer release of this command explains it.")
