@@ -4,7 +4,7 @@
         offset = log.append(b"value", key=b"k")
         for record in log.read(offset): ...
 
-`docs/library.md` describes the names in `__all__`. `import kstore` loads none of them before it is used.
+`docs/reference/api.md` describes the names in `__all__`. `import kstore` loads none of them before it is used.
 
 The layers, lowest first. A layer imports only lower layers (`tests/test_layering.py` checks this):
 

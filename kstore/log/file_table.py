@@ -1,7 +1,7 @@
 """The files with fixed names in a log directory and in the directory of a partition.
 
-`kstore log verify`, backups and `docs/files.md` take them from here. Kafka ignores the `.kstore_` files. They are not
-merged, because their rules for fsync differ.
+`kstore log verify`, backups and `docs/reference/files.md` take them from here. Kafka ignores the `.kstore_` files.
+They are not merged, because their rules for fsync differ.
 """
 
 from enum import Enum, auto
@@ -106,30 +106,30 @@ FILES = {
         ),
         KnownFile(
             KEEP_FILE,
-            "empty; tells [a store](library-details.md#background-work) that `log.cleanup.policy` does not include"
-            " `delete`",
+            "empty; tells [a store](../library/stores.md#open-a-brokers-directory) that `log.cleanup.policy`"
+            " does not include `delete`",
             "the broker recreates it",
             is_copied=True,
         ),
         KnownFile(
             RESERVE_FILE,
-            "no data; reserves space for when [the disk is full](full-disk.md#the-reserve)",
+            "no data; reserves space for when [the disk is full](../failures/full-disk.md#the-reserve)",
             "it is recreated",
         ),
         KnownFile(PROBE_FILE, "exists only briefly, to test whether a full disk has space again", "no effect"),
         KnownFile(
             SHARED_FILE,
-            "the locks and the shared memory of a [shared log](library-details.md#shared-logs)",
+            "the locks and the shared memory of a [shared log](../library/processes.md#special-cases-of-shared-logs)",
             "it is recreated. Never delete it while the log is open",
         ),
         KnownFile(
             APPENDS_FILE,
-            "empty; serves as a lock for a shared log in [the portable build](macos.md)",
+            "empty; serves as a lock for a shared log in [the portable build](../broker/macos.md)",
             "it is recreated. Never delete it while the log is open",
         ),
         KnownFile(
             SNAPSHOT_OFFSETS_FILE,
-            "the offsets that a broker provides for a running [backup](backup.md#a-backup-without-a-stop)",
+            "the offsets that a broker provides for a running [backup](../broker/backup.md#a-backup-without-a-stop)",
             "the backup starts again",
         ),
         KnownFile(
@@ -139,17 +139,17 @@ FILES = {
         ),
         KnownFile(
             FAILED_FILE,
-            "empty; exists from [a disk error](troubleshooting.md#a-disk-reports-errors) until the next recovery",
+            "empty; exists from [a disk error](../failures/failed-disk.md) until the next recovery",
             "recovery trusts the page cache, which may hold data that never reached the disk",
         ),
         KnownFile(
             PULSE_FILE,
-            "4 KiB that a broker in a cluster overwrites to detect [a hung disk](hung-disk.md)",
+            "4 KiB that a broker in a cluster overwrites to detect [a hung disk](../failures/hung-disk.md)",
             "it is recreated",
         ),
         KnownFile(
             SCRUB_FILE,
-            "the position of [the scrub](damage.md), and the segments with known damage, as JSON",
+            "the position of [the scrub](../failures/damage.md), and the segments with known damage, as JSON",
             "the scrub starts a new round",
         ),
     ),
@@ -171,13 +171,13 @@ FILES = {
         KnownFile(
             CLEANER_NOTES_FILE,
             "the offset below which compaction has left gaps, and the times at which tombstones and deleted"
-            " records are due for [removal](guarantees.md#7-deleted-data-leaves-the-files)",
+            " records are due for [removal](../guarantees.md#7-deleted-data-leaves-the-files)",
             "the cleaner reads the log once, and those records wait for another `segment.ms`",
         ),
         KnownFile(
             COPY_FILE,
-            "the leader of a compacted replica, while that replica is being [copied](compaction.md#in-a-cluster) or"
-            " added",
+            "the leader of a compacted replica, while that replica is being"
+            " [copied](../broker/compaction.md#in-a-cluster) or added",
             "deleted keys may return",
         ),
         KnownFile(
@@ -198,7 +198,8 @@ FILES = {
         KnownFile(
             RECOVERIES_FILE,
             "in a log of the library, the end offset at the last flush, and after each crash and truncation",
-            "a [queue](queues.md#a-log-that-loses-records) or cursor may need a reset after a power cut",
+            "a [queue](../library/failures.md#queues-and-cursors-after-a-power-cut) or cursor may need a reset"
+            " after a power cut",
         ),
         KnownFile(".kstore_settled", "empty; release 0.3.0 wrote it for compacted replicas", "no effect"),
     ),

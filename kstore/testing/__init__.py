@@ -1,4 +1,4 @@
-"""Real brokers for the tests of other programs (`docs/fixtures.md`).
+"""Real brokers for the tests of other programs (`docs/testing/pytest.md`).
 
     with EphemeralBroker() as broker:
         broker.fill("orders", [{"id": 1}])

@@ -1,4 +1,4 @@
-"""The fixtures of `docs/fixtures.md`. pytest loads this module at every start, so it imports the broker on demand."""
+"""The fixtures of `docs/testing`. pytest loads this module at every start, so it imports the broker on demand."""
 
 import contextlib
 import sys

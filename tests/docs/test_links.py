@@ -39,3 +39,16 @@ def test_named_source_files_exist(page: Path) -> None:
     """Paths below the repository, `kstore/` or `tests/`, such as `replica/leader.py`."""
     for name in re.findall(r"`((?:[a-z0-9_]+/)+[a-z0-9_]+\.(?:c|h|py|pyx))`", page.read_text()):
         assert any((root / name).exists() for root in (page.parent, ROOT, ROOT / "kstore", ROOT / "tests")), name
+
+
+def test_pages_that_messages_and_comments_cite_exist() -> None:
+    paths = [*ROOT.iterdir(), *(ROOT / "kstore").rglob("*"), *(ROOT / "deploy").rglob("*")]
+    # Compiled files may be older than their sources.
+    sources = [path for path in paths if path.is_file() and path.suffix not in (".c", ".pyc", ".so")]
+    cited = [
+        (str(path.relative_to(ROOT)), page)
+        for path in sources
+        for page in re.findall(r"\bdocs/[\w/-]+\.md\b", path.read_text(errors="replace"))
+    ]
+    assert len(cited) > 30
+    assert [(source, page) for source, page in cited if not (ROOT / page).is_file()] == []

@@ -1,4 +1,4 @@
-"""A cluster is closed step by step as docs/security.md says, and kstore replaces closed Kafka brokers and back.
+"""A cluster is closed step by step as docs/security/cluster.md says, and kstore replaces closed Kafka brokers and back.
 
 The same producer and the same member of a group stay connected during all restarts.
 """

@@ -92,7 +92,7 @@ WORDINGS: Mapping[str, Wording] = {
         "Clocks differ",
         "warn",
         "Synchronize the clocks of all machines, for example with NTP. A broker whose clock is ahead deletes records"
-        " and group offsets too early (docs/limits.md).",
+        " and group offsets too early (docs/reference/clocks.md).",
     ),
     OTHER_RETENTION: Wording(
         "Retention differs",

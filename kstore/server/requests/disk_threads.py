@@ -1,4 +1,4 @@
-"""The threads that wait for fsyncs in place of the event loop. docs/internals/edge-cases.md lists the exceptions.
+"""The threads that wait for fsyncs in place of the event loop. docs/internals/disks.md lists the exceptions.
 
 Work that an append or a response waits for is urgent. It starts before all other work, and has threads that the other
 work cannot occupy. A network disk takes about as long for 16 simultaneous fsyncs as for one.

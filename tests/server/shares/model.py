@@ -293,7 +293,7 @@ class Model:
         await sleep(1)
         events = {self._produce: 8, self._renew_epoch: 5, self._move_leader: 1, self._cut_off: 1}
         events |= {self._change_settings: 3, self._change_limit: random.randrange(2)}
-        events[self._lose_tail] = 0 if self.states.is_kafka else 0.4  # docs/internals/edge-cases.md
+        events[self._lose_tail] = 0 if self.states.is_kafka else 0.4  # docs/internals/coordinators.md
         for event in random.choices(list(events), events.values(), k=STEPS):
             event(random.randrange(len(self.partitions)))
             await sleep(random.expovariate(0.5))
