@@ -123,7 +123,8 @@ WORDINGS: Mapping[str, Wording] = {
         "Deletion waits",
         "warn",
         "The name of the topic cannot be used until all its replicas are deleted. Start the broker that the deletion"
-        " is waiting for. If that broker is lost, start a broker with its id and an empty log directory"
+        " is waiting for. If that broker is lost, first run `kstore cluster drain` with its id. Then start a broker"
+        " with that id and an empty log directory"
         ' (docs/failures/cluster.md, "A deleted topic waits for a broker").',
     ),
     OTHER_VERSIONS: Wording(

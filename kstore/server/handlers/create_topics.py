@@ -85,8 +85,8 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
 def still_being_deleted(name: str, reason: str) -> TopicAlreadyExistsError:
     """Begins with Kafka's words (ZkAdminManager.createTopics)."""
     return TopicAlreadyExistsError(
-        f"topic {name!r} is marked for deletion, and {reason}. Start that broker. If it is lost, start one with its id"
-        " and an empty log directory"
+        f"topic {name!r} is marked for deletion, and {reason}. Start that broker. If it is lost, drain it, and then"
+        " start one with its id and an empty log directory"
     )
 
 
