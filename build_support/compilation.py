@@ -67,8 +67,8 @@ class BuildNative(build_ext):
 
     def remove_stale_files(self) -> None:
         """setuptools would install the modules that an earlier commit has left, and an old `.so` hides a new `.py`."""
-        top = Path("." if self.inplace else self.build_lib)
-        current = {top / self.get_ext_filename(module.name) for module in self.extensions}
+        top = Path("." if self.inplace else self.build_lib).resolve()
+        current = {Path(self.get_ext_fullpath(module.name)).resolve() for module in self.extensions}
         suffix = "".join(min(current).suffixes)
         stale = set(top.glob(f"kstore/_native/**/*{suffix}")) - current
         stale |= {file for file in top.glob("kstore/**/*.py") if not file.relative_to(top).exists()}
