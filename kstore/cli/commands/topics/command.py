@@ -97,7 +97,7 @@ def add_changes(group: Commands) -> None:
         "--partitions",
         type=integer(1, 2**31 - 1),
         metavar="N",
-        help="the number of replicas of each partition (default: set by the broker)",
+        help="the number of partitions (default: set by the broker)",
     )
     create.add_argument(
         "-r",
