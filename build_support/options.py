@@ -39,26 +39,33 @@ CYTHON_DIRECTIVES = {
 # The modules that work on each record or field get -O2, like the C core. Most others spend their time in libpython
 # and in the kernel. They get -O1, which saves a third of the compiler's time.
 HOT_MODULES = (
+    "_cython_helpers",
     "batches.*",
     "codec.wire",
     "library.appender",
     "library.batching",
     "library.columns",
     "library.encoder",
+    "library.file_lookup",
     "library.host",
+    "library.key_offsets",
     "library.log_calls",
     "library.lookup",
     "library.piece",
+    "library.shared_page",
     "log.append_rules",
     "log.log",
     "log.segment",
     "mutex",
+    "queues.deliveries",
+    "queues.journal",
+    "storage.file_lock",
     "storage.file_records",
+    "storage.zeros_ahead",
 )
 # These run once for a file or an error, or only pass their arguments to C code. -Og saves half of the time.
 COLD_MODULES = (
     "library.directory_locks",
-    "storage.file_lock",
     "storage.new_files",
     "storage.plan",
     "storage.writeback*",
