@@ -14,7 +14,7 @@ from functools import partial
 from kstore.server.lazy_threads import LazyThreads
 
 # The event loop is the limit if it would need more than this share of a core without the threads.
-SATURATED_SHARE = 0.75
+SATURATED_SHARE = 0.9
 # The share is measured over this time, so that a short burst does not count.
 PERIOD_S = 0.05
 # So many requests keep a thread busy while the event loop checks a further one itself.

@@ -27,7 +27,7 @@ class Loop:
 
 @pytest.mark.parametrize(
     ("cores", "seconds", "share", "expected"),
-    [(2, 1, 0.9, True), (2, 1, 0.5, False), (2, 0.01, 1, False), (1, 1, 1, False)],
+    [(2, 1, 0.95, True), (2, 1, 0.8, False), (2, 1, 0.5, False), (2, 0.01, 1, False), (1, 1, 1, False)],
 )
 def test_relief_needs_a_lasting_load_and_another_core(cores, seconds, share, expected):
     assert Loop(cores).is_relieved_after(seconds, share) == expected
@@ -36,7 +36,7 @@ def test_relief_needs_a_lasting_load_and_another_core(cores, seconds, share, exp
 def test_relief_lasts_while_the_loop_could_not_do_the_work_alone():
     loop = Loop()
     assert loop.is_relieved_after(1, 1)
-    loop.load.relieved_cpu_s += 0.6
+    loop.load.relieved_cpu_s += 0.7
     assert loop.is_relieved_after(1, 0.3)
     loop.load.relieved_cpu_s += 0.3
     assert not loop.is_relieved_after(1, 0.2)
