@@ -71,7 +71,7 @@ def test_replay_of_many_files_demotes_whole_chunks_only_for_large_pages(records,
     if read_ahead_bytes > CHUNK_BYTES:
         assert set(sizes) == {CHUNK_BYTES}
     else:
-        assert 1 <= sum(sizes) / records.size_in_bytes < 1.6
+        assert 1 <= sum(sizes) / records.size_in_bytes < 2.6
 
 
 def test_file_that_is_truncated_during_a_replay_causes_no_signal(records):

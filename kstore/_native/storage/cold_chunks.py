@@ -51,7 +51,7 @@ class ColdChunks:
             is_done = chunk < first_in_use or end >= self.size
             if is_cold[chunk] and (is_done or not self.ahead):  # The half-sent chunks of many partitions add up.
                 start, stop = chunk * CHUNK_BYTES, (chunk + 1) * CHUNK_BYTES
-                if not self.has_large_pages:  # Small pages cost more to demote, so each send demotes only its own.
+                if not (is_done or self.has_large_pages):  # Small pages cost more, so a send demotes only its own.
                     start, stop = max(start, position - position % LARGE_BYTES), min(stop, end + -end % LARGE_BYTES)
                 if start < stop:
                     demote_pages(descriptor, start, stop - start)
