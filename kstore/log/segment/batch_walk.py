@@ -8,15 +8,17 @@ matches.
 import struct
 import zlib
 from collections.abc import Iterator
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch, iter_batches
-from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.checksum import crc32c
 from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_reader import CRC_END, CRC_POSITION
 from kstore.model import LONG_MAX
+
+if TYPE_CHECKING:
+    from kstore._native.checks.batch_check import BatchCheck
 
 CHUNK = 1024 * 1024
 LARGE_BATCH = 64 * 1024 * 1024
@@ -195,7 +197,7 @@ def find_batch(records: Readable, position: int, offsets: range = range(LONG_MAX
     return -1
 
 
-def feed_sound_batches(records: Readable, check: BatchCheck, end: int) -> int:
+def feed_sound_batches(records: Readable, check: "BatchCheck", end: int) -> int:
     """Feeds the batches before position `end`, up to the first that is incomplete or has a wrong CRC. Returns their
     size."""
     position = 0
