@@ -42,6 +42,7 @@ HOT_MODULES = (
     "_cython_helpers",
     "batches.*",
     "codec.wire",
+    "decompression",
     "library.appender",
     "library.batching",
     "library.columns",
