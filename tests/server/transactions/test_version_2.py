@@ -28,7 +28,8 @@ class Producer(TransactionalProducer):
 
 
 def start(start_broker, **overrides):
-    """A broker at version 2 with a topic."""
+    """A broker at version 2 with a topic. Our producer does not retry, so the broker waits long for earlier markers."""
+    overrides.setdefault("add.partitions.to.txn.retry.backoff.max.ms", "20000")
     broker = start_broker(overrides={"transaction.state.log.num.partitions": "3", **overrides})
     client = broker.connect()
     assert update(client, (TRANSACTION_VERSION, 2)).error_code == NONE
