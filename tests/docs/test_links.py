@@ -48,7 +48,7 @@ def test_pages_that_messages_and_comments_cite_exist() -> None:
     cited = [
         (str(path.relative_to(ROOT)), page)
         for path in sources
-        for page in re.findall(r"\bdocs/[\w/-]+\.md\b", path.read_text(errors="replace"))
+        for page in re.findall(r"(?<!tests/)\bdocs/[\w/-]+\.md\b", path.read_text(errors="replace"))
     ]
     assert len(cited) > 30
     assert [(source, page) for source, page in cited if not (ROOT / page).is_file()] == []
