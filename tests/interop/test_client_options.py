@@ -51,7 +51,9 @@ def relayed_broker(directory: Path) -> Relayed:
     # Below Kafka's 6000: a test need not wait that long for a member that is dead.
     sessions = {"group.min.session.timeout.ms": "500"}
     advertised = {"advertised.listeners": f"PLAINTEXT://127.0.0.1:{port}"}
-    return Relayed(broker_apart(directory, SHARED | sessions | advertised), port)
+    # The open transaction in Kafka's files is long overdue, and must stay open while a slow client starts.
+    no_aborts = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": "3600000"}
+    return Relayed(broker_apart(directory, SHARED | sessions | advertised | no_aborts), port)
 
 
 @pytest.fixture(scope="module")
