@@ -32,6 +32,7 @@ def test_the_examples_do_what_they_show(start_kstore: StartKstore, tmp_path: Pat
     environment = os.environ | {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
         "PYTHONPATH": str(ROOT),
+        "PYTHONUNBUFFERED": "1",  # so that output and notes have the same order as in a terminal
         "KSTORE_BOOTSTRAP_SERVER": server.bootstrap,
     }
     blocks = re.findall(r"^```console\n(.*?)^```$", CLI, re.MULTILINE | re.DOTALL)
