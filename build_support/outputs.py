@@ -1,6 +1,7 @@
 """Decides whether a built file is current, by a digest of the options and of the contents that it was built from.
 
-The times of files would not do: pip installs Cython and its `.pxd` files anew for each build, and options have no time.
+Modification times are not enough. pip reinstalls the `.pxd` files of Cython for each build, so they always look new.
+And a change of options modifies no file.
 """
 
 import hashlib
