@@ -13,8 +13,9 @@ The layers, lowest first. A layer imports only lower layers (`tests/test_layerin
 1. `src/`                             C, without Python
 2. _native                            Cython; its packages `network` and `requests` belong to layer 6
 3. log, protocol, security            one partition on disk; messages and framing; certificates and logins
-4. replica, coordinator, cluster      leader and high watermark; groups; metadata image and metadata log
-5. client                             requests to other brokers
+4. replica, coordinator, cluster,
+   remote                             leader and high watermark; groups; metadata; formats and rules of tiered storage
+5. client                             requests to other brokers, and to the store of tiered storage
 6. server                             sockets, tasks, timers, request handlers
 7. embedded                           the library in this process
 8. testing                            brokers and clusters for the tests of other programs

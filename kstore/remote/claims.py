@@ -1,0 +1,101 @@
+"""Decides who may change an archive, and whether a log continues it (rules claim-first and compare-first)."""
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+from kstore.remote.manifest import Manifest
+from kstore.remote.names import ObjectName
+from kstore.remote.objects import BatchId
+
+
+class Tail(NamedTuple):
+    """The facts about the leader's log that a comparison needs."""
+
+    start_offset: int
+    end_offset: int
+    # The log's batch with the offset before the end of the archive.
+    batch_before_end: BatchId
+    last_record_epoch: int
+    has_appended: bool  # in this leader's term
+
+
+class Fit(Enum):
+    CONTINUES = auto()
+    # Neither the archive nor the log has the records between them.
+    HOLE = auto()
+    # The archive has everything that the log has, and more. The log has to restart at the end of the archive.
+    BEHIND = auto()
+    # The log and the archive may have different records at the same offsets.
+    DIVERGED = auto()
+
+
+def compare(manifest: Manifest, tail: Tail) -> Fit:
+    if tail.start_offset > manifest.end_offset:
+        return Fit.HOLE
+    if tail.start_offset == manifest.end_offset:
+        return Fit.CONTINUES
+    if tail.end_offset >= manifest.end_offset:
+        return Fit.DIVERGED if tail.batch_before_end.contradicts(manifest.last_batch) else Fit.CONTINUES
+    if tail.last_record_epoch <= manifest.leader_epoch and not tail.has_appended:
+        return Fit.BEHIND
+    return Fit.DIVERGED
+
+
+def fitted(manifest: Manifest, fit: Fit, local_start: int) -> Manifest:
+    """The manifest that the log continues."""
+    if fit is Fit.HOLE:
+        return manifest.with_hole(local_start)
+    return manifest.cut(local_start) if fit is Fit.DIVERGED else manifest
+
+
+def is_probably_copy(fit: Fit, tail: Tail) -> bool:
+    """For a standalone broker, whose log does not fall behind or diverge in a power cut. It may be lost as a whole."""
+    return fit in (Fit.BEHIND, Fit.DIVERGED) and tail.end_offset > 0
+
+
+class Standing(Enum):
+    OWNER = auto()
+    MUST_CLAIM = auto()
+    REPLACED = auto()
+
+
+class Claim:
+    """What one leader knows about its own swaps. A swap that has failed may have succeeded, or may succeed later."""
+
+    def __init__(self) -> None:
+        # The highest claim number that this leader has tried to write.
+        self.number = 0
+        self.is_held = False
+        self._confirmed_id = ""
+        self._open_ids: set[str] = set()
+
+    @property
+    def has_open_swap(self) -> bool:
+        """True if a swap may still change the manifest. Another swap rules that out."""
+        return bool(self._open_ids)
+
+    def next_number(self, stored_claim: int) -> int:
+        self.is_held = False
+        self.number = max(self.number, stored_claim) + 1
+        return self.number
+
+    def on_swap_sent(self, manifest: Manifest) -> None:
+        self._open_ids.add(manifest.write_id)
+
+    def on_swap_confirmed(self, manifest: Manifest) -> None:
+        self.is_held, self._confirmed_id = True, manifest.write_id
+        self._open_ids.clear()
+
+    def on_read(self, stored: Manifest | None) -> Standing:
+        """Judges a stored manifest while the claim is held. A person may have put another one in its place."""
+        if stored is not None and stored.write_id in self._open_ids:
+            self.on_swap_confirmed(stored)
+        if stored is not None and stored.write_id == self._confirmed_id:
+            return Standing.OWNER
+        self.is_held = False
+        return Standing.REPLACED if stored is not None and stored.claim > self.number else Standing.MUST_CLAIM
+
+
+def may_delete(name: ObjectName, *, start_offset: int, claim: int) -> bool:
+    """A later leader may have lowered the start, so its objects stay (rule delete-below-start)."""
+    return name.end_offset <= start_offset and name.claim <= claim
