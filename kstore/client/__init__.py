@@ -1,1 +1,4 @@
-"""Requests to other brokers. In dependency order: addresses, connection, login, identity, broker_client."""
+"""Requests to other brokers, and to the store of tiered storage.
+
+In dependency order: addresses, connection, login, identity, broker_client, stores.
+"""

@@ -1,0 +1,177 @@
+"""Reads and writes the manifest and the objects of one partition. Everything that it returns is checked."""
+
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from itertools import takewhile
+from typing import NamedTuple
+
+from kstore._native.batches.batch import iter_batches
+from kstore._native.checksum import crc32c
+from kstore._native.log.blocks import with_first_epoch
+from kstore.client.stores.initializing import require_initialized
+from kstore.client.stores.store import Store
+from kstore.log.segment.segment_reader import TimestampAndOffset
+from kstore.model import LONG_MAX, TopicPartition
+from kstore.remote.envelope import DamagedArchiveError, require
+from kstore.remote.manifest import ENVELOPE, Manifest, decode_manifest
+from kstore.remote.names import MANIFEST, RESTORED, SAVED_SUFFIX, ObjectName, digest_of, parse_object_name, topic_folder
+from kstore.remote.objects import FOOTER, Block, Footer, decode_footer
+from kstore.remote.pieces import LoadedBlock, Location, locate
+from kstore.remote.rows import Row, Rows
+
+
+class StoredManifest(NamedTuple):
+    manifest: Manifest
+    version: str
+
+
+def with_new_write_id(manifest: Manifest) -> Manifest:
+    return manifest._replace(write_id=os.urandom(12).hex())
+
+
+class ArchiveFiles:
+    """The methods raise StoreError, and DamagedArchiveError with the address of the file."""
+
+    def __init__(self, store: Store, cluster_id: str, partition: TopicPartition, topic_id: bytes) -> None:
+        self.store = store
+        self.cluster_id = cluster_id
+        self.folder = f"{topic_folder(cluster_id, partition.topic, topic_id)}/{partition.partition}"
+
+    def key_of(self, name: str | ObjectName) -> str:
+        return f"{self.folder}/{name}"
+
+    def address_of(self, name: str | ObjectName) -> str:
+        return f"{self.store.address}/{self.key_of(name)}"
+
+    @contextmanager
+    def _naming(self, name: str | ObjectName) -> Iterator[None]:
+        try:
+            yield
+        except DamagedArchiveError as error:
+            raise type(error)(f"{self.address_of(name)}: {error}") from None
+
+    # --- the manifest ---
+
+    def read_manifest(self, name: str = MANIFEST) -> StoredManifest | None:
+        stored = self.store.read(self.key_of(name), ENVELOPE.max_bytes)
+        if stored is None:
+            require_initialized(self.store, self.cluster_id)
+            return None
+        with self._naming(name):
+            ENVELOPE.check_size(stored.size)
+            return StoredManifest(decode_manifest(stored.content), stored.version)
+
+    def require_manifest(self) -> Manifest:
+        if (stored := self.read_manifest()) is None:
+            raise DamagedArchiveError(f"{self.address_of(MANIFEST)}: the manifest is missing")
+        return stored.manifest
+
+    def read_version(self) -> str | None:
+        """The version of a manifest that may be damaged."""
+        stored = self.store.read(self.key_of(MANIFEST), 0)
+        return None if stored is None else stored.version
+
+    def swap(self, manifest: Manifest, version: str | None) -> None:
+        self.store.swap(self.key_of(MANIFEST), manifest.encode(), version)
+
+    def save(self, manifest: Manifest) -> str:
+        """Keeps a copy, which expires like an object with the same end. Returns its address."""
+        content = manifest.encode()
+        name = f"{ObjectName(manifest.end_offset, manifest.claim, digest_of(content))}{SAVED_SUFFIX}"
+        self.store.write(self.key_of(name), content)
+        return self.address_of(name)
+
+    # --- objects ---
+
+    def list_objects(self) -> Iterator[tuple[ObjectName, str]]:
+        """The parsed name and the key of each object, saved manifest and unfinished file, by rising end offset."""
+        for each in self.store.list_files(self.folder):
+            if (name := parse_object_name(each.name)) is not None:
+                yield name, self.key_of(each.name)
+
+    def highest_claim(self) -> int | None:
+        """None if there are no objects."""
+        return max((name.claim for name, _ in self.list_objects()), default=None)
+
+    def delete_objects(self, is_unwanted: Callable[[ObjectName], bool], max_end_offset: int = LONG_MAX) -> None:
+        listed = takewhile(lambda each: each[0].end_offset <= max_end_offset, self.list_objects())
+        self.store.delete([key for name, key in listed if is_unwanted(name)])
+
+    def _read_part(self, row: Row, position: int, size: int) -> bytes:
+        content = self.store.read_range(self.key_of(row.name), position, size)
+        if content is None:
+            require_initialized(self.store, self.cluster_id)
+            raise DamagedArchiveError("the object is missing")
+        require(len(content) == size, f"the object ends before byte {position + size}")
+        return content
+
+    def read_footer(self, row: Row) -> Footer:
+        if not row.has_object:
+            offsets = f"{row.first_offset} to {row.end_offset - 1}"
+            raise DamagedArchiveError(f"{self.address_of(MANIFEST)}: the offsets {offsets} have no object")
+        with self._naming(row.name):
+            FOOTER.check_size(row.footer_size)
+            content = self._read_part(row, row.size, row.footer_size)
+            require(digest_of(content) == row.digest, "the footer does not match the object's name")
+            footer = decode_footer(content)
+            is_covered = footer.first_offset <= row.first_offset and row.end_offset <= footer.end_offset
+            require(is_covered and footer.size == row.size, "the footer does not match the manifest")
+            return footer
+
+    def read_block(self, location: Location) -> LoadedBlock:
+        row, block = location.row, location.block
+        with self._naming(row.name):
+            batches = self._read_part(row, block.position, block.size)
+            _check_block(block, memoryview(batches))
+        # The epochs of a restored partition begin again.
+        batches = with_first_epoch(batches) if row.claim == RESTORED else batches
+        return LoadedBlock(location.offsets, batches, location.aborted)
+
+    def verify(self, row: Row, *, in_full: bool) -> None:
+        footer = self.read_footer(row)
+        if in_full:
+            with self._naming(row.name):
+                batches = memoryview(self._read_part(row, 0, row.size))
+                for block in footer.blocks:
+                    _check_block(block, batches[block.position : block.position + block.size])
+
+    # --- searches by time ---
+
+    def find_timestamp(self, rows: Rows, timestamp: int) -> TimestampAndOffset | None:
+        """The first record of these rows whose timestamp is not below `timestamp`."""
+        for row in rows.reaching(max(0, timestamp)):
+            for location in self._locations(row):
+                if location.block.max_timestamp >= timestamp and (found := self._find_in(location, timestamp)):
+                    return found
+        return None
+
+    def find_largest_timestamp(self, rows: Rows) -> TimestampAndOffset | None:
+        if (found := self.find_timestamp(rows, rows.max_timestamp)) is not None or not rows:
+            return found
+        # That record was deleted, so only the remaining ones of its object count.
+        locations = self._locations(rows[0])
+        times = [rows.between(rows[0].end_offset, LONG_MAX).max_timestamp]
+        times += [each.block.max_timestamp for each in locations[1:]]
+        for first in locations[:1]:
+            records = (record for batch in iter_batches(self.read_block(first).batches) for record in batch.records())
+            times.append(max((each.timestamp for each in records if each.offset in first.offsets), default=-1))
+        return self.find_timestamp(rows, max(times))
+
+    def _locations(self, row: Row) -> list[Location]:
+        if not row.has_object:
+            return []
+        footer = self.read_footer(row)
+        return [each for block in footer.blocks if (each := locate(row, footer, block.first_offset)).offsets]
+
+    def _find_in(self, location: Location, timestamp: int) -> TimestampAndOffset | None:
+        for batch in iter_batches(self.read_block(location).batches):
+            if batch.max_timestamp >= timestamp and (found := batch.find_timestamp(timestamp, location.offsets.start)):
+                result = TimestampAndOffset(*found, batch.partition_leader_epoch)
+                return result if result.offset in location.offsets else None
+        return None
+
+
+def _check_block(block: Block, batches: memoryview) -> None:
+    offsets = f"{block.first_offset} to {block.end_offset - 1}"
+    require(crc32c(batches) == block.crc, f"the block with the offsets {offsets} does not match its checksum")

@@ -1,0 +1,71 @@
+"""What tiered storage needs of a store. A key is a relative path, such as `CLUSTER_ID/store.json`."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from kstore.errors import KafkaStorageError
+
+
+class StoreError(KafkaStorageError):
+    """The store has failed or refused a request. A write may have happened all the same, or may happen later."""
+
+
+class SwapConflictError(StoreError):
+    """The stored version was another one. That may be the result of this swap, if the client had to repeat it."""
+
+
+class Stored(NamedTuple):
+    content: bytes  # empty if `size` exceeds the limit of the read
+    version: str
+    size: int
+
+
+class Listed(NamedTuple):
+    name: str  # relative to the listed folder
+    size: int
+
+
+class Store(ABC):
+    """The methods raise StoreError, with the address and without secrets. A write is durable when it returns."""
+
+    address: str
+    # True if TLS protects the bytes on their way. Otherwise an upload has to be read back in full.
+    has_tls = False
+
+    def prepare(self) -> None:  # noqa: B027
+        """Creates the place of a new store, if that is possible."""
+
+    @abstractmethod
+    def read(self, key: str, max_bytes: int) -> Stored | None:
+        """None only if the store says that the key does not exist."""
+
+    @abstractmethod
+    def read_range(self, key: str, position: int, size: int) -> bytes | None:
+        """Returns fewer bytes at the end of the object, and None if it does not exist."""
+
+    @abstractmethod
+    def write(self, key: str, content: bytes) -> None: ...
+
+    @abstractmethod
+    def swap(self, key: str, content: bytes, version: str | None) -> None:
+        """Writes only if the key still has this version, or with None, if it does not exist."""
+
+    @abstractmethod
+    def copy(self, key: str, new_key: str) -> bool:
+        """False if `key` does not exist."""
+
+    @abstractmethod
+    def delete(self, keys: Sequence[str]) -> None:
+        """Ignores the keys that do not exist."""
+
+    @abstractmethod
+    def list_files(self, folder: str) -> Iterator[Listed]:
+        """All keys below the folder, in the order of their names."""
+
+    @abstractmethod
+    def list_folders(self, folder: str) -> list[str]:
+        """The names of the folders directly in this one. "" is the top of the store."""
+
+    def delete_folder(self, folder: str) -> None:
+        self.delete([f"{folder}/{each.name}" for each in self.list_files(folder)])
