@@ -82,6 +82,10 @@ class LogConfig(NamedTuple):
         return "delete" in self.cleanup_policy
 
     @property
+    def may_have_archive(self) -> bool:
+        return self.remote_storage_enable or self.remote_log_delete_on_disable
+
+    @property
     def max_segment_ms(self) -> int:
         """The age at which a segment rolls.
 

@@ -23,6 +23,7 @@ SHARED_FILE = ".kstore_shared"
 APPENDS_FILE = ".kstore_appends"
 SNAPSHOT_OFFSETS_FILE = ".kstore_cut"
 BACKUP_FILE = ".kstore_backup"
+ADOPT_FILE = ".kstore_adopt"
 FAILED_FILE = ".kstore_failed"
 PULSE_FILE = ".kstore_pulse"
 SCRUB_FILE = ".kstore_scrub"
@@ -34,6 +35,7 @@ REMOVED_TOMBSTONE_FILE = ".kstore_removed_tombstone"
 CLEANER_NOTES_FILE = ".kstore_cleaner"
 COPY_FILE = ".kstore_copy"
 GAP_FILE = ".kstore_gap"
+PARTIAL_FILE = ".kstore_partial"
 # It need not be durable itself: it only tells the next process after a kill, and after a crash of the machine all that
 # is visible is durable.
 TRUNCATION_MARK = ".kstore_truncated"
@@ -138,6 +140,11 @@ FILES = {
             "the next backup refuses this directory as its target",
         ),
         KnownFile(
+            ADOPT_FILE,
+            "empty; in a backup with tiered topics, until `kstore remote adopt` has run",
+            "a broker on the backup may take the archives from the original broker",
+        ),
+        KnownFile(
             FAILED_FILE,
             "empty; exists from [a disk error](../failures/failed-disk.md) until the next recovery",
             "recovery trusts the page cache, which may hold data that never reached the disk",
@@ -184,6 +191,12 @@ FILES = {
             GAP_FILE,
             "the offset of a segment that was removed by hand, until the replica becomes a follower or the leader",
             "the scrub finds the gap, unless the log is compacted",
+        ),
+        KnownFile(
+            PARTIAL_FILE,
+            "empty; its modification time is when the log of a tiered topic was created or emptied",
+            "as the leader, this replica may append a producer's retry twice, or reuse the offsets of archived records",
+            is_copied=True,
         ),
         KnownFile(
             TRUNCATION_MARK,

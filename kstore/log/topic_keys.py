@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from kstore.config_def import ConfigKey, ConfigValue
 from kstore.errors import InvalidConfigError
 
+STORE = "store"
 TIERS = "tiers"
 MAGIC = "magic"
 
@@ -28,8 +29,8 @@ _ROWS = (
     ("follower.replication.throttled.replicas", "list", "", "@throttled"),
     ("index.interval.bytes", "int", "4096", "0.."),
     ("leader.replication.throttled.replicas", "list", "", "@throttled"),
-    ("local.retention.bytes", "long", "-2", "-2..", TIERS),
-    ("local.retention.ms", "long", "-2", "-2..", TIERS),
+    ("local.retention.bytes", "long", "-2", "-2..", STORE),
+    ("local.retention.ms", "long", "-2", "-2..", STORE),
     ("max.compaction.lag.ms", "long", "9223372036854775807", "1.."),
     ("max.decompressed.message.bytes", "int", "2147483639", "1..2147483639", "later"),
     ("max.message.bytes", "int", "1048588", "0.."),
@@ -46,8 +47,8 @@ _ROWS = (
     ("remote.copy.lag.bytes", "long", "-1", "-1..", TIERS),
     ("remote.copy.lag.ms", "long", "0", "-1..", TIERS),
     ("remote.log.copy.disable", "boolean", "false", "", TIERS),
-    ("remote.log.delete.on.disable", "boolean", "false", "", TIERS),
-    ("remote.storage.enable", "boolean", "false", "", TIERS),
+    ("remote.log.delete.on.disable", "boolean", "false", "", STORE),
+    ("remote.storage.enable", "boolean", "false", "", STORE),
     ("retention.bytes", "long", "-1", ""),
     ("retention.ms", "long", "604800000", "-1.."),
     ("segment.bytes", "int", "1073741824", "14.."),
@@ -134,7 +135,9 @@ def broker_default(name: str, broker_value: Callable[[str], ConfigValue]) -> Con
     return TOPIC_KEYS[name].parse(TOPIC_KEYS[name].default)
 
 
-def validate(configs: Mapping[str, str | None], defaults: Mapping[str, ConfigValue] | None = None) -> None:
+def validate(
+    configs: Mapping[str, str | None], defaults: Mapping[str, ConfigValue] | None = None, *, has_store: bool = False
+) -> None:
     """Raises InvalidConfigError if a topic cannot have `configs` with the broker's `defaults`."""
     values: dict[str, ConfigValue] = dict(defaults or {})
     for name, text in configs.items():
@@ -147,7 +150,7 @@ def validate(configs: Mapping[str, str | None], defaults: Mapping[str, ConfigVal
     least, most = values.get("min.compaction.lag.ms", 0), values.get("max.compaction.lag.ms", 1 << 63)
     if least > most:  # type: ignore[operator]
         raise InvalidConfigError(f"min.compaction.lag.ms: {least} is more than max.compaction.lag.ms, {most}")
-    if values.get("remote.storage.enable"):
+    if values.get("remote.storage.enable") and not has_store:
         raise InvalidConfigError(
             "remote.storage.enable: 'true' is not possible, because this broker has no remote storage"
         )

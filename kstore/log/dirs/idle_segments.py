@@ -2,7 +2,7 @@
 
 The active segment is never compacted. Kafka checks its age only at the next append, so in an idle topic an overwritten
 or deleted value stays readable for ever, whatever `max.compaction.lag.ms` is (KIP-354). The same holds for
-records below the log start (`deleted_head`).
+records below the log start (`deleted_head`). A tiered log rolls too, because only closed segments are uploaded.
 """
 
 from collections.abc import Iterable
@@ -31,7 +31,8 @@ def roll_idle_segments(
     writes = 0
     for log in logs:
         has_head = log.log_start_offset > log.segments.first.base_offset
-        if not (log.config.compact or has_head) or log.log_dir.failure is not None:
+        is_tiered = log.config.remote_storage_enable
+        if not (log.config.compact or is_tiered or has_head) or log.log_dir.failure is not None:
             agenda.postpone(log)
             continue
         try:
@@ -39,7 +40,7 @@ def roll_idle_segments(
                 continue
             if has_head and deleted_head.note(log, now_ms):
                 writes += 1
-            due_ms = _roll_due_ms(log, now_ms, monotonic_ms) if rolls else LONG_MAX
+            due_ms = _roll_due_ms(log, now_ms, monotonic_ms) if rolls or is_tiered else LONG_MAX
             if due_ms > now_ms:
                 if monotonic_ms is not None:
                     agenda.postpone(log, due_ms)
@@ -57,7 +58,7 @@ def _roll_due_ms(log: PartitionLog, now_ms: int, monotonic_ms: int | None) -> in
     if not active.size:
         return LONG_MAX
     trim_ms = deleted_head.due_ms(log) if log.log_start_offset > active.base_offset else LONG_MAX
-    if not log.config.compact:
+    if not (log.config.compact or log.config.remote_storage_enable):
         return trim_ms
     length_ms = log.config.max_segment_ms - active.roll_jitter_ms
     delay = active.roll_delay = renewed(active.roll_delay, active.began_ms, length_ms)

@@ -17,6 +17,7 @@ from kstore.log.file_table import (
     CLEANER_NOTES_FILE,
     COPY_FILE,
     LEADER_EPOCH_CHECKPOINT,
+    PARTIAL_FILE,
     PARTITION_METADATA,
     TRUNCATION_MARK,
 )
@@ -68,6 +69,13 @@ class LoadedLog(NamedTuple):
     gap_offset: int
     copy_mark: CopyMark | None
     doubtful_gaps: tuple[range, ...]
+    partial_ms: int | None
+
+
+def write_partial(directory: Directory, now_ms: int) -> None:
+    """The time is that of the file, because a full disk would refuse any content. Raises OSError."""
+    directory.append_file(PARTIAL_FILE, b"", 0)
+    directory.set_modified_ms(PARTIAL_FILE, now_ms)
 
 
 def load(options: LoadOptions) -> LoadedLog:
@@ -96,6 +104,17 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     state = ProducerState(
         options.topic_partition, directory, expiration_ms=options.producer_id_expiration_ms, names=names
     )
+    is_tiered = state.keeps_first_snapshot = options.config.remote_storage_enable
+    partial_ms = directory.modified_ms(PARTIAL_FILE) if PARTIAL_FILE in names else None
+
+    def mark_partial() -> None:
+        nonlocal partial_ms
+        write_partial(directory, partial_ms := now_ms)
+        if not is_new:  # The first append waits for the files of a new log.
+            directory.sync()
+
+    if is_tiered and is_new:
+        mark_partial()
     epochs = _load_leader_epochs(options, segments)
     if not (removed or is_new) and (head := removed_head(options, epochs.entries, segments.first.base_offset)):
         gap_offset = find_gap(options, found, head)
@@ -136,6 +155,8 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         _rebuild_without_snapshot(state, segments, log_start_offset, log_end_offset, now_ms)
     else:
         rebuild_producer_state(state, segments, log_start_offset, log_end_offset, now_ms=now_ms)
+    if is_tiered and state.take_incomplete():
+        mark_partial()
     if needs_snapshot(state, segments):
         take_snapshot(state, options.log_dir)
     state.snapshots.delete_distrusted()
@@ -155,6 +176,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         gap_offset,
         read_copy_mark(directory) if COPY_FILE in names or options.log_dir.has_lost_batches else None,
         recovery.doubtful_gaps,
+        partial_ms,
     )
 
 

@@ -37,6 +37,7 @@ class LogState(LogCore):
         "gap_offset",
         "generation",
         "last_flush_ms",
+        "partial_ms",
         "recovered_from_crash",
         "retention_due_ms",
         "rewrite_lock",
@@ -105,6 +106,8 @@ class LogState(LogCore):
         # Set while a follower lacks a part of the old records (rule one-source).
         self.copy_mark = loaded.copy_mark
         self._durability.has_copy_mark = loaded.copy_mark is not None
+        # When this tiered log last lost its records or its producers, or None (rule wait-briefly).
+        self.partial_ms = loaded.partial_ms
         # How often the log began again in this process. A future replica has the number of the records that it copies.
         self.generation = 0
 
@@ -116,6 +119,7 @@ class LogState(LogCore):
 
     def update_config(self, config: LogConfig) -> None:
         self.config = config
+        self.producer_state.keeps_first_snapshot = config.remote_storage_enable
         self._rules = AppendRules(self.topic_partition, config)
         self._active.set_roll_limits(config.segment_bytes, config.max_segment_ms)
         if config.flush_ms < LONG_MAX:
@@ -164,16 +168,19 @@ class LogState(LogCore):
         except OSError as error:
             self.log_dir.io_error(f"appending records to {self.topic_partition}", error)
 
-    def maybe_increment_log_start_offset(self, offset: int) -> bool:
-        """Raises the log start to `offset`, as for DeleteRecords, retention or a follower. True if it moved.
-
-        The next retention run removes the segments. Raises OffsetOutOfRangeError above the high watermark.
-        """
+    def check_start_offset(self, offset: int) -> None:
         self.log_dir.check()
         if offset > self.high_watermark:
             raise OffsetOutOfRangeError(
                 f"{self.topic_partition}: log start offset {offset} is above the high watermark {self.high_watermark}"
             )
+
+    def maybe_increment_log_start_offset(self, offset: int) -> bool:
+        """Raises the log start to `offset`, as for DeleteRecords, retention or a follower. True if it moved.
+
+        The next retention run removes the segments. Raises OffsetOutOfRangeError above the high watermark.
+        """
+        self.check_start_offset(offset)
         if offset <= self.log_start_offset:
             return False
         # Kafka also raises the recovery point. Here it stays, because neither the new log start nor the bytes below it

@@ -20,6 +20,7 @@ from kstore.log.file_table import (
     GAP_FILE,
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
+    PARTIAL_FILE,
     PARTITION_METADATA,
     RECOVERY_POINT_CHECKPOINT,
     REMOVED_TOMBSTONE_FILE,
@@ -31,7 +32,7 @@ from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.gaps import NO_GAP
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.partition.loading import load
+from kstore.log.partition.loading import load, write_partial
 from kstore.log.partition.log_state import LogState
 from kstore.log.partition.retention import SegmentFacts, deletable_segments, future_segments, next_expiry_ms
 from kstore.log.producers.producer_replay import rebuild_producer_state, take_snapshot
@@ -210,6 +211,10 @@ class PartitionLog(LogState):
         self.store_cleaner_notes(other.cleaner_notes)
         if removed_tombstone := other.directory.read_file(REMOVED_TOMBSTONE_FILE):
             self.directory.write_file(REMOVED_TOMBSTONE_FILE, removed_tombstone)
+        if other.partial_ms is None:
+            self.end_partial()
+        else:
+            self.mark_partial(other.partial_ms)
         self.set_copy_mark(other.copy_mark)
         if self.copy_mark is not None:
             wait_for_disk(self, wait=True)
@@ -243,6 +248,26 @@ class PartitionLog(LogState):
         """As `truncate_fully_and_start_at`, for records that are fetched again. A future replica drops them too."""
         self.generation += 1
         self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
+
+    # --- tiered logs that lack records or producers (rule wait-briefly) ---
+
+    def mark_partial(self, now_ms: int) -> None:
+        """The next append or truncation waits until the mark is durable. Raises KafkaStorageError."""
+        try:
+            with self.log_dir.space.loan():
+                write_partial(self.directory, now_ms)
+        except OSError as error:
+            raise self.log_dir.io_error(f"marking the log of {self.topic_partition} as partial", error) from error
+        if self.partial_ms is None:
+            self.sync_before_append(Change.NAMES)
+        self.partial_ms = now_ms
+
+    def end_partial(self) -> None:
+        if self.partial_ms is not None:
+            self.partial_ms = None
+            self.on_names_changed()
+            with suppress(OSError):  # A mark that stays only makes the next leader wait for its store.
+                self.directory.delete(PARTIAL_FILE)
 
     # --- compaction ---
 
@@ -315,6 +340,21 @@ class PartitionLog(LogState):
 
     # --- retention and truncation ---
 
+    def segment_facts(self, now_ms: int, with_times: bool, wait: bool) -> list[SegmentFacts]:
+        """Raises KafkaStorageError, and without `wait` NotCachedError."""
+        segments = list(self.segments)
+        ends = [segment.base_offset for segment in segments[1:]] + [self.log_end_offset]
+        try:
+            return [
+                SegmentFacts(s.base_offset, end, s.size, s.largest_timestamp(wait=wait) if with_times else now_ms)
+                for s, end in zip(segments, ends, strict=True)
+            ]
+        except NotCachedError as error:
+            self.attach_warmup(error, _read_timestamps)
+            raise
+        except OSError as error:
+            raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
+
     def delete_old_segments(self, now_ms: int, *, wait: bool = True) -> int:
         """Deletes segments beyond the retention limits, and returns how many.
 
@@ -325,36 +365,29 @@ class PartitionLog(LogState):
         self.retention_due_ms = now_ms
         config = self.config
         segments = list(self.segments)
-        ends = [segment.base_offset for segment in segments[1:]] + [self.log_end_offset]
         need_times = (config.delete and config.retention_ms >= 0) or (
             config.compact and config.min_compaction_lag_ms > 0
         )
-        try:
-            facts = [
-                SegmentFacts(s.base_offset, end, s.size, s.largest_timestamp(wait=wait) if need_times else now_ms)
-                for s, end in zip(segments, ends, strict=True)
-            ]
-            verdict = deletable_segments(
-                facts,
-                high_watermark=self.high_watermark,
-                log_start_offset=self.log_start_offset,
-                retention_bytes=config.retention_bytes,
-                retention_ms=config.retention_ms,
-                delete_policy=config.delete,
-                now_ms=now_ms,
-                needs_space=self.log_dir.space.is_full,
-            )
-        except NotCachedError as error:
-            self.attach_warmup(error, _read_timestamps)
-            raise
-        except OSError as error:
-            raise self.log_dir.io_error(f"looking for old segments of {self.topic_partition}", error) from error
+        facts = self.segment_facts(now_ms, need_times, wait)
+        ends = [each.end_offset for each in facts]
+        # The leader of a tiered partition applies its limits, and moves the log start (rule release-last).
+        has_limits = config.delete and not config.remote_storage_enable
+        verdict = deletable_segments(
+            facts,
+            high_watermark=self.high_watermark,
+            log_start_offset=self.log_start_offset,
+            retention_bytes=config.retention_bytes,
+            retention_ms=config.retention_ms,
+            delete_policy=has_limits,
+            now_ms=now_ms,
+            needs_space=self.log_dir.space.is_full or config.remote_storage_enable,
+        )
         doubtful = [each for each in segments if each.is_time_confirmed is False and each.health.checked_ms is None]
         for segment in doubtful:
             self.request_check(segment.base_offset)
         self._note_future_segments(future_segments(facts[verdict.segments :], now_ms), now_ms)
         if not (verdict.segments or doubtful or self.future_segments):
-            self.retention_due_ms = next_expiry_ms(facts, config.retention_ms if config.delete else -1, now_ms)
+            self.retention_due_ms = next_expiry_ms(facts, config.retention_ms if has_limits else -1, now_ms)
         if not verdict.segments or self.log_dir.keeps_segments:
             return 0
         if not wait and verdict.segments > verdict.by_log_start and self._find_readers():
@@ -558,6 +591,8 @@ class PartitionLog(LogState):
         """
         self.log_dir.check()
         log_start_offset = offset if log_start_offset is None else log_start_offset
+        if self.config.remote_storage_enable:
+            self.mark_partial(now_ms)
         self._prepare_truncation(offset, log_start_offset, wait)
         logger.info("%s: deleting all records and starting at offset %d", self.topic_partition, offset)
         with self.log_dir.space.loan():
@@ -625,6 +660,9 @@ class PartitionLog(LogState):
             rebuild_producer_state(self.producer_state, self.segments, log_start_offset, end_offset, now_ms=now_ms)
         except OSError as error:
             raise self.log_dir.fail(f"rebuilding the producer state of {self.topic_partition}", error) from error
+        if self.producer_state.take_incomplete():
+            with suppress(KafkaStorageError):  # logged by the log directory
+                self.mark_partial(now_ms)
         take_snapshot(self.producer_state, self.log_dir)
         self.reset_positions()
         self.first_unstable_offset = -1

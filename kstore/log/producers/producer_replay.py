@@ -120,9 +120,17 @@ def replay(state: ProducerState, segments: Segments, end_offset: int, *, now_ms:
     state.map_end_offset = max(state.map_end_offset, end_offset)
 
 
+def _replay_start(state: ProducerState, segments: Segments, log_start_offset: int) -> int:
+    """A follower's local start may lie within a segment, whose snapshot has the producers of the released records."""
+    base_offset = segments.first.base_offset
+    if state.keeps_first_snapshot and (base_offset in (0, *state.snapshots.offsets) or base_offset > log_start_offset):
+        return base_offset
+    return log_start_offset
+
+
 def load_state(state: ProducerState, segments: Segments, offset: int, log_start_offset: int, *, now_ms: int) -> None:
     """Loads the producer state before `offset` into `state`."""
-    state.load_before(offset, log_start_offset, now_ms)
+    state.load_before(offset, _replay_start(state, segments, log_start_offset), now_ms)
     end_compacted_transactions(state, segments, log_start_offset)
     replay(state, segments, offset, now_ms=now_ms)
     # An open transaction may have started before the log start.
@@ -134,7 +142,7 @@ def rebuild_producer_state(
 ) -> None:
     """Makes the state match a log that ends at `end_offset`, from the latest snapshot and the batches after it."""
     was_empty = state.is_empty() and state.map_end_offset >= end_offset
-    state.truncate_and_reload(log_start_offset, end_offset, now_ms)
+    state.truncate_and_reload(_replay_start(state, segments, log_start_offset), end_offset, now_ms)
     if end_offset > state.map_end_offset and not was_empty:
         end_compacted_transactions(state, segments, log_start_offset)
         replay(state, segments, end_offset, now_ms=now_ms)
@@ -144,6 +152,8 @@ def rebuild_producer_state(
 def needs_snapshot(state: ProducerState, segments: Segments) -> bool:
     """False for a small log without idempotent producers. A broker may have thousands of them, and each snapshot would
     be one more file to write, to sync and to read."""
+    if state.keeps_first_snapshot:
+        return True
     return bool(state.snapshots.offsets) or not state.is_empty() or segments.size_in_bytes > SMALL_LOG_BYTES
 
 

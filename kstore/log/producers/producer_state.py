@@ -37,7 +37,7 @@ class ProducerState(ProducerStateCore):
     ended but whose marker is not below the high watermark yet (rule last-stable-offset).
     """
 
-    __slots__ = ("expiration_ms", "snapshot_offset", "snapshots")
+    __slots__ = ("_is_incomplete", "expiration_ms", "keeps_first_snapshot", "snapshot_offset", "snapshots")
 
     def __init__(
         self,
@@ -55,6 +55,17 @@ class ProducerState(ProducerStateCore):
         self.unreplicated: dict[int, OpenTxn] = {}
         self.map_end_offset = 0
         self.snapshot_offset = 0
+        # True for a tiered log. The records below its start still exist, so their producers must not be forgotten.
+        self.keeps_first_snapshot = False
+        self._is_incomplete = False
+
+    def take_incomplete(self) -> bool:
+        """True once after the state has begun above offset 0 without a snapshot (rule keep-producers)."""
+        was_incomplete, self._is_incomplete = self._is_incomplete, False
+        return was_incomplete
+
+    def _is_too_old(self, snapshot_offset: int, log_start_offset: int) -> bool:
+        return snapshot_offset < log_start_offset if self.keeps_first_snapshot else snapshot_offset <= log_start_offset
 
     def has_fenced(self, producer_id: int, epoch: int) -> bool:
         """True if the log has a higher epoch of the producer."""
@@ -116,7 +127,9 @@ class ProducerState(ProducerStateCore):
     def truncate_and_reload(self, log_start_offset: int, log_end_offset: int, now_ms: int) -> None:
         """Deletes snapshots outside the log. Loads the latest remaining one, unless the state already ends at the log
         end."""
-        for offset in [o for o in self.snapshots.offsets if o > log_end_offset or o <= log_start_offset]:
+        for offset in [
+            o for o in self.snapshots.offsets if o > log_end_offset or self._is_too_old(o, log_start_offset)
+        ]:
             self.snapshots.delete(offset)
         if log_end_offset == self.map_end_offset:
             self.on_log_start_offset(log_start_offset)
@@ -130,6 +143,7 @@ class ProducerState(ProducerStateCore):
             self.snapshots.delete(snapshot)
         self.snapshot_offset = 0
         self.map_end_offset = offset
+        self._is_incomplete |= self.keeps_first_snapshot and offset > 0
 
     def _clear(self) -> None:
         self.remove_all()
@@ -163,7 +177,7 @@ class ProducerState(ProducerStateCore):
     def _load_latest_snapshot(self, log_start_offset: int, now_ms: int, limit: int = LONG_MAX) -> None:
         while True:
             index = bisect_right(self.snapshots.offsets, limit)
-            if not index or self.snapshots.offsets[index - 1] <= log_start_offset:
+            if not index or self._is_too_old(self.snapshots.offsets[index - 1], log_start_offset):
                 break
             offset = self.snapshots.offsets[index - 1]
             try:
@@ -184,11 +198,13 @@ class ProducerState(ProducerStateCore):
             self.map_end_offset = self.snapshot_offset = offset
             return
         self.map_end_offset = self.snapshot_offset = log_start_offset
+        self._is_incomplete |= self.keeps_first_snapshot and log_start_offset > 0
 
     def take_snapshot(self) -> int | None:
         """Writes a snapshot at `map_end_offset` and returns that offset. None if there is one already."""
         offset = self.map_end_offset
-        if offset <= self.snapshot_offset:
+        lacks_first = self.keeps_first_snapshot and offset > 0 and not self.snapshots.offsets
+        if offset <= self.snapshot_offset and not lacks_first:
             return None
         self.snapshots.write(offset, list(self.producers.values()))
         self.snapshot_offset = offset
