@@ -33,6 +33,10 @@ EARLIEST_TIMESTAMP = -2
 MAX_TIMESTAMP = -3
 EARLIEST_LOCAL_TIMESTAMP = -4
 LATEST_TIERED_TIMESTAMP = -5
+EARLIEST_PENDING_UPLOAD_TIMESTAMP = -6
+
+# A fetch at this offset is a question of another broker (`replica/peer_questions.py`).
+BEYOND_LOG_END = 2**62
 
 
 class TopicPartition(NamedTuple):

@@ -55,6 +55,15 @@ def claim_leadership(
     return records
 
 
+def raise_epoch_above(image: ClusterImage, topic_id: bytes, index: int, epoch: int) -> list[Message]:
+    """Records that give the leader of a partition an epoch above that of its archive (rule claim-first)."""
+    partition = image.partition(TopicPartition(image.topic_names.get(topic_id, ""), index))
+    if partition is None or partition.leader_epoch > epoch:
+        return []
+    raised = partition_record(topic_id, index, partition._replace(leader_epoch=epoch))
+    return [raised, claim(topic_id, index, partition, partition.leader)]
+
+
 def claim(topic_id: bytes, index: int, partition: PartitionImage, broker_id: int) -> PartitionChangeRecord:
     """Makes `broker_id` the leader and the only ISR member, so that no write waits for replicas on other brokers.
 

@@ -66,6 +66,19 @@ class IsrProposed(NamedTuple):
     isr: tuple[tuple[int, int], ...]
 
 
+class SettingsChanged(NamedTuple):
+    """The log has another configuration."""
+
+    topic_partition: TopicPartition
+
+
+class TieredTopicDeleted(NamedTuple):
+    """The replica was deleted together with its topic, which may have an archive (rule explicit-deletion)."""
+
+    topic_partition: TopicPartition
+    topic_id: bytes
+
+
 Effect = (
     HighWatermarkAdvanced
     | RecordsAppended
@@ -77,5 +90,7 @@ Effect = (
     | FollowingBegan
     | FollowingEnded
     | IsrProposed
+    | SettingsChanged
+    | TieredTopicDeleted
 )
 NO_EFFECTS: tuple[Effect, ...] = ()

@@ -14,7 +14,7 @@ from kstore.errors import KafkaError, KafkaStorageError, NotLeaderOrFollowerErro
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.replica.effects import NO_EFFECTS, Effect
+from kstore.replica.effects import NO_EFFECTS, Effect, TieredTopicDeleted
 from kstore.replica.leader import LAG_TIME_MAX_MS
 from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.partition import Partition
@@ -195,13 +195,15 @@ class ReplicaManager:
         self.logs.take_offline(topic_partition, reason)
         return effects
 
-    def delete(self, topic_partition: TopicPartition, *, now_ms: int) -> tuple[Effect, ...]:
+    def delete(self, topic_partition: TopicPartition, *, now_ms: int, with_topic: bool = False) -> tuple[Effect, ...]:
         """Renames the partition's directory. Its files are deleted after `file.delete.delay.ms`.
 
         The partition is removed even if that fails. The next start then finds a directory that belongs to no topic.
         """
         self.offline.pop(topic_partition, None)
-        effects = self.stop(topic_partition)
+        effects, log = self.stop(topic_partition), self.logs.logs.get(topic_partition)
+        if with_topic and log is not None and log.topic_id is not None and log.config.may_have_archive:
+            effects += (TieredTopicDeleted(topic_partition, log.topic_id),)
         try:
             self.logs.delete(topic_partition, now_ms=now_ms)
         except KafkaStorageError as error:

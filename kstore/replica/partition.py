@@ -34,6 +34,7 @@ from kstore.replica.effects import (
     Effect,
     FollowingBegan,
     FollowingEnded,
+    HighWatermarkAdvanced,
     IsrProposed,
     LeadershipBegan,
     LeadershipEnded,
@@ -101,6 +102,7 @@ class Partition(PartitionCore):
         may have truncated their logs, so what is known of them no longer counts. Kafka keeps it.
         """
         self.log.set_copy_mark(None)
+        self._note_if_new(epoch)
         previous = self.leader if self.leader is not None and epoch == self.leader_epoch + 1 else None
         began: tuple[Effect, ...]
         if previous is None:
@@ -132,6 +134,19 @@ class Partition(PartitionCore):
                     self.log.update_high_watermark(self.log.log_end_offset)
         return (*began, *self.leader.advance_high_watermark())
 
+    def _note_if_new(self, epoch: int) -> None:
+        """An empty log in the first epoch belongs to a new partition, so it has lost nothing (rule wait-briefly)."""
+        if epoch == 0 and self.log.log_end_offset == 0:
+            self.log.end_partial()
+
+    def restart_as_leader(self, offset: int, *, now_ms: int) -> tuple[Effect, ...]:
+        """Empties a log that ends below its archive (rule compare-first). Raises KafkaError, DiskWaitError."""
+        leader = self.require_leader(NO_EPOCH)
+        self.log.begin_again(offset, now_ms=now_ms, wait=False)
+        leader.epoch_start_offset = offset
+        self.log.assign_epoch_start_offset(leader.epoch, offset)
+        return LogStartAdvanced(self.topic_partition, offset), HighWatermarkAdvanced(self.topic_partition, offset)
+
     def wait_for_epoch(self) -> None:
         """Refuses records until the next epoch, because the last ones of this epoch may be lost (KIP-320)."""
         self.awaits_epoch = True
@@ -139,6 +154,7 @@ class Partition(PartitionCore):
     def become_follower(self, *, leader_id: int, epoch: int) -> tuple[Effect, ...]:
         """Follows `leader_id` from `epoch` on, or waits for a leader if `leader_id` is NO_LEADER. The log is not
         truncated here, only when a response of the leader says so (rule truncate-on-fetch)."""
+        self._note_if_new(epoch)
         ended = self._end_role()
         if (leader_id, epoch) != (self.leader_id, self.leader_epoch + 1):
             self.leader_since_epoch = epoch
@@ -265,9 +281,8 @@ class Partition(PartitionCore):
             leader.check_replica(replica_id, current_leader_epoch=current_leader_epoch)
         return self.log.epoch_end_offset(epoch)
 
-    def delete_records(self, before_offset: int) -> tuple[int, tuple[Effect, ...]]:
-        """Moves the log start to `before_offset` (-1: the high watermark) and returns it. The records are deleted
-        everywhere when the low watermark has reached that offset (rule offset-order).
+    def deletion_offset(self, before_offset: int) -> int:
+        """The new log start for DeleteRecords, where -1 stands for the high watermark.
 
         Raises PolicyViolationError if cleanup.policy is only "compact", OffsetOutOfRangeError.
         """
@@ -277,6 +292,13 @@ class Partition(PartitionCore):
         start = self.log.high_watermark if before_offset == -1 else before_offset
         if start < 0:
             raise OffsetOutOfRangeError(f"offset {before_offset} of {self.topic_partition} is negative")
+        self.log.check_start_offset(start)
+        return start
+
+    def delete_records(self, before_offset: int) -> tuple[int, tuple[Effect, ...]]:
+        """Moves the log start to the `deletion_offset` and returns it. The records are deleted everywhere when the low
+        watermark has reached that offset (rule offset-order)."""
+        start = self.deletion_offset(before_offset)
         if not self.log.maybe_increment_log_start_offset(start):
             return start, NO_EFFECTS
         return start, (LogStartAdvanced(self.topic_partition, start),)

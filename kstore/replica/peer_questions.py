@@ -19,7 +19,7 @@ import re
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch, iter_batches
 from kstore._native.checks.sound_part import sound_part
 from kstore.errors import UnknownServerError
-from kstore.model import ZERO_UUID
+from kstore.model import BEYOND_LOG_END, ZERO_UUID
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.partition import Partition
 
@@ -29,7 +29,6 @@ READ_RACK = ".kstore-read"
 # The read also fails until the segment has been checked.
 CHECK_RACK = ".kstore-check"
 MAX_BYTES = 1 << 20
-BEYOND_LOG_END = 2**62
 WATCHDOG_CLIENT = "kstore-watchdog"
 MARKER_CLIENT = re.compile(r"broker-(\d{1,10})-transactions-(\d{1,19})-(\d{1,19})")
 

@@ -5,9 +5,10 @@ The partition pauses until the leader has answered. A kstore leader checks the s
 
 from kstore._native.batches.batch import RecordBatch
 from kstore.errors import TopicAuthorizationError
+from kstore.model import BEYOND_LOG_END
 from kstore.protocol.messages.fetch import FetchRequest, FetchResponse
 from kstore.replica.partition import Partition
-from kstore.replica.peer_questions import BEYOND_LOG_END, CHECK_RACK, begins_with, read_request, result_in
+from kstore.replica.peer_questions import CHECK_RACK, begins_with, read_request, result_in
 
 
 class Suspicion:

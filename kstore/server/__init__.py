@@ -3,6 +3,6 @@
 `app` builds every layer and stops them in reverse order. A request goes from `network` through `dispatch` to its file
 in `handlers`. Files and packages in dependency order: service_manager, descriptors, lazy_threads, time_slices,
 topic_stats, apis, config, authentication, requests, access, quotas, metadata, other_brokers, core_context, replication,
-coordinators, groups, transactions, shares, log_dir_moves, context, alter_configs, network, responses, dispatch,
+remote, coordinators, groups, transactions, shares, log_dir_moves, context, alter_configs, network, responses, dispatch,
 handlers, backends, hangs, healing, metrics, background_tasks, first_topics, app, main.
 """

@@ -6,6 +6,7 @@ Kafka: ConfigAdminManager.scala, ConfigurationControlManager.java, ControllerCon
 import logging
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -70,6 +71,7 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
         return [] if validate_only else list(records)
 
     try:
+        wishes = await with_tiering_checks(context, wishes)
         await context.topics.change_configs([(wish.resource_type, wish.name) for wish in wishes], decide)
     except KafkaError as error:
         return [error] * len(wishes)
@@ -86,6 +88,24 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
             # replacing a store on the disk.
             context.secured_listeners.reload(context.config)
     return refusals
+
+
+async def with_tiering_checks(context: Context, wishes: Sequence[Wish]) -> Sequence[Wish]:
+    """The same changes, which now also raise the refusals of tiered storage. Raises KafkaError."""
+    topics = [wish for wish in wishes if wish.resource_type == TOPIC_RESOURCE]
+    if context.tiering is None or not topics:
+        return wishes
+
+    def changed(wish: Wish, stored: Mapping[str, str]) -> dict[str, str]:
+        return wish.after(stored, find_topic_key)
+
+    def checked(wish: Wish, stored: Mapping[str, str], _find_key: FindKey) -> dict[str, str]:
+        after = changed(wish, stored)
+        rules.check(wish.name, stored, after)
+        return after
+
+    rules = await context.tiering.prepare_changes({wish.name: partial(changed, wish) for wish in topics})
+    return [w._replace(after=partial(checked, w)) if w.resource_type == TOPIC_RESOURCE else w for w in wishes]
 
 
 def log_unknown_keys(records: Sequence[Message]) -> None:

@@ -91,6 +91,9 @@ class Tasks:
         ]
         if context.config.log_cleaner_enable:  # this key cannot change at run time
             wanted.append((CLEANER_CHECK_MS, self.clean_logs))
+        if context.tiering is not None:
+            context.tiering.start()
+            wanted.append((BEAT_MS, context.tiering.tend))
         wanted += context.backend.periodic_tasks()
         self._running = [context.loop.create_task(self._repeat(*each)) for each in wanted]
 
@@ -269,6 +272,9 @@ class Tasks:
     async def do_all_that_is_due(self) -> None:
         """Runs all due work on logs and waits for its end. For callers that have moved the clock."""
         await self.tend_logs()
+        if self._context.tiering is not None:
+            await self._context.tiering.run_all_rounds()
+            await self.tend_logs()
         await self._finish_rest()
         while True:
             await self.clean_logs()

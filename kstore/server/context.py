@@ -12,6 +12,7 @@ from kstore.server.quotas.store import QuotaStore
 if TYPE_CHECKING:
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
+    from kstore.server.remote.tiering import Tiering
     from kstore.server.shares.shares import Shares
     from kstore.server.transactions.transaction_coordinator import TransactionCoordinator
 
@@ -25,6 +26,7 @@ class Context(CoreContext):
         "quota_store",
         "quotas",
         "shares",
+        "tiering",
         "transactions",
         "users",
     )
@@ -36,8 +38,16 @@ class Context(CoreContext):
     quota_store: QuotaStore
     quotas: ClientQuotas
     shares: "Shares"
+    # None without the address of a store.
+    tiering: "Tiering | None"
     transactions: "TransactionCoordinator"
     users: UserStore
+
+    @property
+    def archives(self) -> "Tiering":
+        """`tiering`, for a caller that has a partition with an archive."""
+        assert self.tiering is not None
+        return self.tiering
 
     @property
     def consumer_protocol_switch(self) -> str | None:

@@ -4,10 +4,23 @@ from kstore._native.log.log cimport Append, LogCore
 from kstore._native.replica.leader cimport LeaderCore
 
 
+cdef class ArchiveCore:
+    # The first offset of both tiers, or -1 while it is unknown.
+    cdef public int64_t start_offset
+    # The leader epoch of that offset, if it is archived.
+    cdef public int32_t start_epoch
+    # True while producers and consumers have to wait (rule wait-briefly).
+    cdef public bint holds_clients
+    # True while `check_append` may refuse a batch.
+    cdef public bint checks_appends
+
+
 cdef class PartitionCore:
     cdef public object topic_partition
     cdef public LogCore log
     cdef public LeaderCore leader
+    # None unless this broker leads the partition, and its older records may be in remote storage.
+    cdef public ArchiveCore archive
     cdef public int32_t leader_id
     cdef public int32_t leader_epoch
     cdef public bint awaits_epoch
@@ -22,6 +35,7 @@ cdef class PartitionCore:
         object checked=*, str origin=*,
     )
     cdef LeaderCore leader_for_append(self, str origin)
+    cdef int64_t start_of_tiers(self) except -2
     cdef int plan_as_follower(
         self, Append *append, Py_buffer *records, Py_ssize_t position, Py_ssize_t size, int32_t leader_epoch,
         int64_t log_start_offset, int64_t now_ms,
@@ -34,6 +48,13 @@ cdef class PartitionCore:
     cpdef int64_t last_fetchable_offset(self, int isolation_level) except? -1
     cpdef bint is_end_known(self) except -1
     cpdef object diverging_epoch(self, int64_t fetch_offset, int32_t last_fetched_epoch)
+
+
+cdef inline int64_t start_for_clients(PartitionCore partition) except -2:
+    """The log start that producers and consumers get. Other brokers get the start of the local log."""
+    if partition.archive is None and partition.leader is not None:
+        return partition.log.log_start_offset
+    return partition.start_of_tiers()
 
 
 cdef inline PartitionCore partition_in(dict of_topic, int32_t number):

@@ -9,8 +9,22 @@ from kstore.log.partition.append import CheckedBatch
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.replica.effects import Effect
 from kstore.replica.leader import Leader
+from kstore.server.remote.archive import Archive
+
+class ArchiveCore:
+    start_offset: int
+    start_epoch: int
+    holds_clients: bool
+    checks_appends: bool
+
+    @abstractmethod
+    def check_append(self, producer_id: int) -> None:
+        """Raises KafkaStorageError if the batch has to wait for the manifest. -1 stands for any producer."""
 
 class PartitionCore:
+    archive: Archive | None
+    @property
+    def start_offset(self) -> int: ...
     def append_as_leader(
         self,
         buffer: Buffer,

@@ -28,7 +28,26 @@ cdef enum:
     MAX_ENDED_TERMS = 8
 
 
+cdef class ArchiveCore:
+    """The fields of `server/remote/archive.py` that each request of a tiered partition looks at."""
+
+    def __cinit__(self):
+        self.start_offset = -1
+
+
 cdef class PartitionCore:
+    @property
+    def start_offset(self):
+        """The first offset for clients, including archived records. It is -1 if this broker does not know it."""
+        return start_for_clients(self)
+
+    cdef int64_t start_of_tiers(self) except -2:
+        if self.archive is None and not self.log.config.remote_storage_enable:
+            return self.log.log_start_offset
+        if self.archive is not None and self.archive.start_offset >= 0:
+            return self.archive.start_offset
+        return 0 if self.log.log_start_offset == 0 else -1
+
     cpdef tuple append_as_leader(
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int required_acks, int64_t now_ms, bint wait=True,
         object checked=None, str origin=CLIENT,
@@ -45,6 +64,8 @@ cdef class PartitionCore:
         cdef LeaderCore leader = self.require_leader(-1) if self.leader is None else self.leader
         if self.awaits_epoch:
             raise KafkaStorageError(f"{self.topic_partition} needs a new leader epoch, but the disk is full")
+        if self.archive is not None and self.archive.checks_appends:
+            self.archive.check_append(-1)
         cdef DiskSpaceCore space = self.log.log_dir.space
         if space.is_full and space.loans and origin != COORDINATOR:
             # A thread is using the reserve. Records would take its space, and the reserve could not be filled again.

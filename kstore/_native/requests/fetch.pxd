@@ -27,6 +27,8 @@ cdef class FetchHandlerCore(Handler):
     cdef Grants may_read
     cdef Grants may_follow
     cdef str cluster_name
+    # True if the broker has the address of a store for tiered topics.
+    cdef bint has_store
     # The configuration of the last fetch, and its `fetch.max.bytes`.
     cdef object config
     cdef int64_t max_bytes
@@ -52,6 +54,8 @@ cdef class Fetch(Waiter):
     cdef str upper_bound
     # True if the response has lists of aborted transactions.
     cdef bint lists_aborted
+    # False for other brokers, which see only the local log of a tiered partition.
+    cdef bint sees_archives
     cdef int64_t min_bytes
     cdef int64_t max_bytes
     cdef bint is_first_read
@@ -60,6 +64,7 @@ cdef class Fetch(Waiter):
     # The outcome of the last read, besides that in the partitions: its number, and the size of all records.
     cdef int64_t number
     cdef int64_t size
+    cdef int64_t archived_size
     # The warm-ups of partitions that would have to wait for the disk, or None. These partitions have no result.
     cdef readonly list uncached
     # True after an error, a diverging epoch, or records of an old segment: these do not wait for more bytes.
@@ -97,6 +102,7 @@ cdef class Fetch(Waiter):
     cdef bint is_idle(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_idle(self, PartitionCore partition) except -1
     cdef int check_reader(self, PartitionCore partition, FetchPartition wanted) except -1
+    cdef bint read_archive(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_accepted(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_out_of_range(self, PartitionCore partition, FetchPartition wanted, object error) except -1
     cdef int on_read(self, FetchData data, int64_t room, bint wait) except -1
@@ -109,6 +115,7 @@ cdef class ConsumerFetch(Fetch):
     cdef object selector
     cdef bint has_quota
 
+    cdef bint needs_archive(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef ByteCounter counter(self)
     cdef object respond_within_quota(self, ByteCounter counter)
 

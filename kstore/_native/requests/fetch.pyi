@@ -54,6 +54,16 @@ class FetchHandlerCore:
         """Lets a thread read the missing data into the page cache. Returns PENDING."""
 
     @abstractmethod
+    def archived_result(
+        self, partition: Partition, wanted: FetchPartition, max_bytes: int, min_one_batch: bool, lists_aborted: bool
+    ) -> FetchResult:
+        """The result for a consumer whose offset may be in remote storage."""
+
+    @abstractmethod
+    def has_archived_result(self, partition: Partition, wanted: FetchPartition) -> bool:
+        """True if such a consumer need not wait any longer."""
+
+    @abstractmethod
     def confirmed_offset(self, request: Request, partition: Partition, wanted: FetchPartition) -> int:
         """The high watermark for a diverged consumer that names a log start, as another broker's cleaner does."""
 

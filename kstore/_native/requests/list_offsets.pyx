@@ -108,12 +108,14 @@ cpdef tuple find_ends(dict of_topic, list partitions, int isolation_level, bint 
     for asked in partitions:
         number, timestamp = asked.partition_index, asked.timestamp
         partition = partition_in(of_topic, number)
-        if not EARLIEST_TIMESTAMP <= timestamp < 0 or not is_ordinary(partition, asked.current_leader_epoch):
+        if not EARLIEST_TIMESTAMP <= timestamp < 0 or not is_ordinary(partition, asked.current_leader_epoch, timestamp):
             others.append(len(rows))
             rows.append(None)
             continue
         if timestamp == LATEST_TIMESTAMP:
             offset, epoch = PartitionCore.last_fetchable_offset(partition, isolation_level), partition.leader_epoch
+        elif partition.archive is not None and partition.archive.start_offset < partition.log.log_start_offset:
+            offset, epoch = partition.archive.start_offset, partition.archive.start_epoch
         else:
             offset = partition.log.log_start_offset
             epoch = partition.log.leader_epoch_cache.epoch_at_log_start(offset)
@@ -121,7 +123,7 @@ cpdef tuple find_ends(dict of_topic, list partitions, int isolation_level, bint 
     return rows, others
 
 
-cdef inline bint is_ordinary(PartitionCore partition, int32_t current_leader_epoch) except -1:
+cdef inline bint is_ordinary(PartitionCore partition, int32_t current_leader_epoch, int64_t timestamp) except -1:
     """True if there is no reason for a refusal."""
     return (
         partition is not None
@@ -129,4 +131,11 @@ cdef inline bint is_ordinary(PartitionCore partition, int32_t current_leader_epo
         and current_leader_epoch in (-1, partition.leader_epoch)
         and partition.log.log_dir.failure is None
         and partition.is_end_known()
+        and (partition.archive is None or knows_bound(partition, timestamp))
+    )
+
+
+cdef inline bint knows_bound(PartitionCore partition, int64_t timestamp) noexcept:
+    return not partition.archive.holds_clients and (
+        timestamp == LATEST_TIMESTAMP or 0 <= partition.archive.start_offset <= partition.log.log_start_offset
     )

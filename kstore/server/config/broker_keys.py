@@ -31,8 +31,9 @@ REASONS = {
         "share groups are turned on by the feature share.version, or with ZooKeeper by"
         " group.coordinator.rebalance.protocols"
     ),
+    "store": "kstore has no remote storage without remote.log.storage.system.enable=true and rsm.config.url",
     "streams": "kstore has no streams groups",
-    "tiers": "kstore has no remote storage",
+    "tiers": "kstore's tiered storage has no such setting",
     "tokens": "kstore has no delegation tokens",
     "transactions": "kstore has no two-phase commit",
     "unstable": "kstore offers no unstable APIs",
@@ -472,10 +473,15 @@ delegation.token.max.lifetime.ms long 604800000 ro 1..
     "versions": """
 ssl.protocol string TLSv1.3 broker
 """,
-    "tiers": """
-follower.fetch.last.tiered.offset.enable boolean false cluster,4
+    "store": """
 log.local.retention.bytes long -2 cluster -2..
 log.local.retention.ms long -2 cluster -2..
+remote.log.manager.copy.max.bytes.per.second long 9223372036854775807 cluster 1..
+remote.log.manager.task.interval.ms long 30000 ro 1..
+remote.log.storage.system.enable boolean false ro
+""",
+    "tiers": """
+follower.fetch.last.tiered.offset.enable boolean false cluster,4
 log.remote.copy.lag.bytes long -1 cluster,4 -1..
 log.remote.copy.lag.ms long 0 cluster,4 -1..
 remote.fetch.max.wait.ms int 500 cluster 1..
@@ -483,7 +489,6 @@ remote.list.offsets.request.timeout.ms long 30000 cluster,4 1..
 remote.log.index.file.cache.total.size.bytes long 1073741824 cluster 1..
 remote.log.index.file.cache.ttl.ms long 900000 ro,4,i -1..
 remote.log.manager.copier.thread.pool.size int -1 cluster
-remote.log.manager.copy.max.bytes.per.second long 9223372036854775807 cluster 1..
 remote.log.manager.copy.quota.window.num int 11 ro 1..
 remote.log.manager.copy.quota.window.size.seconds int 1 ro 1..
 remote.log.manager.expiration.thread.pool.size int -1 cluster
@@ -491,7 +496,6 @@ remote.log.manager.fetch.max.bytes.per.second long 9223372036854775807 cluster 1
 remote.log.manager.fetch.quota.window.num int 11 ro 1..
 remote.log.manager.fetch.quota.window.size.seconds int 1 ro 1..
 remote.log.manager.follower.thread.pool.size int 2 cluster,4 1..
-remote.log.manager.task.interval.ms long 30000 ro 1..
 remote.log.manager.task.retry.backoff.max.ms long 30000 ro,i 1..
 remote.log.manager.task.retry.backoff.ms long 500 ro,i 1..
 remote.log.manager.task.retry.jitter double 0.2 ro,i 0..0.5
@@ -506,7 +510,6 @@ remote.log.reader.threads int 10 cluster 1..
 remote.log.storage.manager.class.name string - ro @nonempty
 remote.log.storage.manager.class.path string - ro
 remote.log.storage.manager.impl.prefix string rsm.config. ro @nonempty
-remote.log.storage.system.enable boolean false ro
 """,
     "transactions": """
 transaction.two.phase.commit.enable boolean false ro,4

@@ -10,11 +10,13 @@ from kstore.server.config.config_keys import (
     AUTHORIZER_KEYS,
     CLASS_KEYS,
     FOREIGN_SECURITY_KEYS,
+    STORE_PREFIX,
     SWALLOWED_LINE,
     base_name,
     broker_key,
     closest_key,
     find_broker_key,
+    has_store,
     has_swallowed_secret,
     is_plugin_key,
     is_security_key,
@@ -119,8 +121,9 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
     in_cluster = any(entry.key == "zookeeper.connect" and entry.value.strip() for entry in properties)
     has_controllers = {entry.key: entry.value.strip() for entry in properties}.get("process.roles") == "broker"
     has_authorizer = {entry.key: entry.value.strip() for entry in properties}.get("authorizer.class.name")
+    is_tiering = has_store({entry.key: entry.value.strip() for entry in properties})
     for name, text in {entry.key: entry.value for entry in properties}.items():
-        if name.startswith("config.providers."):
+        if name.startswith("config.providers.") or (is_tiering and name.startswith(STORE_PREFIX)):
             continue
         prefixed = split_listener_prefix(name)
         base = base_name(name)
@@ -131,11 +134,13 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
             reason = None if has_authorizer else "without authorizer.class.name every client may do everything"
         elif base in FOREIGN_SECURITY_KEYS:
             reason = "it is a key of clients or start scripts, which Kafka's broker ignores too"
+        elif name == STORE_PREFIX + "url":
+            reason = "it needs remote.log.storage.system.enable=true, and no remote.log.storage.manager.class.name"
         elif base in GONE:
             reason = _successor(base, text)
         else:
             reason = "it belongs to a plugin, and kstore loads none"
-        if in_cluster and key and key.effect == "cluster":
+        if key and ((in_cluster and key.effect == "cluster") or (is_tiering and key.effect == "store")):
             reason = None
         if has_controllers and key and key.effect in ("cluster", "kraft"):
             is_used = key.effect == "kraft" or key.name in CLUSTER_KEYS_OF_BROKERS

@@ -29,9 +29,11 @@ OWN_DEFAULTS = {
     "queued.max.request.bytes": str(128 * MIB),
 }
 
+STORE_PREFIX = "rsm.config."
+
 # Keys that no ConfigDef of Kafka's lists but that Kafka's own plugins, tools or tiers read.
 AUTHORIZER_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
-PLUGIN_PREFIXES = ("config.providers.", "kafka.csv.metrics.", "metrics.jmx.", "rlmm.config.", "rsm.config.")
+PLUGIN_PREFIXES = ("config.providers.", "kafka.csv.metrics.", "metrics.jmx.", "rlmm.config.", STORE_PREFIX)
 
 # Keys of clients and of the start scripts of container images. Secured brokers often have them, and Kafka ignores them.
 FOREIGN_SECURITY_KEYS = (
@@ -152,6 +154,13 @@ def may_hold_secret(name: str, value: str) -> bool:
 def without_secrets(configs: Mapping[str, str]) -> dict[str, str]:
     """A broker's configuration for the log."""
     return {name: "(hidden)" if may_hold_secret(name, text) else text for name, text in configs.items()}
+
+
+def has_store(given: Mapping[str, str]) -> bool:
+    """True if tiered storage is on. With a Java plugin, the `rsm.config.` keys and the archives are that plugin's."""
+    is_enabled = given.get("remote.log.storage.system.enable", "").lower() == "true"
+    has_plugin = bool(given.get("remote.log.storage.manager.class.name"))
+    return is_enabled and bool(given.get(STORE_PREFIX + "url")) and not has_plugin
 
 
 def is_plugin_key(name: str) -> bool:

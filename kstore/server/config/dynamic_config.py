@@ -118,7 +118,7 @@ def changes_between(before: Mapping[str, str], after: Mapping[str, str]) -> dict
 
 def check_topic(configs: Mapping[str, str], config: ServerConfig) -> None:
     """Validates the configuration of a topic. Raises InvalidConfigError."""
-    validate(configs, config.topic_defaults)
+    validate(configs, config.topic_defaults, has_store=config.remote_store is not None)
 
 
 def find_topic_key(name: str) -> ConfigKey | None:

@@ -10,7 +10,7 @@ import os
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
-from typing import NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from kstore.cluster.zk.security import NO_SECURITY, Security
 from kstore.config_def import ConfigKey, ConfigValue, KeyValue
@@ -27,6 +27,7 @@ from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
     SWALLOWED_LINE,
     broker_key,
+    has_store,
     has_swallowed_secret,
     is_security_key,
     needs_secured_listener,
@@ -35,6 +36,9 @@ from kstore.server.config.config_keys import (
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
 from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
+
+if TYPE_CHECKING:
+    from kstore.server.config.remote_store import RemoteStoreConfig
 
 # A single broker has one replica of each partition, and its few consumers wait for no others, as in Kafka's sample
 # configuration.
@@ -86,6 +90,7 @@ class ServerConfig:
     zookeeper_security: Security
     authorizer: AuthorizerConfig | None
     controllers: Controllers | None  # set for a broker under KRaft controllers
+    remote_store: "RemoteStoreConfig | None"  # set if tiered storage is on
     has_consumer_protocol: bool  # KIP-848
     assignors: tuple[str, ...]  # of that protocol; the first one is the default
     notes: list[str]
@@ -473,11 +478,7 @@ class ServerConfig:
             self._fault("log.dirs", "must name a directory")
         elif "log.dirs" in self.static and not self.value("log.dirs"):
             self.warnings.append(f"log.dirs is empty, so the logs are in {self.log_dirs[0]}, the value of log.dir")
-        if self.value("remote.log.storage.system.enable"):
-            self.warnings.append(
-                "remote.log.storage.system.enable: kstore has no tiered storage and could not read tiered records. It"
-                " does not start with a replica of a topic that has remote.storage.enable=true"
-            )
+        self._set_remote_store()
         self.metadata_dir = self.value("metadata.log.dir") or (self.log_dirs or ("",))[0]
         if self.log_cleaner_threads < 1:
             self._fault("log.cleaner.threads", "must be 1 or more; to turn cleaning off, set log.cleaner.enable=false")
@@ -492,6 +493,18 @@ class ServerConfig:
                 self._fault(self._given_key(name), f"{milliseconds} ms is less than {least} ms")
         if self.topic_defaults["retention.ms"] == 0:
             self._fault(self._given_key("retention.ms"), "must be -1 for no limit, or 1 or more, but not 0")
+
+    def _set_remote_store(self) -> None:
+        self.remote_store = None
+        if has_store(self.static):
+            from kstore.server.config.remote_store import read_remote_store
+
+            self.remote_store = read_remote_store(self.static, self.warnings.append)
+        elif self.value("remote.log.storage.system.enable"):
+            self.warnings.append(
+                "remote.log.storage.system.enable: tiered storage is off, because it needs rsm.config.url and no Java"
+                " plugin. This broker does not start with a replica of a topic that has remote.storage.enable=true"
+            )
 
     def _given_key(self, topic_key: str) -> str:
         """The broker key with the default of `topic_key`. Several keys may define it in different units."""

@@ -127,6 +127,8 @@ def accept(
         creation.check_name(topic.name)
         configs = configs_of(topic)
         check_topic(configs, context.config)
+        if context.tiering is not None:
+            context.tiering.check_new_topic(topic.name, configs)
         created = creation.add(
             topic.name,
             TopicSize(topic.num_partitions, topic.replication_factor),

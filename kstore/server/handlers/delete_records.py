@@ -9,6 +9,7 @@ The response waits until all live replicas have stored the new log start (rule s
 is their smallest log start.
 """
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
@@ -28,6 +29,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest, DeleteRecordsResponse
 from kstore.protocol.schema import as_structs
+from kstore.replica.partition import Partition
 from kstore.server.access.actions import DELETE_TOPIC
 from kstore.server.context import Context
 from kstore.server.requests.purgatory import DelayedRequest
@@ -59,23 +61,27 @@ def handle(context: Context, request: Request) -> object:
     # For a partition that is named twice, the last offset counts.
     wanted = {(topic.name, part.partition_index): part.offset for topic in asked.topics for part in topic.partitions}
     # All log starts move in this turn, because a later one may find later records or another topic of that name.
-    starts, unstored = move_starts(context, request, wanted)
+    starts, archived = move_starts(context, request, wanted)
     body = kept_body(request)
-    go_on = partial(wait_for_followers, context, request, starts, asked.timeout_ms, body)
-    if not unstored:
-        return go_on()
-    steps = store(context, unstored, partial(complete_request, request, go_on, body))
-    if run_slice(steps) is None:
-        run_for(context, request, in_slices(steps))
+    finish = partial(store_and_wait, context, request, starts, asked.timeout_ms, body)
+    if not archived:
+        return finish()
+
+    async def after_archives() -> None:
+        moves = [move_archived_start(context, *each, asked.timeout_ms) for each in archived.items()]
+        starts.update(zip((each.topic_partition for each in archived), await asyncio.gather(*moves), strict=True))
+        complete_request(request, finish, body)
+
+    run_for(context, request, after_archives())
     return PENDING
 
 
 def move_starts(
     context: Context, request: Request, wanted: dict[tuple[str, int], int]
-) -> tuple[Offsets, list[PartitionLog]]:
-    """Moves the starts of this broker's logs. Returns them, and the logs whose start is not stored yet."""
+) -> tuple[Offsets, dict[Partition, int]]:
+    """Moves the starts of this broker's logs. Returns them, and those that a manifest has to get first."""
     starts: Offsets = {}
-    unstored = []
+    archived = {}
     topics = context.topics.image.topics
     denials = context.authorizer.denials(request, DELETE_TOPIC, (name for name, _ in wanted))
     for key, offset in wanted.items():
@@ -89,15 +95,39 @@ def move_starts(
             if name in INTERNAL_TOPICS:
                 raise InvalidTopicError(f"{name!r} is an internal topic, so clients cannot delete its records")
             partition = context.replicas.get(name, index)
-            starts[key], effects = partition.delete_records(offset)
+            if partition.archive is None:
+                starts[key], effects = partition.delete_records(offset)
+                context.effects.deliver(effects)
+            elif partition.archive.holds_clients:
+                raise KafkaStorageError(f"the end of {name}-{index} is not known yet")
+            else:
+                starts[key] = archived[partition] = partition.deletion_offset(offset)
         except KafkaError as error:
             starts[key] = error
-            continue
-        context.effects.deliver(effects)
-        log = partition.log
-        if log.stored_start_offset < log.log_start_offset:
-            unstored.append(log)
-    return starts, unstored
+    return starts, archived
+
+
+async def move_archived_start(context: Context, partition: Partition, offset: int, timeout_ms: int) -> int | KafkaError:
+    try:
+        await context.archives.delete_records(partition, offset, timeout_ms)
+        start, effects = partition.delete_records(offset)
+    except KafkaError as error:
+        return error
+    context.effects.deliver(effects)
+    return start
+
+
+def store_and_wait(context: Context, request: Request, starts: Offsets, timeout_ms: int, body: bytes | None) -> object:
+    partitions = context.replicas.partitions
+    logs = (partitions[key].log for key, start in starts.items() if isinstance(start, int) and key in partitions)
+    unstored = [log for log in logs if log.stored_start_offset < log.log_start_offset]
+    go_on = partial(wait_for_followers, context, request, starts, timeout_ms, body)
+    if not unstored:
+        return go_on()
+    steps = store(context, unstored, partial(complete_request, request, go_on, body))
+    if run_slice(steps) is None:
+        run_for(context, request, in_slices(steps))
+    return PENDING
 
 
 def store(context: Context, logs: list[PartitionLog], on_done: Callable[[], None]) -> Steps[None]:
@@ -150,7 +180,7 @@ def state_of(context: Context, key: tuple[str, int], start: int | KafkaError) ->
     if partition.log.stored_start_offset < start:
         return KafkaStorageError(f"the log start of {partition.topic_partition} could not be stored")
     if low_watermark >= start:
-        return low_watermark
+        return low_watermark if partition.archive is None else min(low_watermark, max(start, partition.start_offset))
     return RequestTimedOutError(
         f"a replica of {partition.topic_partition} still begins at {low_watermark}, before {start}"
     )

@@ -23,8 +23,9 @@ from kstore.errors import (
 )
 from kstore.log.segment.damaged_range import AwaitsRepairError, UnjudgedGapError
 from kstore.log.segment.page_cache_warmup import Warmup
+from kstore.model import BEYOND_LOG_END
 from kstore.replica.partition import Partition
-from kstore.replica.peer_questions import BEYOND_LOG_END, CHECK_RACK, READ_RACK
+from kstore.replica.peer_questions import CHECK_RACK, READ_RACK
 from kstore.replica.read_replica import SELECTORS, Selector
 from kstore.server.access.actions import CLUSTER_ACTION, READ_TOPIC
 from kstore.server.context import Context
@@ -134,6 +135,20 @@ class FetchHandler(FetchHandlerCore):
         if response is not None and response is not PENDING:
             request.complete(response)
 
+    # --- archived records (KIP-405) ---
+
+    def archived_result(
+        self, partition: Partition, wanted: FetchPartition, max_bytes: int, min_one_batch: bool, lists_aborted: bool
+    ) -> FetchResult:
+        if partition.archive is None:
+            raise NotLeaderOrFollowerError(f"only the leader of {partition.topic_partition} may have older records")
+        return self.context.archives.fetch(
+            partition.archive, wanted.fetch_offset, max_bytes, min_one_batch=min_one_batch, lists_aborted=lists_aborted
+        )
+
+    def has_archived_result(self, partition: Partition, wanted: FetchPartition) -> bool:
+        return partition.archive is None or self.context.archives.should_respond(partition.archive, wanted.fetch_offset)
+
     # --- questions of cleaners (rule all-have-it) ---
 
     def confirmed_offset(self, request: Request, partition: Partition, wanted: FetchPartition) -> int:
@@ -228,6 +243,8 @@ class ReplicaSelector:
         partition = self._context.replicas.partitions.get((wanted.topic or "", wanted.partition))
         if partition is None or partition.leader is None or wanted.topic_id not in (None, partition.log.topic_id):
             return None
+        if partition.archive is not None and partition.archive.holds_clients:
+            return None
         replica = self._select(partition.leader, self._rack, wanted.fetch_offset, self._racks)
         if replica is None:
             return None
@@ -238,6 +255,6 @@ class ReplicaSelector:
             NONE,
             log.high_watermark,
             log.last_stable_offset,
-            log.log_start_offset,
+            partition.start_offset,
             preferred_read_replica=replica,
         )

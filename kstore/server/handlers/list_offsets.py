@@ -9,7 +9,9 @@ The latest offset is the log end for a follower, and the end of the committed re
 `_native/requests/list_offsets.pyx` decodes each request, and finds the starts and ends that consumers ask for.
 """
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from kstore._native.codec.wire import Program
@@ -24,9 +26,11 @@ from kstore.errors import (
     OffsetNotAvailableError,
     UnsupportedVersionError,
 )
+from kstore.log.partition.partition_log import TimestampAndOffset
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.model import (
     EARLIEST_LOCAL_TIMESTAMP,
+    EARLIEST_PENDING_UPLOAD_TIMESTAMP,
     EARLIEST_TIMESTAMP,
     LATEST_TIERED_TIMESTAMP,
     LATEST_TIMESTAMP,
@@ -39,8 +43,6 @@ from kstore.server.access.actions import DESCRIBE_TOPIC
 from kstore.server.context import Context
 from kstore.server.network.inter_broker_listener import follower_or_consumer, may_be_from_broker
 from kstore.server.responses.respond import ResponseSteps, respond_in_slices
-
-EARLIEST_PENDING_UPLOAD_TIMESTAMP = -6
 
 # The version from which a negative timestamp has its meaning.
 SPECIAL_FROM = {
@@ -58,6 +60,7 @@ NOT_FOUND = (-1, -1, -1)
 COLD_AT_ONCE = 64
 
 Asked = ListOffsetsRequest.ListOffsetsPartition
+ArchiveSearch = Callable[[], Awaitable[TimestampAndOffset | None]]
 
 
 class Found(NamedTuple):
@@ -122,7 +125,17 @@ class ListOffsetsHandler(ListOffsetsCore):
 class Search:
     """Looks up the offsets of one request."""
 
-    __slots__ = ("asked", "cold", "context", "handler", "is_from_broker", "replica_id", "request", "version")
+    __slots__ = (
+        "archived",
+        "asked",
+        "cold",
+        "context",
+        "handler",
+        "is_from_broker",
+        "replica_id",
+        "request",
+        "version",
+    )
 
     def __init__(self, handler: ListOffsetsHandler, request: Request, asked: ListOffsetsRequest) -> None:
         self.handler = handler
@@ -134,6 +147,8 @@ class Search:
         self.version = request.api_version
         # The questions that need the disk.
         self.cold: list[tuple[Lookup, Warmup | None]] = []
+        # The questions that may need remote storage.
+        self.archived: list[tuple[Lookup, ArchiveSearch]] = []
 
     def answer(self, results: list[TopicResult], repeated: set[tuple[str, int]]) -> ResponseSteps:
         """Adds the remaining topics to `results`.
@@ -152,7 +167,7 @@ class Search:
                 yield
             yield
         response = ListOffsetsResponse(topics=as_structs(ListOffsetsResponse.ListOffsetsTopicResponse, results))
-        return self.after_cold_reads(response) if self.cold else response
+        return self.after_cold_reads(response) if self.cold or self.archived else response
 
     def begin_topic(
         self, topic: ListOffsetsRequest.ListOffsetsTopic, *, has_repeats: bool
@@ -169,7 +184,7 @@ class Search:
         return TopicResult(name, ends), open_positions
 
     async def after_cold_reads(self, response: Message) -> Message:
-        """Completes the response after threads have read the missing data into the page cache."""
+        """Completes the response after threads have read the missing data from the disk or from remote storage."""
         cold, connection = self.cold, self.request.connection
         for first in range(0, len(cold), COLD_AT_ONCE):
             self.cold = cold[first : first + COLD_AT_ONCE]
@@ -177,7 +192,14 @@ class Search:
             await self.context.cold_reads.until_found(missing, self.retry, is_wanted=lambda: not connection.closed)
             if connection.closed:
                 return ListOffsetsResponse()
+        await asyncio.gather(*(self.search_archive(*each) for each in self.archived))
         return response
+
+    async def search_archive(self, lookup: Lookup, search: ArchiveSearch) -> None:
+        try:
+            self.set_result(lookup, await search())
+        except KafkaError as error:
+            self.refuse(lookup, error)
 
     def retry(self, wait: bool) -> list[Warmup | None]:
         """Looks up the cold partitions again. Without `wait`, returns the reads that are still missing."""
@@ -187,39 +209,60 @@ class Search:
         return [warmup for _, warmup in self.cold]
 
     def try_lookup(self, lookup: Lookup, *, wait: bool) -> None:
-        """Sets the result, or adds the question to `cold`."""
-        (name, results), position, asked = lookup
+        """Sets the result, or adds the question to `cold` or `archived`."""
         try:
-            timestamp, offset, epoch = self.look_up(name, asked, wait=wait)
-            epoch = epoch if self.version >= LEADER_EPOCH_FROM else -1
-            results[position] = Found(asked.partition_index, offset, epoch, timestamp)
+            found = self.look_up(lookup.topic.name, lookup.asked, wait=wait)
         except NotCachedError as error:
             self.cold.append((lookup, error.warmup))
         except KafkaError as error:
-            is_too_new = isinstance(error, OffsetNotAvailableError) and self.version < NOT_AVAILABLE_FROM
-            results[position] = Refused(asked.partition_index, LEADER_NOT_AVAILABLE if is_too_new else error.code)
+            self.refuse(lookup, error)
+        else:
+            if callable(found):
+                self.archived.append((lookup, found))
+            else:
+                self.set_result(lookup, found)
 
-    def look_up(self, topic: str, part: Asked, *, wait: bool) -> tuple[int, int, int]:
-        """Finds (timestamp, offset, leader epoch) in one partition; all -1 if no record is that late.
+    def set_result(self, lookup: Lookup, found: TimestampAndOffset | None) -> None:
+        timestamp, offset, epoch = NOT_FOUND if found is None else found
+        epoch = epoch if self.version >= LEADER_EPOCH_FROM else -1
+        lookup.topic.partitions[lookup.position] = Found(lookup.asked.partition_index, offset, epoch, timestamp)
 
-        A request for a tiered offset gets -1 too, because kstore has no tiered storage. Raises NotCachedError.
-        """
+    def refuse(self, lookup: Lookup, error: KafkaError) -> None:
+        is_too_new = isinstance(error, OffsetNotAvailableError) and self.version < NOT_AVAILABLE_FROM
+        code = LEADER_NOT_AVAILABLE if is_too_new else error.code
+        lookup.topic.partitions[lookup.position] = Refused(lookup.asked.partition_index, code)
+
+    def look_up(self, topic: str, part: Asked, *, wait: bool) -> TimestampAndOffset | ArchiveSearch | None:
+        """Finds the offset in one partition; None if there is no such record. Raises NotCachedError."""
         timestamp: int = part.timestamp
         if timestamp < 0 and self.version < SPECIAL_FROM.get(timestamp, 2**15):
             raise UnsupportedVersionError(f"timestamp {timestamp} has no meaning in version {self.version}")
         partition = self.context.replicas.get(topic, part.partition_index)
+        archive = partition.archive
         if timestamp in (LATEST_TIERED_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP):
             partition.require_leader(part.current_leader_epoch)
-            return NOT_FOUND
+            return None if archive is None else self.context.archives.find_bound(archive, timestamp)
         replica_id = follower_or_consumer(partition, self.replica_id, is_from_broker=self.is_from_broker)
         if timestamp == LATEST_TIMESTAMP and replica_id == CONSUMER and not self.context.backend.may_lead:
             # Another leader may have reported a later end (rule session-expiry).
             raise NotLeaderOrFollowerError(f"{partition.topic_partition} may have another leader")
-        found = partition.list_offset(
-            EARLIEST_TIMESTAMP if timestamp == EARLIEST_LOCAL_TIMESTAMP else timestamp,
-            isolation_level=self.asked.isolation_level,
-            current_leader_epoch=part.current_leader_epoch,
-            wait=wait,
-            replica_id=replica_id,
-        )
-        return NOT_FOUND if found is None else found
+
+        def search_log(wait: bool) -> TimestampAndOffset | None:
+            return partition.list_offset(
+                EARLIEST_TIMESTAMP if timestamp == EARLIEST_LOCAL_TIMESTAMP else timestamp,
+                isolation_level=self.asked.isolation_level,
+                current_leader_epoch=part.current_leader_epoch,
+                wait=wait,
+                replica_id=replica_id,
+            )
+
+        if archive is None or replica_id != CONSUMER:
+            return search_log(wait)
+        partition.check_epoch(part.current_leader_epoch)
+        if archive.holds_clients:
+            raise OffsetNotAvailableError(f"{partition.topic_partition} waits for its manifest in remote storage")
+        if timestamp in (LATEST_TIMESTAMP, EARLIEST_LOCAL_TIMESTAMP):
+            return search_log(wait)
+        if timestamp == EARLIEST_TIMESTAMP:
+            return self.context.archives.find_bound(archive, timestamp)
+        return partial(self.context.archives.search, archive, timestamp, search_log)

@@ -30,11 +30,13 @@ def handle(context: Context, request: Request) -> object:
                 if not may_see_all:
                     context.authorizer.require(request, DESCRIBE_TOPIC, topic.topic)
                 partition = context.replicas.get(topic.topic, part.partition)
-                epoch, answer.end_offset = partition.epoch_end_offset(
-                    part.leader_epoch,
-                    current_leader_epoch=part.current_leader_epoch,
-                    replica_id=follower_or_consumer(partition, asked.replica_id, is_from_broker=is_from_broker),
+                replica_id = follower_or_consumer(partition, asked.replica_id, is_from_broker=is_from_broker)
+                found = partition.epoch_end_offset(
+                    part.leader_epoch, current_leader_epoch=part.current_leader_epoch, replica_id=replica_id
                 )
+                if partition.archive is not None and replica_id < 0:
+                    found = context.archives.epoch_end_offset(partition.archive, part.leader_epoch, found)
+                epoch, answer.end_offset = found
                 if request.api_version >= 1:
                     answer.leader_epoch = epoch
             except KafkaError as error:

@@ -159,7 +159,7 @@ class ProduceOperation(ProduceCore):
             message = "%s-%d: produce refused, %s: %s"
             refusals.log((topic, reason), logging.WARNING, message, topic, index, reason, error)
         if not isinstance(error, NO_LOG_START) or isinstance(error, DecompressionError):
-            result.log_start_offset = partition.log.log_start_offset
+            result.log_start_offset = partition.start_offset
 
     def refuse_all(self) -> object:
         """The response to a request that may append nothing."""

@@ -23,6 +23,7 @@ from kstore.log.topic_keys import KEEP_EVERYTHING, TOPIC_KEYS
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.replica.effects import SettingsChanged
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered
@@ -51,7 +52,8 @@ def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
                 log.warning("a topic's value is not used: %s", error)
                 if name in KEEP_EVERYTHING:
                     own[name] = TOPIC_KEYS[name].parse(KEEP_EVERYTHING[name])
-    return config.default_log_config.with_values(own)
+    combined = config.default_log_config.with_values(own)
+    return tiered.for_tail(combined, own) if combined.remote_storage_enable else combined
 
 
 def cleaner_config(config: ServerConfig) -> CleanerConfig:
@@ -106,16 +108,16 @@ def configure_logs(
     effects: Effects,
 ) -> None:
     """Applies the configuration of a topic to its logs, also if a log has no role yet."""
-    wanted = log_config(config, image.topic_config(topic))
+    wanted, refusal = log_config(config, image.topic_config(topic)), tiered.refusal(config, image, topic)
     for key in keys:
         stored, partition = replicas.logs.logs.get(key), replicas.partitions.get(key)
-        if stored is not None and wanted.remote_storage_enable:
-            effects.deliver(replicas.refuse(key, tiered.REASON))
+        if stored is not None and refusal is not None:
+            effects.deliver(replicas.refuse(key, refusal))
         elif stored is not None and stored.config != wanted:
             stored.update_config(wanted)
             if partition is not None:
                 # Advance the high watermark, which no longer waits for a flush if flush.messages was removed.
-                effects.deliver(partition.on_flush())
+                effects.deliver((SettingsChanged(key), *partition.on_flush()))
 
 
 class Catalog(ABC):

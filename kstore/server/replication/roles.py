@@ -9,7 +9,7 @@ from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.one_source import take_standing
 from kstore.server.metadata.catalog import log_config
 from kstore.server.metadata.lost_logs import may_be_elected
-from kstore.server.metadata.tiered import REASON, is_tiered
+from kstore.server.metadata.tiered import refusal
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -29,8 +29,8 @@ def take_role(
     """Begins the leader epoch of `state`. `image` has the configuration. An error takes the replica offline."""
     replicas, now_ms = context.replicas, context.clock.now_ms()
     config = log_config(context.config, image.topic_config(key.topic))
-    if is_tiered(image, key.topic):
-        effects = replicas.refuse(key, REASON)
+    if (reason := refusal(context.config, image, key.topic)) is not None:
+        effects = replicas.refuse(key, reason)
     elif state.leader == context.node_id:
         effects = replicas.become_leader(
             key,

@@ -44,7 +44,7 @@ class Effects(EffectsCore):
     `replication` is None for a broker that runs without a cluster.
     """
 
-    __slots__ = ("coordinators", "deletes", "replication")
+    __slots__ = ("coordinators", "deletes", "observer", "replication")
 
     def __init__(
         self,
@@ -59,8 +59,12 @@ class Effects(EffectsCore):
         self.deletes = deletes
         self.coordinators = coordinators  # by internal topic
         self.replication: Replication | None = None
+        # Tiered storage sees each effect before a waiting request does.
+        self.observer: Callable[[Effect], None] | None = None
 
     def dispatch(self, effect: Effect) -> None:
+        if self.observer is not None:
+            self.observer(effect)
         key = effect.topic_partition
         coordinator = self.coordinators.get(key.topic)
         if type(effect) is LeadershipEnded:

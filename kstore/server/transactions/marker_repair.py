@@ -23,6 +23,8 @@ from kstore.coordinator.writes import Marker
 from kstore.errors import CorruptRecordError, KafkaError, KafkaStorageError, RetriableError
 from kstore.log.partition.log_reader import offset_for_timestamp
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.producers.producer_snapshots import SNAPSHOT_SUFFIX
+from kstore.log.storage.directory import file_name
 from kstore.model import TopicPartition
 from kstore.server.coordinators.shard_runner import ShardRunner
 from kstore.server.coordinators.sound_reads import sound_reads
@@ -49,6 +51,10 @@ class OpenRecords(NamedTuple):
     epoch: int
     first_offset: int
     last_offset: int
+
+
+# File systems round the time of a file down.
+FILE_TIME_SLACK_MS = 1000
 
 
 class StoredMarkers:
@@ -78,7 +84,16 @@ class StoredMarkers:
             if (verdict := await self._judge(start_offset, end_offset, since_ms)) is not None:
                 return verdict
             end_offset = start_offset
-        return end_offset == 0
+        return end_offset == 0 or (stored.config.remote_storage_enable and self._was_released_before(since_ms))
+
+    def _was_released_before(self, since_ms: int) -> bool:
+        """True if the producer snapshot at the local start, and so each released marker, is older than that time."""
+        stored = _log_of(self._context, self._records.key)
+        try:
+            written_ms = stored.directory.modified_ms(file_name(stored.log_start_offset, SNAPSHOT_SUFFIX))
+        except FileNotFoundError:
+            return False
+        return written_ms + FILE_TIME_SLACK_MS < since_ms
 
     async def _judge(self, offset: int, end_offset: int, since_ms: int) -> bool | None:
         """True if an older marker follows the last gap of this range. None if the range has neither."""

@@ -7,7 +7,7 @@ import pytest
 
 from kstore.cli.main import main
 from kstore.cluster.zk import znodes
-from kstore.replica.peer_questions import BEYOND_LOG_END
+from kstore.model import BEYOND_LOG_END
 from kstore.testing import EphemeralCluster
 from tests.fix_broker import Client, fetch_request
 from tests.judge.java import wait_until

@@ -1,19 +1,20 @@
 """AlterConfigs and IncrementalAlterConfigs under KRaft controllers (ConfigAdminManager.preprocess).
 
 The controller stores any value for a broker, so this broker checks those resources first, and forwards the ones that it
-does not refuse.
+does not refuse. It also applies the rules of tiered storage, because the controller does not know the store.
 """
 
 from kstore._native.network.connection import PENDING, Request
-from kstore.cluster.image import BROKER_RESOURCE
+from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import KafkaError
 from kstore.protocol.api_keys import Api
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
-from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS
-from kstore.server.alter_configs import Wish, decide_one
+from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_TOPIC_CONFIGS
+from kstore.server.alter_configs import Wish, decide_one, with_tiering_checks
 from kstore.server.backends.kraft.forwarding import forward, refuse
+from kstore.server.config.dynamic_config import find_topic_key
 from kstore.server.context import Context
 from kstore.server.handlers import alter_configs, incremental_alter_configs
 from kstore.server.handlers.describe_configs import BROKER_LOGGER_RESOURCE
@@ -37,7 +38,8 @@ def handle(context: Context, request: Request) -> object:
 async def alter(context: Context, request: Request, asked: MessageStruct) -> MessageStruct:
     handler: MessageStruct = alter_configs if request.api_key == Api.ALTER_CONFIGS else incremental_alter_configs
     kind: MessageStruct = schema(request.api_key)[1]
-    refusals = [(each, refusal_of(context, request, handler.wish_for(each))) for each in asked.resources]
+    wishes = await with_tiering_checks(context, [handler.wish_for(each) for each in asked.resources])
+    refusals = [(each, refusal_of(context, request, wish)) for each, wish in zip(asked.resources, wishes, strict=True)]
     asked.resources = [resource for resource, refusal in refusals if refusal is None]
     response = kind()
     if asked.resources:
@@ -57,7 +59,17 @@ async def alter(context: Context, request: Request, asked: MessageStruct) -> Mes
     return response
 
 
+def refusal_of_topic(context: Context, request: Request, wish: Wish) -> KafkaError | None:
+    try:
+        wish.after(context.topics.image.topic_config(wish.name), find_topic_key)
+    except KafkaError as error:
+        return context.authorizer.denial(request, ALTER_TOPIC_CONFIGS, wish.name) or error
+    return None
+
+
 def refusal_of(context: Context, request: Request, wish: Wish) -> KafkaError | None:
+    if wish.resource_type == TOPIC_RESOURCE and context.tiering is not None:
+        return refusal_of_topic(context, request, wish)
     if wish.resource_type not in (BROKER_RESOURCE, BROKER_LOGGER_RESOURCE):
         return None
     try:

@@ -115,7 +115,7 @@ class KraftMember:
         await self._catch_up()
         self.quorum.cluster_id = cluster_id
         check_features(self.image.features, self.quorum.leader or address)
-        refuse_tiered(self.image, config.node_id)
+        refuse_tiered(config, self.image, config.node_id)
         unformatted = [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]
         if unformatted or logs.has_clean_dir:
             # Other replicas lead only after the previous process is fenced. And if that process lives on, the start

@@ -84,7 +84,8 @@ async def apply_partitions(
         is_here = stored is not None or key in replicas.offline or key in replicas.logs.offline
         if is_here and is_stray(key, topic_id or None):
             log.info("%s: replica deleted", key)
-            context.effects.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
+            with_topic = topic_id in before.topic_names and topic_id not in image.topic_names
+            context.effects.deliver(replicas.delete(key, now_ms=context.clock.now_ms(), with_topic=with_topic))
             await slices.give_way()
         if state is not None and context.node_id in state.replicas:
             own.append((key, state))

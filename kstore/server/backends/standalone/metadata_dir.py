@@ -60,7 +60,7 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
         node_id = logs.node_id if logs.node_id >= 0 else found.node_id if found else FIRST_NODE_ID
         directory = os.path.join(path, str(METADATA_PARTITION))
         if os.path.isdir(directory) and mentions(directory, tiered.KEY.encode()):
-            tiered.refuse_tiered(read_image(directory), node_id)
+            tiered.refuse_tiered(config, read_image(directory), node_id)
         if lock is not None:
             directory_id = own_metadata_dir(path, found, cluster_id, node_id)
         logs.write_owner(cluster_id, node_id)

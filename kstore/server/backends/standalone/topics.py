@@ -251,8 +251,8 @@ class Topics(Catalog):
 
     def _delete(self, topic: TopicImage) -> Iterator[None]:
         for index in topic.partitions:
-            effects = self._replicas.delete(TopicPartition(topic.name, index), now_ms=self._clock.now_ms())
-            self._effects.deliver(effects)
+            key = TopicPartition(topic.name, index)
+            self._effects.deliver(self._replicas.delete(key, now_ms=self._clock.now_ms(), with_topic=True))
             yield
 
     def _lead(

@@ -133,7 +133,7 @@ class ClusterMember:
         await self.session.with_retries(lambda: self.config_listener.read_all(logs.node_id))
         if tiered := tiered_topics(self.image):
             topics = await self.session.with_retries(lambda: self.store.topics(tiered))
-            refuse_tiered(self.image._replace(topics=topics), logs.node_id)
+            refuse_tiered(self._config, self.image._replace(topics=topics), logs.node_id)
 
     async def _find_cluster_id(self, logs: LogManager) -> str:
         """Writes nothing into the ZooKeeper of another cluster, or into an empty one that awaits its backup."""

@@ -22,7 +22,8 @@ from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices
 
 # No leader epoch, and the epoch of a topic that is being deleted (LeaderAndIsr.NoEpoch, EpochDuringDelete).
-ANY_EPOCH = (-1, -2)
+EPOCH_DURING_DELETE = -2
+ANY_EPOCH = (-1, EPOCH_DURING_DELETE)
 
 
 def handle(context: Context, request: Request) -> object:
@@ -65,7 +66,8 @@ def stop(context: Context, key: TopicPartition, state: StopReplicaRequest.StopRe
     if held is not None and state.leader_epoch not in ANY_EPOCH and state.leader_epoch < held.leader_epoch:
         return FencedLeaderEpochError.code
     if state.delete_partition:
-        context.effects.deliver(replicas.delete(key, now_ms=context.clock.now_ms()))
+        with_topic = state.leader_epoch == EPOCH_DURING_DELETE
+        context.effects.deliver(replicas.delete(key, now_ms=context.clock.now_ms(), with_topic=with_topic))
     else:
         context.effects.deliver(replicas.stop(key))
     return NONE

@@ -1,0 +1,284 @@
+"""The archive of one partition, while this broker leads it and the topic's settings mean the same for tiering.
+
+Always true: `start_offset` is -1 until the manifest is known, and no request gets the local start in its place. The
+manifest changes only through `swap`, one swap at a time, and each is based on a read that came just before it.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from enum import Enum, auto
+
+from kstore._native.replica.partition import ArchiveCore
+from kstore.client.stores.archive_files import ArchiveFiles, StoredManifest, with_new_write_id
+from kstore.client.stores.store import SwapConflictError
+from kstore.errors import KafkaStorageError, NotLeaderOrFollowerError, OffsetOutOfRangeError
+from kstore.log.checks.epochs import epoch_at
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import ZERO_UUID
+from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.remote.claims import Claim, Standing
+from kstore.remote.manifest import Manifest
+from kstore.remote.outline import Outline
+from kstore.remote.pieces import Piece
+from kstore.remote.producers import has_batch_of
+from kstore.replica.effects import LogStartAdvanced
+from kstore.replica.partition import Partition
+from kstore.server.remote.reader import Failure, Reader
+from kstore.server.remote.shared import PartitionCalls, Shared
+
+rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
+
+# An alarm about a single event is shown for this long.
+EVENT_ALARM_MS = 3_600_000
+# A leader that was replaced usually learns it within this time, so it raises no alarm before.
+REPLACED_ALARM_MS = 60_000
+SWAP_ATTEMPTS = 3
+
+
+class Mode(Enum):
+    TIERED = auto()
+    # The topic is an ordinary one again, and its archive is to be deleted (rule explicit-off).
+    TURNED_OFF = auto()
+    # The settings do not say that the topic is tiered, but this new leader has not read them again yet.
+    UNCONFIRMED = auto()
+    # The settings are missing, or were changed without the brokers' check. An archive is only read.
+    UNEXPLAINED = auto()
+
+
+class Alarm(Enum):
+    HOLE = auto()
+    CUT = auto()
+    DAMAGE = auto()
+    STOPPED = auto()
+
+
+class Archive(ArchiveCore):
+    """`ArchiveCore` has the fields that each request looks at (`_native/replica/partition.pxd`)."""
+
+    def __init__(self, shared: Shared, partition: Partition, mode: Mode) -> None:
+        self.shared = shared
+        self.context = shared.context
+        self.partition = partition
+        self.topic_partition = partition.topic_partition
+        self.mode = mode
+        self.files = PartitionCalls(shared, partition.topic_partition, partition.log.topic_id or ZERO_UUID)
+        self.began_ms = self.context.clock.monotonic_ms()
+        self.has_ended = False
+        # The log end when this broker was elected.
+        self.term_start_offset = partition.require_leader(-1).epoch_start_offset
+
+        self.claim = Claim()
+        self.outline: Outline | None = None
+        self.reader = Reader(self.files, self.wake_readers, self._on_damage)
+        self.swapping = asyncio.Lock()
+        # The leader epoch in which this broker must not change the archive, and why.
+        self.stopped_epoch = -1
+        self.stop_reason = ""
+        self.stop_alarm_ms = 0
+        self.refuses_appends = False
+
+        # Work for the next round.
+        self.has_objects_to_delete = False
+        self.should_reread = False
+        # The error of the last round, and the monotonic time since which all rounds have failed.
+        self.failure: Failure | None = None
+        self.failing_since_ms: int | None = None
+        self._events: dict[Alarm, tuple[int, str]] = {}
+
+    @property
+    def log(self) -> PartitionLog:
+        """A move between log directories replaces it."""
+        return self.partition.log
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.stopped_epoch == self.partition.leader_epoch
+
+    def end(self) -> None:
+        self.has_ended = True
+        self.reader.close()
+
+    def check_current(self) -> None:
+        if self.has_ended:
+            raise NotLeaderOrFollowerError(f"the leader or the settings of {self.topic_partition} have changed")
+
+    # --- requests ---
+
+    def require_outline(self) -> Outline:
+        if self.outline is None or self.holds_clients:
+            raise self._not_known()
+        return self.outline
+
+    def _not_known(self) -> KafkaStorageError:
+        """Clients do not learn the address of the store, which the broker's own errors contain."""
+        return KafkaStorageError(f"{self.topic_partition} waits for its manifest in remote storage")
+
+    def check_append(self, producer_id: int) -> None:
+        """Called while `checks_appends` is set (rules wait-briefly and keep-producers). Raises KafkaStorageError."""
+        if self.refuses_appends:
+            raise KafkaStorageError(f"{self.topic_partition} accepts no records before `kstore remote adopt` has run")
+        is_unknown = producer_id >= 0 and not has_batch_of(self.log.producer_state.producers, producer_id)
+        if self.holds_clients or (is_unknown and self.may_lack_producers):
+            raise self._not_known()
+
+    @property
+    def may_lack_producers(self) -> bool:
+        log, now_ms = self.log, self.context.clock.now_ms()
+        is_recent = log.partial_ms is not None and now_ms < log.partial_ms + log.producer_state.expiration_ms
+        return is_recent and log.log_start_offset > 0
+
+    def check_offset(self, offset: int) -> None:
+        """Raises OffsetOutOfRangeError only if the record is known to be deleted, and else KafkaStorageError."""
+        self.require_outline()
+        if offset < self.start_offset:
+            raise OffsetOutOfRangeError(
+                f"offset {offset} of {self.topic_partition} is before its start, {self.start_offset}"
+            )
+
+    def read(self, offset: int, max_bytes: int, *, min_one_batch: bool = True) -> Piece | None:
+        """Reads below the local start. After None, `wake_readers` follows when the records have arrived.
+
+        Raises the errors of `check_offset`, and CorruptRecordError.
+        """
+        self.check_offset(offset)
+        return self.reader.read(offset, self.log.log_start_offset, max_bytes, min_one_batch=min_one_batch)
+
+    def wake_readers(self) -> None:
+        self.context.effects.fetches.on_offset_reached(self.topic_partition, self.log.high_watermark)
+
+    def end_hold(self) -> None:
+        if self.holds_clients and not self.has_ended:
+            self.holds_clients = False
+            self.context.effects.fetches.on_leader_change(self.topic_partition)
+
+    # --- the manifest ---
+
+    def settings(self) -> Mapping[str, str]:
+        """The topic's settings for the manifest. Throttles come and go with moves, and name brokers."""
+        own, config = self.context.topics.image.topic_config(self.topic_partition.topic), self.log.config
+        return {name: text for name, text in own.items() if not name.endswith(".throttled.replicas")} | {
+            "retention.ms": str(config.retention_ms if config.delete else -1),
+            "retention.bytes": str(config.retention_bytes if config.delete else -1),
+        }
+
+    async def swap(self, manifest: Manifest, version: str | None) -> Manifest:
+        """The caller holds `swapping`. Returns what was written. Raises KafkaError."""
+        self.check_current()
+        name, index = self.topic_partition
+        topic = self.context.topics.image.topics.get(name)
+        written = with_new_write_id(manifest)._replace(
+            leader_epoch=self.partition.leader_epoch,
+            partition_count=max(manifest.partition_count, index + 1, len(topic.partitions) if topic else 0),
+            config=self.settings(),
+        )
+        self.claim.on_swap_sent(written)
+        await self.files.run(lambda files: files.swap(written, version))
+        self.claim.on_swap_confirmed(written)
+        self.check_current()
+        return written
+
+    async def change(self, decide: Callable[[Manifest], Manifest]) -> Manifest:
+        """Applies `decide` to the stored manifest, perhaps repeatedly. Raises KafkaError.
+
+        Afterwards no earlier swap of this leader can succeed any more, even if `decide` has changed nothing.
+        """
+        async with self.swapping:
+            attempts = SWAP_ATTEMPTS
+            while True:
+                manifest, version = await self._read_own()
+                changed = decide(manifest)
+                if changed is manifest and not self.claim.has_open_swap and manifest.config == self.settings():
+                    return manifest
+                try:
+                    return self.adopt(await self.swap(changed, version))
+                except SwapConflictError:
+                    if not (attempts := attempts - 1):
+                        raise
+
+    async def confirm(self) -> Manifest:
+        """The stored manifest, if it is still this leader's. Raises KafkaError."""
+        return await self.change(lambda manifest: manifest)
+
+    async def _read_own(self) -> StoredManifest:
+        if not self.claim.is_held:
+            raise self._not_known()
+        stored = await self.files.run(ArchiveFiles.read_manifest)
+        self.check_current()
+        self.should_reread = False
+        standing = self.claim.on_read(None if stored is None else stored.manifest)
+        if standing is Standing.REPLACED:
+            self.stop_changing("another broker has claimed the archive", REPLACED_ALARM_MS)
+        if stored is None or standing is not Standing.OWNER:
+            raise KafkaStorageError(f"another process has changed the manifest of {self.topic_partition}")
+        self.adopt(stored.manifest)
+        return stored
+
+    def adopt(self, manifest: Manifest) -> Manifest:
+        """Serves a manifest that this leader has written (rule start-in-manifest)."""
+        self.has_objects_to_delete |= manifest.start_offset > self.start_offset
+        self._serve(manifest, manifest.start_offset)
+        self.apply_start()
+        return manifest
+
+    def serve_unclaimed(self, manifest: Manifest) -> None:
+        """Serves the records below the local start from a manifest that has no say over the local log."""
+        self.forget_cached()
+        self._serve(manifest, min(manifest.start_offset, self.log.log_start_offset))
+
+    def _serve(self, manifest: Manifest, start_offset: int) -> None:
+        self.outline = Outline.of(manifest, self.log.log_start_offset)
+        self.start_epoch = epoch_at(manifest.epochs, start_offset)
+        if start_offset != self.start_offset:
+            self.start_offset = start_offset
+            self.context.effects.fetches.activate(self.topic_partition)
+            self.context.loop.call_soon(self.wake_readers)
+
+    def apply_start(self) -> None:
+        """A new leader's high watermark may not have reached the start yet."""
+        if self.start_offset <= self.log.high_watermark:
+            self.raise_local_start(self.start_offset)
+
+    def raise_local_start(self, offset: int) -> None:
+        if self.log.maybe_increment_log_start_offset(offset):
+            self.context.effects.deliver((LogStartAdvanced(self.topic_partition, offset),))
+
+    def forget_cached(self) -> None:
+        """To be called when rows may have been replaced."""
+        self.reader.close()
+        self.reader = Reader(self.files, self.wake_readers, self._on_damage)
+        self.context.loop.call_soon(self.wake_readers)
+
+    def stop_changing(self, reason: str, alarm_after_ms: int = 0) -> None:
+        """Leaves the archive alone until this broker leads in another epoch."""
+        self.stopped_epoch, self.stop_reason = self.partition.leader_epoch, reason
+        self.stop_alarm_ms = self.context.clock.monotonic_ms() + alarm_after_ms
+        level = logging.WARNING if alarm_after_ms else logging.ERROR
+        rarely.log((self.topic_partition, reason), level, "%s: uploads stop, because %s", self.topic_partition, reason)
+
+    # --- alarms ---
+
+    def raise_alarm(self, kind: Alarm, message: str) -> None:
+        self._events[kind] = self.context.clock.monotonic_ms() + EVENT_ALARM_MS, message
+        rarely.log((self.topic_partition, kind), logging.ERROR, "%s: %s", self.topic_partition, message)
+
+    def _on_damage(self, message: str) -> None:
+        self.raise_alarm(Alarm.DAMAGE, f"{message}; see `kstore remote rebuild`")
+        self.should_reread = True
+        self.log.note_change()
+
+    def alarms(self) -> dict[Alarm, str]:
+        """The faults that need a person. An outage of the store is not among them; see `failure`."""
+        now_ms = self.context.clock.monotonic_ms()
+        alarms = {kind: message for kind, (until_ms, message) in self._events.items() if now_ms < until_ms}
+        if self.outline is not None and self.outline.holes:
+            alarms[Alarm.HOLE] = describe_hole(self.outline.holes[0])
+        if self.failure is not None and self.failure.is_damage:
+            alarms[Alarm.DAMAGE] = self.failure.message
+        if self.is_stopped and now_ms >= self.stop_alarm_ms:
+            alarms[Alarm.STOPPED] = f"uploads have stopped, because {self.stop_reason}"
+        return alarms
+
+
+def describe_hole(hole: range) -> str:
+    return f"the manifest lacks the offsets {hole.start} to {hole.stop - 1}; see `kstore remote rebuild`"

@@ -1,0 +1,177 @@
+"""A new leader compares the manifest with its log, and claims it (rules claim-first, compare-first, wait-briefly)."""
+
+import logging
+from contextlib import suppress
+
+from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.cluster.standalone_election import raise_epoch_above
+from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError
+from kstore.log.checks.epochs import epoch_at
+from kstore.remote.claims import Fit, Tail, compare, fitted, is_probably_copy
+from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.manifest import Manifest
+from kstore.remote.names import MANIFEST
+from kstore.remote.producers import ProducerTable
+from kstore.server.metadata.tiered import is_tiered
+from kstore.server.remote import local_log
+from kstore.server.remote.archive import REPLACED_ALARM_MS, Alarm, Archive, describe_hole
+
+logger = logging.getLogger(__name__)
+
+HOLD_S = 10
+ADOPT_ADVICE = "if the original broker is gone, stop this one and run `kstore remote adopt`"
+
+
+def hold_clients(archive: Archive) -> None:
+    """Lets the clients of a new leader wait for the claim, if the archive may have records that its log lacks."""
+    leader, log = archive.partition.require_leader(-1), archive.log
+    is_empty = log.log_end_offset == 0
+    if is_empty and log.partial_ms is not None:
+        archive.holds_clients = True
+    elif len(leader.isr) == 1 and not (is_empty and leader.epoch == 0):
+        archive.holds_clients = True
+        archive.context.loop.call_later(HOLD_S, archive.end_hold)
+
+
+async def claim(archive: Archive) -> None:
+    """Makes one attempt. Afterwards the claim is held, or the archive is stopped. Raises KafkaError."""
+    await archive.shared.initialize_if_new()
+    async with archive.swapping:
+        stored = await archive.files.run(ArchiveFiles.read_manifest)
+        if stored is None or stored.manifest.is_closed:
+            manifest = await _first_manifest(archive, None if stored is None else stored.manifest)
+        else:
+            manifest = stored.manifest
+        tail = await _tail_of(archive, manifest)
+        fit = compare(manifest, tail)
+        if not _may_claim(archive, manifest, fit, tail):
+            return
+        producers = _producers_of(archive, manifest, fit)
+        claimed = await _make_fit(archive, manifest, fit, tail)
+        claimed = claimed._replace(claim=archive.claim.next_number(manifest.claim))
+        _on_claimed(archive, await archive.swap(claimed, None if stored is None else stored.version), producers)
+
+
+async def _first_manifest(archive: Archive, closed: Manifest | None) -> Manifest:
+    topic = archive.topic_partition.topic
+    if closed is None:
+        await archive.files.run(_require_no_objects)
+    await archive.shared.settings.confirm(topic)
+    if not is_tiered(archive.context.topics.image, topic):
+        raise KafkaStorageError(f"topic {topic} is no longer tiered")
+    start_offset = _highest_local_start(archive)
+    if start_offset > archive.log.recovery_point:
+        await local_log.flush(archive)
+    first = Manifest(topic, start_offset=start_offset, end_offset=start_offset)
+    first = first._replace(last_batch=await local_log.batch_before(archive, start_offset))
+    return first if closed is None else first._replace(claim=closed.claim, leader_epoch=closed.leader_epoch)
+
+
+def _require_no_objects(files: ArchiveFiles) -> None:
+    # The previous leader may have created both since the manifest was read.
+    if next(files.list_objects(), None) is not None and files.read_version() is None:
+        raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest is missing, but there are objects")
+
+
+def _highest_local_start(archive: Archive) -> int:
+    """Until now each replica has applied retention on its own. Any of them must be able to continue the archive."""
+    leader, log = archive.partition.require_leader(-1), archive.log
+    starts = {replica: state.log_start_offset for replica, state in leader.followers.items()}
+    if log.log_start_offset < archive.term_start_offset and any(starts.get(each, 0) < 0 for each in leader.isr):
+        raise KafkaStorageError(f"an in-sync replica of {log.topic_partition} has not reported its log start yet")
+    return max([log.log_start_offset, *(each for each in starts.values() if each <= log.log_end_offset)])
+
+
+async def _tail_of(archive: Archive, manifest: Manifest) -> Tail:
+    had_batch = archive.log.log_end_offset >= manifest.end_offset
+    batch = await local_log.batch_before(archive, manifest.end_offset)
+    log = archive.log
+    assert had_batch == (log.log_end_offset >= manifest.end_offset)  # Without the batch nothing was awaited.
+    return Tail(
+        log.log_start_offset,
+        log.log_end_offset,
+        batch,
+        last_record_epoch=epoch_at(log.leader_epoch_cache.entries, log.log_end_offset - 1),
+        has_appended=log.log_end_offset > archive.term_start_offset,
+    )
+
+
+def _may_claim(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> bool:
+    context, own_epoch = archive.context, archive.partition.leader_epoch
+    is_standalone = not context.backend.has_other_brokers
+    if archive.shared.awaits_adoption or (is_standalone and is_probably_copy(fit, tail)):
+        archive.stop_changing(f"this log directory is a copy or a backup; {ADOPT_ADVICE}")
+        if fit is Fit.BEHIND:
+            archive.refuses_appends = archive.checks_appends = True
+        archive.serve_unclaimed(manifest)
+        archive.end_hold()
+        return False
+    if manifest.leader_epoch <= own_epoch:
+        return True
+    facts = f"the manifest has the leader epoch {manifest.leader_epoch}, and this broker leads in {own_epoch}"
+    if is_standalone:
+        # The new epoch may end this archive and cancel its task, which must not interrupt a change of the metadata.
+        context.start_task(_raise_epoch(archive, manifest.leader_epoch))
+        raise KafkaStorageError(facts)
+    archive.stop_changing(facts, REPLACED_ALARM_MS)
+    archive.serve_unclaimed(manifest)
+    return False
+
+
+async def _raise_epoch(archive: Archive, epoch: int) -> None:
+    topic_id, index = archive.files.topic_id, archive.topic_partition.partition
+    with suppress(KafkaError):  # The next attempt to claim repeats it.
+        await archive.context.topics.change(lambda image: raise_epoch_above(image, topic_id, index, epoch))
+
+
+def _producers_of(archive: Archive, manifest: Manifest, fit: Fit) -> ProducerTable:
+    stored = manifest.producers if fit in (Fit.CONTINUES, Fit.BEHIND) else b""
+    now_ms, expiration_ms = archive.context.clock.now_ms(), archive.log.producer_state.expiration_ms
+    return ProducerTable(stored, now_ms=now_ms, expiration_ms=expiration_ms)
+
+
+async def _make_fit(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> Manifest:
+    if fit is Fit.BEHIND:
+        await _restart_log(archive, manifest.end_offset)
+    elif fit is Fit.HOLE:
+        logger.error("%s: %s", archive.topic_partition, describe_hole(range(manifest.end_offset, tail.start_offset)))
+    elif fit is Fit.DIVERGED:
+        saved = await archive.files.run(lambda files: files.save(manifest))
+        offsets = f"{tail.start_offset} to {manifest.end_offset - 1}"
+        message = f"the log has diverged from the archive, whose offsets {offsets} are replaced; {saved} lists them"
+        archive.raise_alarm(Alarm.CUT, message)
+    # If a person has put an older manifest back, the records that this leader has deleted since must not return.
+    result = fitted(manifest, fit, tail.start_offset)
+    return result.with_start(min(archive.start_offset, tail.start_offset), result.last_batch)
+
+
+async def _restart_log(archive: Archive, offset: int) -> None:
+    context, partition = archive.context, archive.partition
+    end_offset = archive.log.log_end_offset
+    logger.warning("%s: the log is behind the archive, log_end=%d end=%d", archive.topic_partition, end_offset, offset)
+    archive.checks_appends = True
+    while archive.log.log_end_offset == end_offset:
+        try:
+            effects = partition.restart_as_leader(offset, now_ms=context.clock.now_ms())
+        except DiskWaitError:
+            await context.flusher.until_writable(partition)
+            continue
+        archive.term_start_offset = offset
+        context.effects.deliver(effects)
+        await context.flusher.until_writable(partition)
+        return
+    raise KafkaStorageError(f"{archive.topic_partition} got records before its log was restarted")
+
+
+def _on_claimed(archive: Archive, manifest: Manifest, producers: ProducerTable) -> None:
+    if archive.may_lack_producers:
+        producers.copy_missing_to(archive.log.producer_state)
+    else:
+        archive.log.end_partial()
+    archive.checks_appends = False
+    archive.forget_cached()
+    archive.adopt(manifest)
+    archive.has_objects_to_delete = manifest.start_offset > 0
+    archive.end_hold()
+    line = "%s: archive claimed, claim=%d start_offset=%d end_offset=%d"
+    logger.info(line, archive.topic_partition, manifest.claim, manifest.start_offset, manifest.end_offset)

@@ -1,0 +1,70 @@
+"""The archive of a topic that is not tiered any more (rule explicit-off). The functions raise KafkaError."""
+
+import logging
+
+from kstore.client.stores.archive_files import ArchiveFiles, StoredManifest
+from kstore.errors import KafkaStorageError
+from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
+from kstore.remote.manifest import Manifest
+from kstore.server.metadata import tiered
+from kstore.server.remote.archive import Archive
+
+logger = logging.getLogger(__name__)
+
+
+async def close(archive: Archive, *, may_get_manifest: bool) -> None:
+    """Empties the manifest by a claim, and deletes the objects of all earlier claims.
+
+    With `may_get_manifest` it is written even if there is none, so that an unanswered first claim cannot succeed later.
+    """
+    topic = archive.topic_partition.topic
+    await archive.shared.initialize_if_new()
+    async with archive.swapping:
+        manifest, version = await archive.files.run(lambda files: _read_any(files, topic))
+        if manifest is None and not may_get_manifest:
+            return
+        if manifest is None or not manifest.is_closed:
+            await archive.shared.settings.confirm(topic)
+            if not tiered.is_turned_off(archive.context.topics.image.topic_config(topic)):
+                raise KafkaStorageError(f"the settings of topic {topic} have changed")
+            offset, claim = archive.log.log_start_offset, archive.claim.next_number(manifest.claim if manifest else 0)
+            closed = Manifest(topic, claim=claim, is_closed=True, start_offset=offset, end_offset=offset)
+            manifest = await archive.swap(closed, version)
+            logger.info("%s: archive closed, and its objects are deleted", archive.topic_partition)
+    await _delete_earlier_claims(archive, manifest.claim)
+
+
+async def _delete_earlier_claims(archive: Archive, claim: int) -> None:
+    calls = archive.shared.calls
+    # A cancelled upload may still be writing an object.
+    await calls.run(calls.uploader, lambda _store: None)
+    await archive.files.run(lambda files: files.delete_objects(lambda name: name.claim < claim), calls.deleter)
+
+
+def _read_any(files: ArchiveFiles, topic: str) -> StoredManifest | tuple[Manifest | None, str | None]:
+    """The manifest and its version. An empty one with the claim of the objects stands for a lost or damaged one."""
+    version = files.read_version()
+    try:
+        if (stored := files.read_manifest()) is not None:
+            return stored
+    except UnknownVersionError:
+        raise
+    except DamagedArchiveError as error:
+        logger.warning("closing a damaged manifest: %s", error)
+    claim = files.highest_claim()
+    return None if claim is None and version is None else Manifest(topic, claim=claim or 0), version
+
+
+def has_open_manifest(files: ArchiveFiles) -> bool:
+    stored = files.read_manifest()
+    return stored is not None and not stored.manifest.is_closed
+
+
+async def look_for_archive(archive: Archive) -> None:
+    """Missing settings never mean "off". If there is an archive, consumers can read it, and the archive is stopped."""
+    stored = await archive.files.run(ArchiveFiles.read_manifest)
+    if stored is not None and stored.manifest.is_closed:
+        await _delete_earlier_claims(archive, stored.manifest.claim)
+    elif stored is not None:
+        archive.serve_unclaimed(stored.manifest)
+        archive.stop_changing(f"the topic has an archive, but neither {tiered.KEY}=true nor {tiered.DELETE_KEY}=true")

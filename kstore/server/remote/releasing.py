@@ -1,0 +1,76 @@
+"""Frees the local disk: the leader raises its local start past archived segments (rule release-last).
+
+Followers adopt that start like any other, and each replica then deletes its segments below it.
+"""
+
+import logging
+from functools import partial
+
+from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import LONG_MAX
+from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.expiry import local_limits
+from kstore.remote.manifest import Manifest
+from kstore.remote.rows import Row
+from kstore.server.remote import local_log
+from kstore.server.remote.archive import Alarm, Archive
+
+logger = logging.getLogger(__name__)
+
+# One step checks about this many objects, so that a failure does not undo much work.
+OBJECTS_PER_STEP = 32
+
+
+def needs_space(log: PartitionLog, archived_offset: int) -> bool:
+    """A quick look for archived records that the size of the log does not allow."""
+    bound_offset = min(archived_offset, log.high_watermark)
+    if bound_offset <= log.log_start_offset or log.log_dir.space.is_full:
+        return bound_offset > log.log_start_offset
+    max_bytes = local_limits(log.config).max_bytes
+    first, *later = log.segments.starting_from(log.log_start_offset)
+    return log.end_of(first) <= bound_offset and 0 <= max_bytes <= sum(segment.size for segment in later)
+
+
+async def release(archive: Archive) -> int:
+    """Takes one step. Returns the time of the next one, or 0 if it has done something. Raises KafkaError."""
+    bound_offset = min(archive.require_outline().end_offset, archive.log.high_watermark)
+    if bound_offset <= archive.log.log_start_offset:
+        return LONG_MAX
+    limits = local_limits(archive.log.config)
+    segments = await local_log.segments_by_local_age(archive, with_times=limits.max_age_ms >= 0)
+    segments = [each for each in segments if each.end_offset > archive.log.log_start_offset]
+    now_ms, is_full = archive.context.clock.now_ms(), archive.log.log_dir.space.is_full
+    offset = bound_offset if is_full else limits.first_kept_offset(segments, bound_offset, now_ms)
+    if offset <= archive.log.log_start_offset:
+        return limits.next_expiry_ms(segments, now_ms)
+    await _release_up_to(archive, offset)
+    return 0
+
+
+async def _release_up_to(archive: Archive, offset: int) -> None:
+    rows = (await archive.confirm()).rows.between(archive.log.log_start_offset, offset).first(OBJECTS_PER_STEP)
+    if not rows:
+        return
+    for row in rows:
+        try:
+            await archive.files.run(partial(_verify, row), archive.shared.calls.uploader)
+        except DamagedArchiveError as error:
+            await archive.change(partial(_cut_before, row))
+            archive.forget_cached()
+            archive.raise_alarm(Alarm.CUT, f"{error}; its local records are uploaded again")
+            raise
+    # The checks take a while, in which another leader may have cut these rows.
+    manifest = await archive.confirm()
+    archive.raise_local_start(rows[-1].end_offset)
+    archive.adopt(manifest)
+    logger.info("%s: released, local_start_offset=%d", archive.topic_partition, archive.log.log_start_offset)
+
+
+def _verify(row: Row, files: ArchiveFiles) -> None:
+    files.verify(row, in_full=not files.store.has_tls)
+
+
+def _cut_before(row: Row, manifest: Manifest) -> Manifest:
+    """The same records are uploaded again, so the producers stay."""
+    return manifest.cut(max(row.first_offset, manifest.start_offset))._replace(producers=manifest.producers)

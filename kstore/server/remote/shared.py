@@ -1,0 +1,86 @@
+"""What the archives of one broker share."""
+
+import asyncio
+import logging
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.initializing import initialize, is_initialized, require_initialized
+from kstore.client.stores.store import Store
+from kstore.cluster.image import ClusterImage
+from kstore.log.file_table import ADOPT_FILE
+from kstore.model import TopicPartition
+from kstore.server.config.remote_store import RemoteStoreConfig
+from kstore.server.core_context import CoreContext
+from kstore.server.lazy_threads import LazyThreads
+from kstore.server.metadata.tiered import tiered_topics
+from kstore.server.remote.cache import Cache
+from kstore.server.remote.settings_check import SettingsCheck
+from kstore.server.remote.store_calls import Result, StoreCalls
+
+logger = logging.getLogger(__name__)
+
+# Rows and footers have their own part of the cache, because blocks would evict them before their next use.
+INDEX_SHARE = 8
+
+
+@dataclass(slots=True)
+class Traffic:
+    uploaded_bytes: int = 0
+    downloaded_bytes: int = 0
+
+
+class Shared:
+    def __init__(self, context: CoreContext, config: RemoteStoreConfig, image: ClusterImage) -> None:
+        self.context = context
+        self.config = config
+        self.interval_ms: int = context.config.value("remote.log.manager.task.interval.ms")
+        self.calls = StoreCalls(context.loop, config)
+        self.indexes = Cache(context.loop, config.cache_bytes // INDEX_SHARE)
+        self.blocks = Cache(context.loop, config.cache_bytes - self.indexes.max_bytes)
+        # The loop's time of the last read of each partition. The oldest one comes first.
+        self.recent_readers: dict[TopicPartition, float] = {}
+        self.settings = SettingsCheck(context)
+        self.upload_turn = asyncio.Lock()
+        self.traffic = Traffic()
+        # True for a restored backup, whose original may still use the archives.
+        self.awaits_adoption = any(os.path.exists(os.path.join(each, ADOPT_FILE)) for each in context.config.log_dirs)
+        self._may_initialize = not (context.backend.has_other_brokers or self.awaits_adoption or tiered_topics(image))
+        self._initializing = asyncio.Lock()
+
+    async def initialize_if_new(self) -> None:
+        """A standalone broker that started without tiered topics cannot have the wrong store. Raises StoreError."""
+
+        def create(store: Store) -> None:
+            if not is_initialized(store, self.context.cluster_id):
+                initialize(store, self.context.cluster_id)
+                logger.info("remote storage: initialized, address=%s", store.address)
+
+        async with self._initializing:
+            if self._may_initialize:
+                await self.calls.run(self.calls.manifests, create)
+                self._may_initialize = False
+
+    async def check_store(self) -> None:
+        """Raises StoreError."""
+        await self.initialize_if_new()
+        await self.calls.run(self.calls.manifests, lambda store: require_initialized(store, self.context.cluster_id))
+
+
+class PartitionCalls(NamedTuple):
+    """Runs calls on the files of one partition's archive."""
+
+    shared: Shared
+    topic_partition: TopicPartition
+    topic_id: bytes
+
+    async def run(self, call: Callable[[ArchiveFiles], Result], threads: LazyThreads | None = None) -> Result:
+        """Without `threads`, those for manifests do the work."""
+        calls, cluster_id = self.shared.calls, self.shared.context.cluster_id
+        return await calls.run(
+            threads or calls.manifests,
+            lambda store: call(ArchiveFiles(store, cluster_id, self.topic_partition, self.topic_id)),
+        )

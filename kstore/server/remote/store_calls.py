@@ -1,0 +1,68 @@
+"""The threads that wait for the store. They do nothing else, so a slow store delays no work on the local logs."""
+
+import asyncio
+import logging
+import threading
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from kstore.client.stores.opening import open_store, without_secrets
+from kstore.client.stores.store import Store, StoreError, SwapConflictError
+from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.config.remote_store import RemoteStoreConfig
+from kstore.server.lazy_threads import LazyThreads
+
+rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
+
+READERS = 8
+MANIFEST_THREADS = 4
+
+Result = TypeVar("Result")
+
+
+class StoreCalls:
+    def __init__(self, loop: asyncio.AbstractEventLoop, config: RemoteStoreConfig) -> None:
+        self.address = without_secrets(config.address)
+        self.readers = LazyThreads("remote-read", READERS)
+        # There is only one, because it holds a whole object in memory.
+        self.uploader = LazyThreads("remote-upload", 1)
+        self.manifests = LazyThreads("remote-manifest", MANIFEST_THREADS)
+        # Deletions can take minutes.
+        self.deleter = LazyThreads("remote-delete", 1)
+        self.failed_calls = 0
+        self._loop = loop
+        self._config = config
+        self._store: Store | None = None
+        self._opening = threading.Lock()
+        self._running: dict[asyncio.Future[Any], None] = {}
+
+    async def run(self, threads: LazyThreads, call: Callable[[Store], Result]) -> Result:
+        """Runs `call` in one of these threads. An address that cannot be used raises StoreError, like an outage."""
+        future = self._loop.run_in_executor(threads, lambda: call(self._open()))
+        self._running[future] = None
+        try:
+            return await future
+        except StoreError as error:
+            if not isinstance(error, SwapConflictError):
+                self.failed_calls += 1
+                rarely.log(type(error), logging.WARNING, "remote storage: %s", str(error))
+            raise
+        finally:
+            del self._running[future]
+            # The future holds its error, whose traceback holds this frame and the records of the call.
+            del future
+
+    def _open(self) -> Store:
+        """Runs in a thread, because importing the S3 client takes a tenth of a second."""
+        with self._opening:
+            if self._store is None:
+                config = self._config
+                self._store = open_store(config.address, endpoint=config.endpoint, region=config.region)
+            return self._store
+
+    def close(self) -> None:
+        """Cancels all callers, and does not wait for the threads."""
+        for threads in (self.readers, self.uploader, self.manifests, self.deleter):
+            threads.close()
+        for future in self._running:
+            future.cancel()

@@ -1,0 +1,197 @@
+"""The archives of the partitions that this broker leads. The rest of the broker reaches tiered storage through it."""
+
+import asyncio
+from collections.abc import Coroutine, Iterator, Mapping
+from contextlib import suppress
+
+from kstore.cluster.image import ClusterImage
+from kstore.cluster.topic_names import INTERNAL_TOPICS
+from kstore.errors import KafkaError
+from kstore.log.agenda import Agenda
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.topic_keys import KEEP_EVERYTHING
+from kstore.model import LONG_MAX, TopicPartition
+from kstore.replica.effects import (
+    Effect,
+    LeadershipBegan,
+    LeadershipEnded,
+    LeadershipRenewed,
+    SettingsChanged,
+    TieredTopicDeleted,
+)
+from kstore.replica.partition import Partition
+from kstore.server.config.remote_store import RemoteStoreConfig
+from kstore.server.core_context import CoreContext
+from kstore.server.remote import claiming, deleted_topics, serving, topic_rules
+from kstore.server.remote.archive import Archive, Mode
+from kstore.server.remote.rounds import Rounds
+from kstore.server.remote.shared import Shared
+
+
+class Tiering:
+    # Request handlers must not import this package, so they find its functions here.
+    fetch = staticmethod(serving.fetch)
+    should_respond = staticmethod(serving.should_respond)
+    find_bound = staticmethod(serving.find_bound)
+    search = staticmethod(serving.search)
+    epoch_end_offset = staticmethod(serving.epoch_end_offset)
+    delete_records = staticmethod(serving.delete_records)
+
+    def __init__(self, context: CoreContext, config: RemoteStoreConfig, image: ClusterImage) -> None:
+        self.shared = Shared(context, config, image)
+        self._context = context
+        self._rounds: dict[TopicPartition, Rounds] = {}
+        self._agenda = Agenda(context.replicas.logs.logs, context.replicas.logs.dirs)
+        # The tasks that belong to no archive, each with the id of the topic that it marks as deleted, if it does.
+        self._tasks: dict[asyncio.Task[None], bytes | None] = {}
+        self._is_stopped = False
+
+    @property
+    def archives(self) -> Iterator[Archive]:
+        return (rounds.archive for rounds in list(self._rounds.values()))
+
+    def start(self) -> None:
+        self._start_task(self._look_after_store())
+
+    async def _look_after_store(self) -> None:
+        with suppress(KafkaError):  # It is logged, so a wrong address shows at startup.
+            await self.shared.check_store()
+        await deleted_topics.sweep_regularly(self.shared)
+
+    def _start_task(self, work: Coroutine[object, None, None], topic_id: bytes | None = None) -> None:
+        task = self._context.start_task(work)
+        self._tasks[task] = topic_id
+        task.add_done_callback(self._tasks.pop)
+
+    def stop(self) -> None:
+        """To be called when no more requests arrive. It does not wait for the store."""
+        self._is_stopped = True
+        for key in list(self._rounds):
+            self._end(key)
+        for task in self._tasks:
+            task.cancel()
+        self.shared.calls.close()
+
+    # --- changes of roles and settings ---
+
+    def on_effect(self, effect: Effect) -> None:
+        key = effect.topic_partition
+        partition = self._context.replicas.partitions.get(key)
+        if self._is_stopped or key.topic in INTERNAL_TOPICS:
+            return
+        if type(effect) is TieredTopicDeleted:
+            if not self.shared.awaits_adoption and effect.topic_id not in self._tasks.values():
+                self._start_task(deleted_topics.write_mark(self.shared, key.topic, effect.topic_id), effect.topic_id)
+        elif type(effect) is LeadershipEnded:
+            if (ended := self._end(key)) is not None:
+                ended.partition.archive = None
+        elif partition is None or partition.leader is None:
+            return
+        elif type(effect) is LeadershipBegan:
+            self._on_elected(partition)
+        elif type(effect) is LeadershipRenewed:
+            partition.log.note_change()
+        elif type(effect) is SettingsChanged:
+            self._on_settings_changed(partition)
+
+    def _mode_of(self, partition: Partition) -> Mode | None:
+        config, topics = partition.log.config, self._context.topics
+        if config.remote_storage_enable:
+            return Mode.TIERED
+        if config.remote_log_delete_on_disable:
+            return Mode.TURNED_OFF
+        # With ZooKeeper these values stand in for a missing znode (rule no-default-setting).
+        own = topics.image.topic_config(partition.topic_partition.topic)
+        return Mode.UNEXPLAINED if topics.has_stale_configs and KEEP_EVERYTHING.items() <= own.items() else None
+
+    def _on_elected(self, partition: Partition) -> None:
+        mode = self._mode_of(partition)
+        # ZooKeeper's controller does not wait until a broker has read the settings.
+        if mode is not Mode.TIERED and self._context.topics.has_stale_configs and partition.leader_epoch > 0:
+            mode = Mode.UNCONFIRMED
+        self._set_mode(partition, mode, is_new_leader=True)
+
+    def _on_settings_changed(self, partition: Partition) -> None:
+        mode, rounds = self._mode_of(partition), self._rounds.get(partition.topic_partition)
+        before = None if rounds is None else rounds.archive.mode
+        if mode is None and before not in (None, Mode.UNCONFIRMED):
+            mode = Mode.UNEXPLAINED
+        if rounds is not None and (mode is before or (before is Mode.UNCONFIRMED and mode is not Mode.TIERED)):
+            rounds.start()
+        else:
+            self._set_mode(partition, mode, is_new_leader=before is Mode.UNCONFIRMED)
+
+    def _on_finished(self, rounds: Rounds) -> None:
+        archive = rounds.archive
+        if not archive.has_ended:
+            mode = self._mode_of(archive.partition) if archive.mode is Mode.UNCONFIRMED else None
+            self._set_mode(archive.partition, mode, is_new_leader=True)
+
+    def _set_mode(self, partition: Partition, mode: Mode | None, *, is_new_leader: bool) -> None:
+        key = partition.topic_partition
+        ended = self._end(key)
+        partition.archive = None
+        if mode is not None:
+            archive = Archive(self.shared, partition, mode)
+            partition.archive = None if mode is Mode.TURNED_OFF else archive
+            if mode is Mode.TIERED:
+                archive.checks_appends, archive.refuses_appends = True, self.shared.awaits_adoption
+                if is_new_leader:
+                    claiming.hold_clients(archive)
+            follows_claim = ended is not None and ended.claim.number > 0
+            rounds = self._rounds[key] = Rounds(archive, self._on_finished, follows_claim=follows_claim)
+            rounds.start()
+        if ended is not None:
+            self._context.effects.fetches.on_leader_change(key)
+
+    def _end(self, key: TopicPartition) -> Archive | None:
+        if (rounds := self._rounds.pop(key, None)) is None:
+            return None
+        rounds.archive.end()
+        if rounds.task is not None:
+            rounds.task.cancel()
+        return rounds.archive
+
+    # --- background work ---
+
+    async def tend(self) -> None:
+        """Starts the rounds that are due, and lets each replica delete its segments below the local start."""
+        logs, clock = self._context.replicas.logs, self._context.clock
+        due = self._agenda.due_logs(clock.now_ms(), clock.monotonic_ms())
+        if released := list(filter(_has_released_segment, due)):
+            logs.begin_retention(released)
+        for log in due:
+            rounds = self._rounds.get(log.topic_partition)
+            if not (rounds is not None and rounds.tend()) and not _has_released_segment(log):
+                self._agenda.postpone(log, LONG_MAX if rounds is None else rounds.due_ms)
+        if any(log_dir.space.is_full for log_dir in logs.dirs):
+            for rounds in self._rounds.values():
+                rounds.tend()
+
+    async def run_all_rounds(self) -> None:
+        """Runs a round for each archive without its interval, and waits for them. For callers that move the clock."""
+        for _ in range(2):  # A round that is running may have looked at the clock already.
+            for rounds in self._rounds.values():
+                rounds.start()
+            if tasks := [rounds.task for rounds in self._rounds.values() if rounds.task is not None]:
+                await asyncio.wait(tasks)
+        with suppress(KafkaError):
+            await deleted_topics.sweep(self.shared)
+        await self.tend()
+
+    # --- requests that change settings ---
+
+    def check_new_topic(self, name: str, configs: Mapping[str, str]) -> None:
+        """Raises InvalidConfigError."""
+        topic_rules.check_settings(name, {}, configs, self._context)
+
+    async def prepare_changes(self, changes: Mapping[str, topic_rules.Change]) -> topic_rules.ChangeCheck:
+        """Asks the store what the check of these topics' changes needs to know. Raises KafkaError."""
+        check = topic_rules.ChangeCheck(self.shared)
+        await check.prepare(changes)
+        return check
+
+
+def _has_released_segment(log: PartitionLog) -> bool:
+    first = log.segments.first
+    return log.config.remote_storage_enable and first.base_offset < log.end_of(first) <= log.log_start_offset

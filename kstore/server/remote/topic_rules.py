@@ -1,0 +1,89 @@
+"""The checks of a topic's settings that concern tiered storage (LogConfig.validateTopicLogConfigValues)."""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from itertools import compress
+
+from kstore.cluster.image import TOPIC_RESOURCE, TopicImage
+from kstore.cluster.topic_names import INTERNAL_TOPICS
+from kstore.errors import InvalidConfigError, KafkaError
+from kstore.log.topic_keys import TOPIC_KEYS
+from kstore.model import TopicPartition
+from kstore.remote.expiry import SAME_AS_TOTAL
+from kstore.server.core_context import CoreContext
+from kstore.server.metadata.tiered import DELETE_KEY, KEY, is_true, is_turned_off, obstacle
+from kstore.server.remote.closing import has_open_manifest
+from kstore.server.remote.shared import PartitionCalls, Shared
+
+CHECK_TIMEOUT_S = 20
+
+
+# Returns the new settings of a topic for its old ones. Raises KafkaError.
+Change = Callable[[Mapping[str, str]], Mapping[str, str]]
+
+
+def check_settings(name: str, before: Mapping[str, str], after: Mapping[str, str], context: CoreContext) -> None:
+    """Raises InvalidConfigError."""
+    if not is_true(after, KEY):
+        if is_true(before, KEY) and not is_true(after, DELETE_KEY):
+            raise InvalidConfigError(
+                f"{KEY}: turning it off deletes the archived records of {name!r}; confirm that with {DELETE_KEY}=true"
+            )
+        return
+    own = {key: TOPIC_KEYS[key].parse(text) for key, text in after.items() if key in TOPIC_KEYS}
+    values = context.config.default_log_config.with_values(own)
+    if found := obstacle(context.config, context.topics.image):
+        raise InvalidConfigError(f"{KEY}: 'true' is not possible, because {found}")
+    if name in INTERNAL_TOPICS or values.compact:
+        raise InvalidConfigError(f"{KEY}: 'true' is not possible for an internal topic or with cleanup.policy=compact")
+    if values.remote_log_copy_disable:
+        raise InvalidConfigError("remote.log.copy.disable: kstore does not support 'true' for a tiered topic")
+    for key, local, total in (
+        ("retention.bytes", values.local_retention_bytes, values.retention_bytes),
+        ("retention.ms", values.local_retention_ms, values.retention_ms),
+    ):
+        if total >= 0 and local != SAME_AS_TOTAL and not 0 <= local <= total:
+            raise InvalidConfigError(f"local.{key}: {local} would keep more than {key}, which is {total}")
+
+
+def _ends_turned_off(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
+    return is_turned_off(before) and not is_turned_off(after)
+
+
+class ChangeCheck:
+    """A topic stays turned off until its manifests are closed. Otherwise records that it has deleted could return."""
+
+    def __init__(self, shared: Shared) -> None:
+        self._shared = shared
+        self._obstacles: dict[str, str | None] = {}
+
+    async def prepare(self, changes: Mapping[str, Change]) -> None:
+        topics, resources = self._shared.context.topics, [(TOPIC_RESOURCE, name) for name in changes]
+        if not topics.has_stale_configs:
+            await topics.refresh_configs(resources)
+        image = await topics.image_with_configs(resources)
+        for name in sorted(changes.keys() & image.topics.keys()):
+            with suppress(KafkaError):  # The change is refused for that reason later.
+                if _ends_turned_off(image.topic_config(name), changes[name](image.topic_config(name))):
+                    self._obstacles[name] = await self._find_obstacle(image.topics[name])
+
+    def check(self, name: str, before: Mapping[str, str], after: Mapping[str, str]) -> None:
+        """Raises InvalidConfigError."""
+        check_settings(name, before, after, self._shared.context)
+        if _ends_turned_off(before, after) and (found := self._obstacles.get(name, "that has only just begun")):
+            raise InvalidConfigError(
+                f"{KEY} and {DELETE_KEY} of {name!r} cannot change until its archive is deleted, and {found}; try again"
+            )
+
+    async def _find_obstacle(self, topic: TopicImage) -> str | None:
+        keys = [TopicPartition(topic.name, index) for index in topic.partitions]
+        reads = [PartitionCalls(self._shared, key, topic.id).run(has_open_manifest) for key in keys]
+        try:
+            async with asyncio.timeout(CHECK_TIMEOUT_S):
+                results = await asyncio.gather(*reads, return_exceptions=True)
+        except TimeoutError:
+            return "the remote storage does not respond"
+        if any(isinstance(each, BaseException) for each in results):
+            return "the broker cannot read its remote storage"
+        return next((f"the leader of {key} has not done that yet" for key in compress(keys, results)), None)
