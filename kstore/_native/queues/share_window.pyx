@@ -35,6 +35,7 @@ from kstore._native.queues.deliveries cimport (
 from kstore._native.storage.file_records cimport FileSlice
 from kstore._native.storage.scan cimport BatchHeader
 
+from kstore._native.batches.batch import iter_batches
 from kstore.errors import CorruptRecordError, InvalidRecordStateError, InvalidRequestError, NotCachedError
 
 cdef enum:
@@ -42,6 +43,12 @@ cdef enum:
     MAX_RESTORED = 1_000_000
     # The owner of a failed record that is settled, and waits for its dead letter.
     LETTER_WRITER = -1
+
+
+def _header_of(batch):
+    cdef BatchHeader header = BatchHeader.copy_of(batch)
+    header.count = batch.count
+    return header
 
 
 @cython.final
@@ -52,7 +59,8 @@ cdef class Batches:
     A last batch that follows a gap is left to the next read, which compares it with its successor in the log.
     """
 
-    cdef FileSlice records
+    # A FileSlice, or the bytes of batches from an archive.
+    cdef object records
     cdef bint wait
     cdef object unread
     cdef BatchHeader following
@@ -60,11 +68,21 @@ cdef class Batches:
     cdef int64_t last_offset
     cdef int64_t log_end_offset
 
-    def __init__(self, FileSlice records not None, int64_t log_end_offset, bint wait):
+    def __init__(self, records not None, int64_t log_end_offset, bint wait):
         self.records, self.log_end_offset, self.wait = records, log_end_offset, wait
-        self.unread, self.headers, self.last_offset = records.batch_headers(wait=wait), [], -1
+        self.headers, self.last_offset = [], -1
+        if type(records) is bytes:
+            self.unread = map(_header_of, iter_batches(records))
+        else:
+            self.unread = (<FileSlice?>records).batch_headers(wait=wait)
         if not self.reaches(0):
-            raise CorruptRecordError(f"{records.path} has no whole batch at position {records.position}")
+            raise CorruptRecordError(f"{self.name()} has no whole batch at position {self.position()}")
+
+    cdef str name(self):
+        return "an archived block" if type(self.records) is bytes else self.records.path
+
+    cdef object position(self):
+        return 0 if type(self.records) is bytes else self.records.position
 
     cdef bint reaches(self, int64_t offset) except -1:
         cdef BatchHeader header
@@ -75,7 +93,7 @@ cdef class Batches:
             if header is None:
                 return False
             if not self.last_offset < header.base_offset <= header.last_offset < self.log_end_offset:
-                raise CorruptRecordError(f"{self.records.path} has damaged offsets from byte {self.records.position}")
+                raise CorruptRecordError(f"{self.name()} has damaged offsets from byte {self.position()}")
             if self.headers and header.base_offset > self.last_offset + 1:
                 self.following = next(self.unread, None)
                 if self.following is None or self.following.base_offset <= header.last_offset:
@@ -96,11 +114,14 @@ cdef class Batches:
 
     cdef bytes read_up_to(self, int64_t last_offset):
         cdef BatchHeader header
-        cdef FileSlice piece = FileSlice.__new__(FileSlice)
-        piece._handle, piece.path, piece.position = self.records._handle, self.records.path, self.records.position
+        cdef FileSlice whole, piece = FileSlice.__new__(FileSlice)
         for header in self.headers:
             if header.base_offset <= last_offset:
                 piece.size += header.size_in_bytes
+        if type(self.records) is bytes:
+            return self.records[:piece.size]
+        whole = <FileSlice>self.records
+        piece._handle, piece.path, piece.position = whole._handle, whole.path, whole.position
         data = piece.read() if self.wait else piece.cached_bytes()
         if data is None:
             raise NotCachedError(f"{piece.path} is not in the page cache")
@@ -121,7 +142,7 @@ cdef class Batches:
             if not has_valid_crc(batch, header.size_in_bytes):
                 if index == 0:
                     message = f"has a damaged batch at offsets {header.base_offset} to {header.last_offset}"
-                    raise CorruptRecordError(f"{self.records.path} {message}")
+                    raise CorruptRecordError(f"{self.name()} {message}")
                 self.headers, self.unread, self.following = self.headers[:index], iter(()), None
                 self.last_offset = (<BatchHeader>self.headers[index - 1]).last_offset
                 return True

@@ -165,10 +165,9 @@ class Fetch(ShareRequest):
         if wanted <= 1:
             return bool(ready)
         try:
-            found = [share.read(wanted, is_first=True, wait=False) for share in ready]
+            return sum(share.available_bytes(wanted) for share in ready) >= wanted
         except (NotCachedError, KafkaError):
             return True
-        return sum(wanted if data.is_old_segment else data.size for data in found) >= wanted
 
     def _acquire(self, ready: list[SharePartition], from_disk: bool) -> list[Warmup | None]:
         """Adds records to the response. Returns the first read that needs the disk, if there is one."""

@@ -37,6 +37,7 @@ from kstore.server.coordinators.coordinator import Reply
 from kstore.server.coordinators.internal_topic import create_topic
 from kstore.server.groups.group_configs import ShareSettings
 from kstore.server.metadata.catalog import log_config
+from kstore.server.shares import archived
 from kstore.server.shares.fresh_configs import FreshConfigs
 from kstore.server.shares.letter_batches import UNREADABLE, Letter, Original, fitting_batches
 from kstore.server.shares.state_client import StateClient
@@ -105,20 +106,25 @@ async def _originals(
     client: StateClient, source: Partition, wanted: dict[int, Change]
 ) -> tuple[dict[int, Original], int]:
     """As `_read`. A record that cannot be read gets a letter without a copy."""
+    offset = max(min(wanted), await archived.wait_for_start(source))
+    archive = archived.archive_with(source, offset)
     try:
-        found = source.log.read(max(min(wanted), source.log.log_start_offset), READ_BYTES).records
+        if archive is None:
+            found = source.log.read(offset, READ_BYTES).records
+        else:
+            found = await archived.read(archive, offset, READ_BYTES)
     except CorruptRecordError:
         return {}, min(wanted) + 1
-    if not isinstance(found, FileSlice):
+    if not found:
         return {}, max(wanted) + 1
     return await client.context.loop.run_in_executor(client.context.cold_reads, _read, found, wanted)
 
 
-def _read(records: FileSlice, wanted: dict[int, Change]) -> tuple[dict[int, Original], int]:
+def _read(records: FileSlice | bytes, wanted: dict[int, Change]) -> tuple[dict[int, Original], int]:
     """The wanted records, and the offset up to which the slice was searched. A damaged batch ends the search."""
     found, size, end_offset = {}, 0, min(wanted) + 1
     with suppress(CorruptRecordError):
-        for batch in iter_batches(records.read(), allow_partial_tail=True):
+        for batch in iter_batches(records if isinstance(records, bytes) else records.read(), allow_partial_tail=True):
             batch.ensure_valid()
             end_offset = max(end_offset, batch.next_offset)
             for record in () if batch.is_control else batch.records():

@@ -14,9 +14,11 @@ from typing import NamedTuple
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED
 from kstore.coordinator.share_state.state import NO_STATE, UNSET, ShareKey, ShareState
 from kstore.errors import NotCachedError, NotLeaderOrFollowerError
+from kstore.log.partition.partition_log import TimestampAndOffset
 from kstore.log.segment.page_cache_warmup import warm_page_cache
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import reset_age_ms
+from kstore.server.shares import archived
 from kstore.server.shares.state_client import INITIALIZE, READ, SUMMARIZE, WRITE, StateClient
 
 log = logging.getLogger(__name__)
@@ -140,12 +142,17 @@ async def _choose_start(client: StateClient, partition: Partition, offset_reset:
     if offset_reset == "latest":
         return latest_offset
     if offset_reset == "earliest":
-        return partition.log.log_start_offset
-    context = client.context
-    timestamp = max(0, time_ms - reset_age_ms(offset_reset))
-    try:
-        found = partition.log.offset_for_timestamp(timestamp, wait=False)
-    except NotCachedError as error:
-        await context.loop.run_in_executor(context.cold_reads, warm_page_cache, error.warmup)
-        found = partition.log.offset_for_timestamp(timestamp, wait=True)
+        return await archived.wait_for_start(partition)
+    found = await _find_timestamp(client, partition, max(0, time_ms - reset_age_ms(offset_reset)))
     return latest_offset if found is None else min(found.offset, latest_offset)
+
+
+async def _find_timestamp(client: StateClient, partition: Partition, timestamp: int) -> TimestampAndOffset | None:
+    await archived.wait_for_start(partition)
+    if partition.archive is not None:
+        return await archived.find_timestamp(partition.archive, timestamp)
+    try:
+        return partition.log.offset_for_timestamp(timestamp, wait=False)
+    except NotCachedError as error:
+        await client.context.loop.run_in_executor(client.context.cold_reads, warm_page_cache, error.warmup)
+        return partition.log.offset_for_timestamp(timestamp, wait=True)

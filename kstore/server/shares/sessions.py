@@ -15,6 +15,7 @@ from kstore.coordinator.group.topics import PartitionId
 from kstore.coordinator.share_state.state import ShareKey
 from kstore.errors import (
     InvalidShareSessionEpochError,
+    KafkaStorageError,
     NotLeaderOrFollowerError,
     ShareSessionLimitReachedError,
     ShareSessionNotFoundError,
@@ -115,7 +116,11 @@ class LocalGroup:
         if (old := self.partitions.get(key)) and not old.is_current:
             old.end()
         if key not in self.partitions:
-            self.partitions[key] = SharePartition(self, ShareKey(self.group_id, *key), self.led_partition(topic, key))
+            partition = self.led_partition(topic, key)
+            if partition.archive is not None and partition.archive.holds_clients:
+                # The state of the group would be cut to a log end that is about to rise (rule wait-briefly).
+                raise KafkaStorageError(f"{partition.topic_partition} waits for its manifest in remote storage")
+            self.partitions[key] = SharePartition(self, ShareKey(self.group_id, *key), partition)
         return self.partitions[key]
 
     def on_change(self, share: SharePartition) -> None:

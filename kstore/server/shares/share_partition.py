@@ -14,7 +14,7 @@ from asyncio.tasks import sleep
 from collections.abc import Sequence
 from enum import Enum, auto
 from functools import partial
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from kstore._native.log.log import HIGH_WATERMARK, TXN_COMMITTED, FetchData
 from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED, ARCHIVING, REJECT, RELEASE, Change
@@ -35,12 +35,16 @@ from kstore.errors import (
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.partition import Partition
 from kstore.server.groups.group_configs import ShareSettings
+from kstore.server.shares import archived
 from kstore.server.shares.counters import ShareCounters
 from kstore.server.shares.dead_letters import REFUSALS, Source, write_letters
 from kstore.server.shares.fresh_configs import FreshConfigs
 from kstore.server.shares.loading import FirstFetch, load_state
 from kstore.server.shares.state_client import LONGEST_BACKOFF_S, SUMMARIZE, WRITE, Call, Result, StateClient
 from kstore.server.shares.state_writes import StateWrites, Waiter
+
+if TYPE_CHECKING:
+    from kstore.server.remote.archive import Archive
 
 log = logging.getLogger(__name__)
 rarely = RateLimitedLogger(log)
@@ -49,6 +53,8 @@ rarely = RateLimitedLogger(log)
 MAX_READS = 20
 # A full window counts as a stop when its first record has not changed for this time.
 STOPPED_AFTER_MS = 5000
+
+Acquired = tuple[list[Change] | None, bytes]
 
 
 class Phase(Enum):
@@ -245,17 +251,25 @@ class SharePartition:
         return stored.last_stable_offset if self._readers.settings.is_read_committed else stored.high_watermark
 
     def has_records(self) -> bool:
-        return self.phase is SERVING and 0 <= self.window.next_offset() < self._bound()
+        if self.phase is not SERVING or not 0 <= (offset := self.window.next_offset()) < self._bound():
+            return False
+        archive = self.partition.archive and archived.archive_with(self.partition, offset)
+        return archive is None or archived.is_ready(archive, offset)
+
+    def available_bytes(self, max_bytes: int) -> int:
+        """Old records count as enough, because waiting adds nothing to them. Raises KafkaError, NotCachedError."""
+        if archived.archive_with(self.partition, self.window.next_offset()) is not None:
+            return max_bytes
+        data = self.read(max_bytes, is_first=True, wait=False)
+        return max_bytes if data.is_old_segment else data.size
 
     def read(self, max_bytes: int, *, is_first: bool, wait: bool) -> FetchData:
-        """The batches from the next record on. The first batch of a response may exceed `max_bytes`."""
+        """The local batches from the next record on. The first batch of a response may exceed `max_bytes`."""
         stored = self.partition.log
         bound = TXN_COMMITTED if self._readers.settings.is_read_committed else HIGH_WATERMARK
         return stored.read(max(self.window.next_offset(), stored.log_start_offset), max_bytes, bound, is_first, wait)
 
-    def acquire(
-        self, demand: Demand, max_bytes: int, *, is_first: bool, wait: bool
-    ) -> tuple[list[Change] | None, bytes]:
+    def acquire(self, demand: Demand, max_bytes: int, *, is_first: bool, wait: bool) -> Acquired:
         """As `ShareWindow.acquire`. Raises KafkaError, and without `wait` NotCachedError."""
         now_ms, wanted = self._context.clock.monotonic_ms(), demand.max_records
         acquired: list[Change] | None = []
@@ -263,34 +277,49 @@ class SharePartition:
             self._skip_deleted()
             if not self.has_records():
                 break
-            data = self.read(max_bytes, is_first=is_first, wait=wait)
-            if data.first_entry_incomplete:
-                break
-            if isinstance(data.records, bytes):  # Compaction has left no batch below the bound.
-                self.window.skip_to(self._bound())
-                break
-            try:
-                found = Batches(data.records, self.partition.log.log_end_offset, wait)
-                acquired, batches = self.window.acquire(found, data.aborted_transactions, demand, now_ms)
-            except CorruptRecordError as error:
-                rarely.log((self.key, "damaged"), logging.ERROR, "%s cannot go on: %s", self, error)
-                raise self.partition.log.on_failed_read(data.segment_base_offset, error) from None
-            except NotCachedError as error:
-                error.warmup = data.records.read
-                raise
-            except OSError as error:
-                raise self.partition.log.log_dir.io_error(f"reading for {self}", error) from error
-            if acquired is None:
+            if archive := self.partition.archive and archived.archive_with(self.partition, self.window.next_offset()):
+                found = self._acquire_archived(archive, demand, max_bytes, is_first, now_ms)
+            else:
+                found = self._acquire_local(self.read(max_bytes, is_first=is_first, wait=wait), demand, wait, now_ms)
+            if found is None or (acquired := found[0]) is None:
                 break
             if acquired:
                 self._readers.counters.acquired += wanted - demand.max_records
                 self._set_timer(now_ms + self._readers.settings.lock_ms)
-                return acquired, batches
+                return found
         self._context.loop.call_soon(self._write)  # not at once, because it wakes other fetches
         return acquired, b""
 
+    def _acquire_archived(
+        self, archive: "Archive", demand: Demand, max_bytes: int, is_first: bool, now_ms: int
+    ) -> Acquired | None:
+        piece = archive.read(self.window.next_offset(), max_bytes, min_one_batch=is_first)
+        if piece is None:
+            return None
+        aborted = list(piece.aborted) if self._readers.settings.is_read_committed else None
+        return self.window.acquire(Batches(piece.batches, piece.next_offset, wait=True), aborted, demand, now_ms)
+
+    def _acquire_local(self, data: FetchData, demand: Demand, wait: bool, now_ms: int) -> Acquired | None:
+        """None if another read would not help."""
+        if data.first_entry_incomplete:
+            return None
+        if isinstance(data.records, bytes):  # Compaction has left no batch below the bound.
+            self.window.skip_to(self._bound())
+            return None
+        try:
+            found = Batches(data.records, self.partition.log.log_end_offset, wait)
+            return self.window.acquire(found, data.aborted_transactions, demand, now_ms)
+        except CorruptRecordError as error:
+            rarely.log((self.key, "damaged"), logging.ERROR, "%s cannot go on: %s", self, error)
+            raise self.partition.log.on_failed_read(data.segment_base_offset, error) from None
+        except NotCachedError as error:
+            error.warmup = data.records.read
+            raise
+        except OSError as error:
+            raise self.partition.log.log_dir.io_error(f"reading for {self}", error) from error
+
     def _skip_deleted(self) -> None:
-        offset, log_start_offset = self.window.next_offset(), self.partition.log.log_start_offset
+        offset, log_start_offset = self.window.next_offset(), self.partition.start_offset
         if 0 <= offset < log_start_offset:
             message = "%s misses deleted records, first_offset=%d log_start_offset=%d"
             rarely.log((self.key, "deleted"), logging.WARNING, message, self, offset, log_start_offset)

@@ -1,0 +1,63 @@
+"""The reads of share groups below the local start of a tiered partition.
+
+They wait for the store, because a record that a group passes over is lost to it. The functions import `server/remote`
+only when they have an archive.
+"""
+
+from asyncio.tasks import sleep
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from kstore.errors import OffsetNotAvailableError
+from kstore.log.partition.partition_log import TimestampAndOffset
+from kstore.replica.partition import Partition
+
+if TYPE_CHECKING:
+    from kstore.server.remote.archive import Archive
+
+RETRY_S = 0.25
+DOWNLOAD_CHECK_S = 0.02
+
+
+def archive_with(partition: Partition, offset: int) -> "Archive | None":
+    """The archive, if the offset may be in it."""
+    archive = partition.archive
+    if archive is None or max(offset, archive.start_offset) >= partition.log.log_start_offset:
+        return None
+    return archive
+
+
+def is_ready(archive: "Archive", offset: int) -> bool:
+    """True if a read has a result. Otherwise waiting fetches are woken when it has."""
+    from kstore.server.remote.serving import should_respond
+
+    return should_respond(archive, offset)
+
+
+async def wait_for_start(partition: Partition) -> int:
+    while (archive := partition.archive) is not None and partition.start_offset < 0:
+        archive.check_current()
+        await sleep(RETRY_S)
+    partition.require_leader(-1)
+    return partition.start_offset
+
+
+async def find_timestamp(archive: "Archive", timestamp: int) -> TimestampAndOffset | None:
+    from kstore.server.remote.serving import search
+
+    def search_tail(wait: bool) -> TimestampAndOffset | None:
+        return archive.log.offset_for_timestamp(timestamp, wait=wait)
+
+    while True:
+        with suppress(OffsetNotAvailableError):
+            return await search(archive, timestamp, search_tail)
+        await sleep(RETRY_S)
+        archive.check_current()
+
+
+async def read(archive: "Archive", offset: int, max_bytes: int) -> bytes:
+    """Waits for the download. Raises KafkaError."""
+    while (piece := archive.read(offset, max_bytes)) is None:
+        await sleep(DOWNLOAD_CHECK_S)
+        archive.check_current()
+    return piece.batches
