@@ -12,8 +12,6 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.lazy_threads import LazyThreads
 
-rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
-
 READERS = 8
 MANIFEST_THREADS = 4
 
@@ -30,6 +28,7 @@ class StoreCalls:
         # Deletions can take minutes.
         self.deleter = LazyThreads("remote-delete", 1)
         self.failed_calls = 0
+        self._rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
         self._loop = loop
         self._config = config
         self._store: Store | None = None
@@ -45,7 +44,7 @@ class StoreCalls:
         except StoreError as error:
             if not isinstance(error, SwapConflictError):
                 self.failed_calls += 1
-                rarely.log(type(error), logging.WARNING, "remote storage: %s", str(error))
+                self._rarely.log(type(error), logging.WARNING, "remote storage: %s", str(error))
             raise
         finally:
             del self._running[future]

@@ -84,7 +84,10 @@ class Tiering:
                 self._start_task(deleted_topics.write_mark(self.shared, key.topic, effect.topic_id), effect.topic_id)
         elif type(effect) is LeadershipEnded:
             if (ended := self._end(key)) is not None:
-                ended.partition.archive = None
+                # After a missed epoch this broker leads already, and waiting requests must not see a bare tail.
+                ended.holds_clients = True
+                if ended.partition.leader is None:
+                    ended.partition.archive = None
         elif partition is None or partition.leader is None:
             return
         elif type(effect) is LeadershipBegan:
