@@ -75,7 +75,7 @@ class LogOptions(TypedDict, total=False):
     """The age at which the log starts a new segment."""
 
 
-def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True) -> dict[str, str]:
+def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True, has_store: bool = False) -> dict[str, str]:
     """Converts options to Kafka's keys and strings. With `keep`, the default of retention.ms is -1.
 
     Raises InvalidConfigError.
@@ -86,7 +86,7 @@ def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True) -> d
         if key not in TOPIC_KEYS:
             raise InvalidConfigError(f"{name}: a log has no option of this name{_suggestion(name)}")
         configs[key] = _text_of(name, value)
-    validate(configs)
+    validate(configs, has_store=has_store)
     return configs
 
 

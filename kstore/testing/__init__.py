@@ -6,7 +6,8 @@
 pytest imports this package at every start, so it loads no name before its first use.
 
 The files, in dependency order: waiting, releases, records, record_files, comparison, refusals, znodes, node,
-node_config, nodes, topics, coordinators, expiry, snapshot, faults, ephemeral, web, control_api, pytest_plugin.
+node_config, memory_store, nodes, archives, topics, coordinators, expiry, snapshot, faults, ephemeral, web,
+control_api, pytest_plugin.
 """
 
 import sys

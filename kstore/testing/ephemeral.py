@@ -32,13 +32,15 @@ class Ephemeral(TopicHelpers):
     """The common part of a broker and a cluster. They accept connections when the constructor returns."""
 
     def __init__(
-        self, size: int, config: Mapping[str, str], as_version: str | None, znodes: "ZnodeTree | None"
+        self, size: int, config: Mapping[str, str], as_version: str | None, znodes: "ZnodeTree | None", tiered: bool
     ) -> None:
         release = None if as_version is None else api_versions(as_version)
         if release is not None:
             config = of_release(config, release)
         fault_list = FaultList()
-        nodes = Nodes(size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release))
+        nodes = Nodes(
+            size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release), tiered=tiered
+        )
         super().__init__(nodes, fault_list.refusals)
         self._empty = empty_snapshot(self._nodes)
         self._fault_list = fault_list
@@ -69,6 +71,13 @@ class Ephemeral(TopicHelpers):
     def bootstrap_servers(self) -> str:
         """The value for a client's `bootstrap.servers`: the host:port of each broker, separated by commas."""
         return ",".join(self.brokers.values())
+
+    @property
+    def store_address(self) -> str:
+        """The address of the remote storage, for `LogStore.open`. Raises ValueError without `tiered=True`."""
+        if self._nodes.store is None:
+            raise ValueError("these brokers were started without tiered=True")
+        return self._nodes.store.config["rsm.config.url"]
 
     def listener(self, name: str) -> str:
         """Returns the bootstrap servers of the listener with this name. `bootstrap_servers` gives only the first
@@ -169,13 +178,13 @@ class Ephemeral(TopicHelpers):
 class EphemeralBroker(Ephemeral):
     """A single broker for tests."""
 
-    def __init__(self, *, config: Config | None = None, as_version: str | None = None) -> None:
+    def __init__(self, *, config: Config | None = None, as_version: str | None = None, tiered: bool = False) -> None:
         """Starts the broker, and returns when it accepts connections.
 
         `config` contains Kafka's broker keys. With `as_version`, the broker offers the API versions of that Kafka
-        release.
+        release. With `tiered`, it has remote storage in memory, so that topics can have `remote.storage.enable=true`.
         """
-        super().__init__(1, broker_config(config or {}), as_version, None)
+        super().__init__(1, broker_config(config or {}), as_version, None, tiered)
         self._node = self._nodes.get(None)
         self._first_settings = _settings(self._node.image)
         self._first_advertised = self._node.advertised[0]
@@ -212,17 +221,19 @@ class EphemeralBroker(Ephemeral):
 class EphemeralCluster(Ephemeral):
     """Several brokers for tests. They use the production controller, and keep ZooKeeper's data in memory."""
 
-    def __init__(self, size: int = 3, *, config: Config | None = None, as_version: str | None = None) -> None:
+    def __init__(
+        self, size: int = 3, *, config: Config | None = None, as_version: str | None = None, tiered: bool = False
+    ) -> None:
         """Starts `size` brokers, and returns when they accept connections.
 
-        `config` and `as_version` are the same as for `EphemeralBroker`.
+        `config`, `as_version` and `tiered` are the same as for `EphemeralBroker`.
         """
         # Imported only in a cluster, because kazoo takes long to load.
         from kstore.testing.znodes.tree import ZnodeTree
 
         if size < 1:
             raise ValueError(f"a cluster needs at least 1 broker, not {size}")
-        super().__init__(size, cluster_config(config or {}, size), as_version, ZnodeTree())
+        super().__init__(size, cluster_config(config or {}, size), as_version, ZnodeTree(), tiered)
 
     @property
     def controller(self) -> int:

@@ -50,7 +50,13 @@ class Expiry:
             raise ValueError(f"topic {key.topic!r} has no retention: see its cleanup.policy and retention.ms")
         wait_for_followers(replica)
         passed_ms = config.retention_ms + 1 if seconds is None else round(seconds * 1000)
-        before = log.log_start_offset
+        if replica.archive is not None:
+            self._nodes.settle()
+        before = replica.start_offset
+        if replica.archive is not None:
+            from kstore.testing.archives import TieredPartition
+
+            TieredPartition(node, replica.archive).apply_retention(node.host.clock.now_ms() + passed_ms)
 
         def delete() -> bool:
             if log in node.context.replicas.logs.cleaner.in_progress:
@@ -65,7 +71,7 @@ class Expiry:
             f"the followers of {key} to delete the records",
             lambda: all(each.log.log_start_offset >= log.log_start_offset for each in replicas if each is not None),
         )
-        return log.log_start_offset - before
+        return replica.start_offset - before
 
     def expire_member(self, group: str, member: str | None = None, *, timeout_s: float = CLIENT_TIMEOUT_S) -> str:
         """Waits until the group is stable, makes the session of one member expire, and returns its member id.

@@ -12,25 +12,35 @@ from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.standalone import find_topic
-from kstore.errors import ClosedError, LeaderNotAvailableError, UnknownTopicOrPartitionError
+from kstore.errors import ClosedError, ConfigError, LeaderNotAvailableError, UnknownTopicOrPartitionError
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.partition import Partition
 from kstore.testing.node import NewDispatcher, Node
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
 
 if TYPE_CHECKING:
+    from kstore.testing.memory_store import MemoryStore
     from kstore.testing.znodes.tree import ZnodeTree
 
 
 class Nodes:
     def __init__(
-        self, size: int, config: Mapping[str, str], znodes: "ZnodeTree | None", new_dispatcher: NewDispatcher
+        self,
+        size: int,
+        config: Mapping[str, str],
+        znodes: "ZnodeTree | None",
+        new_dispatcher: NewDispatcher,
+        *,
+        tiered: bool = False,
     ) -> None:
         """Starts `size` brokers. Without `znodes` there is one, with a metadata log."""
         self.znodes = znodes
         self.all: list[Node] = []
         self._is_closed = False
+        self.store: MemoryStore | None = None
         try:
+            if tiered:
+                config = self._add_store(config)
             first_id = int(config["broker.id"])
             for node_id in range(first_id, first_id + size):
                 self.all.append(Node(node_id, config, new_dispatcher))
@@ -38,6 +48,16 @@ class Nodes:
         except BaseException:
             self.close()
             raise
+
+    def _add_store(self, config: Mapping[str, str]) -> dict[str, str]:
+        from kstore.testing.memory_store import MemoryStore
+
+        if "rsm.config.url" in config:
+            raise ConfigError("rsm.config.url: with tiered=True, an ephemeral broker sets this key itself")
+        self.store = MemoryStore()
+        if self.znodes is not None:
+            self.store.prepare_cluster(self.znodes)
+        return {**self.store.config, **config}
 
     def get(self, broker_id: int | None) -> Node:
         """The id may be left out if there is only one broker. Raises ValueError."""
@@ -66,7 +86,10 @@ class Nodes:
     def all_stopped(self) -> Iterator[None]:
         """Stops all brokers. Afterwards all run, and the first replica of each partition leads."""
         self._check_open()
+        calls = [node.context.archives.shared.calls for node in self.running if self.store is not None]
         close_all([node.stop for node in reversed(self.all)])
+        threads = [each for one in calls for each in (one.uploader, one.manifests, one.deleter)]
+        wait_for("the last writes to the remote storage", lambda: not any(each.is_busy for each in threads))
         try:
             yield
         finally:
@@ -76,7 +99,7 @@ class Nodes:
 
     def close(self) -> None:
         self._is_closed = True
-        close_all([node.close for node in reversed(self.all)])
+        close_all([each.close for each in (*reversed(self.all), self.store) if each is not None])
 
     def _check_open(self) -> None:
         if self._is_closed:
@@ -148,6 +171,9 @@ class Nodes:
         """Waits until the running brokers have the same metadata, and their replicas are in sync."""
         if self.znodes is not None and self.running:
             wait_for("the brokers to agree and to be in sync", self._is_settled)
+        for node in self.running if self.store is not None else ():
+            node.host.run(node.context.archives.shared.initialize_if_new())
+            wait_for("the leaders to read their manifests", partial(node.host.call_locked, partial(_has_claims, node)))
 
     def wait_for_markers(self) -> None:
         """Waits for the markers of ended transactions, which are written after the response to EndTxn.
@@ -188,6 +214,11 @@ class Nodes:
             return False
         replica = self.get(state.leader).context.replicas.partitions.get(key)
         return replica is not None and replica.leader_epoch == state.leader_epoch
+
+
+def _has_claims(node: Node) -> bool:
+    archives = (each.archive for each in node.context.replicas if each.archive is not None)
+    return all(each.claim.is_held or each.is_stopped for each in archives)
 
 
 def _is_controller(node: Node) -> bool:

@@ -39,7 +39,8 @@ def pytest_load_initial_conftests(early_config: "pytest.Config") -> None:
 
 def pytest_configure(config: "pytest.Config") -> None:
     config.addinivalue_line(
-        "markers", "kstore(config=None, as_version=None, size=3): options for kstore_broker and kstore_cluster"
+        "markers",
+        "kstore(config=None, as_version=None, tiered=False, size=3): options for kstore_broker and kstore_cluster",
     )
 
 
@@ -86,7 +87,7 @@ def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
 
 @pytest.fixture
 def new_kstore_broker(kstore_options: dict[str, Any]) -> "Iterator[Callable[..., EphemeralBroker]]":
-    """A function that opens a broker for this test: new_kstore_broker(config=None, as_version=None)."""
+    """A function that opens a broker for this test: new_kstore_broker(config=None, as_version=None, tiered=False)."""
     with contextlib.ExitStack() as opened:
 
         def new(**options: Any) -> "EphemeralBroker":

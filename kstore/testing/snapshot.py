@@ -27,19 +27,25 @@ class Snapshot:
     It can be restored many times, even into other brokers of the same kind and with the same ids.
     """
 
-    def __init__(self, directories: dict[int, Files], znodes: "ZnodeTree | None") -> None:
+    def __init__(self, directories: dict[int, Files], znodes: "ZnodeTree | None", store: Files | None = None) -> None:
         self.directories = directories  # by broker id
         self.znodes = znodes
+        self.store = store
 
 
 def take_snapshot(nodes: Nodes) -> Snapshot:
     with nodes.all_stopped():
-        return Snapshot({node.id: _read(node.path) for node in nodes.all}, nodes.znodes and nodes.znodes.copy())
+        directories = {node.id: _read(node.path) for node in nodes.all}
+        return Snapshot(directories, nodes.znodes and nodes.znodes.copy(), _read_store(nodes))
+
+
+def _read_store(nodes: Nodes) -> Files | None:
+    return None if nodes.store is None else _read(nodes.store.path)
 
 
 def restore_snapshot(nodes: Nodes, snapshot: Snapshot) -> None:
-    source = _kind(list(snapshot.directories), snapshot.znodes)
-    target = _kind([node.id for node in nodes.all], nodes.znodes)
+    source = _kind(list(snapshot.directories), snapshot.znodes, snapshot.store)
+    target = _kind([node.id for node in nodes.all], nodes.znodes, nodes.store)
     if source != target:
         raise ValueError(f"the snapshot was taken from {source}, but this is {target}")
     with nodes.all_stopped():
@@ -47,6 +53,8 @@ def restore_snapshot(nodes: Nodes, snapshot: Snapshot) -> None:
             nodes.znodes = _with_producer_ids(snapshot.znodes.copy(), nodes.znodes)
         for node in nodes.all:
             _replace(node.path, snapshot.directories[node.id])
+        if nodes.store is not None and snapshot.store is not None:
+            _replace(nodes.store.path, snapshot.store)
     if nodes.znodes is None:
         _skip_used_producer_ids(nodes.controller)
     # New consumers would otherwise wait for the session timeouts of the members in the snapshot.
@@ -75,18 +83,19 @@ def empty_snapshot(nodes: Nodes) -> Snapshot:
         node.id: {META_PROPERTIES: _read_file(os.path.join(node.path, META_PROPERTIES))} for node in nodes.all
     }
     if nodes.znodes is None:
-        return Snapshot(directories, None)
+        return Snapshot(directories, None, _read_store(nodes))
     from kstore.cluster.zk.znodes import CLUSTER_ID
     from kstore.testing.znodes.tree import ZnodeTree, parent_of
 
     znodes = ZnodeTree()
     for path in (parent_of(CLUSTER_ID), CLUSTER_ID):
         znodes.put(path, nodes.znodes.nodes[path])
-    return Snapshot(directories, znodes)
+    return Snapshot(directories, znodes, _read_store(nodes))
 
 
-def _kind(ids: list[int], znodes: "ZnodeTree | None") -> str:
-    return f"the single broker {ids[0]}" if znodes is None else f"a cluster of the brokers {ids}"
+def _kind(ids: list[int], znodes: "ZnodeTree | None", store: object) -> str:
+    brokers = f"the single broker {ids[0]}" if znodes is None else f"a cluster of the brokers {ids}"
+    return brokers if store is None else f"{brokers} with tiered=True"
 
 
 def _read(directory: str) -> Files:

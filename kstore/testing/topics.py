@@ -11,7 +11,8 @@ from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.errors import NotEnoughReplicasError, TopicAlreadyExistsError
+from kstore.embedded.standalone import find_topic
+from kstore.errors import NotEnoughReplicasError, OffsetOutOfRangeError, TopicAlreadyExistsError
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol import schema
 from kstore.replica.partition import Partition
@@ -22,6 +23,7 @@ from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll, wait_for
 
 # These are imported at their first use, because a test that has only clients needs none of them.
 if TYPE_CHECKING:
+    from kstore._native.batches.record import Record
     from kstore.embedded.log import Log
     from kstore.embedded.message import Message
     from kstore.embedded.options import OptionValue
@@ -56,9 +58,11 @@ class TopicHelpers:
         """
         from kstore.embedded.options import topic_configs
 
-        configs = topic_configs(options, keep=False)
         controller = self._nodes.controller
-        catalog = controller.context.topics
+        catalog, tiering = controller.context.topics, controller.context.tiering
+        configs = topic_configs(options, keep=False, has_store=tiering is not None)
+        if tiering is not None:
+            tiering.check_new_topic(topic, configs)
 
         def decide(image: ClusterImage) -> list[schema.Message]:
             creation = catalog.creation(image)
@@ -129,6 +133,22 @@ class TopicHelpers:
         from kstore.testing.record_files import read_records
 
         self.fill(topic, read_records(Path(path), key, encoding), partition=partition)
+
+    def archive(self, topic: str) -> None:
+        """Moves all records of a tiered topic to remote storage now, so that consumers have to read them from there.
+
+        Raises ValueError if the topic is not tiered, or has an open transaction.
+        """
+        from kstore.testing.archives import TieredPartition
+
+        self._nodes.wait_for_markers()
+        self._nodes.settle()
+        for index in find_topic(self._nodes.image, topic).partitions:
+            node, replica = self._nodes.leader(TopicPartition(topic, index))
+            if replica.archive is None:
+                raise ValueError(f"topic {topic!r} does not have remote.storage.enable=true")
+            wait_for_followers(replica)
+            TieredPartition(node, replica.archive).release_all()
 
     def read(
         self,
@@ -229,11 +249,25 @@ class TopicHelpers:
         node, replica = self._nodes.leader(key)
         wait_for_followers(replica)
         last_offset = records[-1].offset if records else None
-        offset = None if last_offset is None else max(last_offset + 1, replica.log.log_start_offset)
         records += (
             TopicRecord(each.value, each.key, list(each.headers), each.timestamp, key.partition, each.offset)
-            for each in _log_of(node, replica).read(offset, isolation=isolation)
+            for each in _records_from(node, replica, 0 if last_offset is None else last_offset + 1, isolation)
         )
+
+
+def _records_from(node: Node, replica: Partition, offset: int, isolation: Isolation) -> list["Record"]:
+    """Begins again if records leave the local log meanwhile."""
+    while True:
+        local_start, archived = replica.log.log_start_offset, list["Record"]()
+        try:
+            if (archive := replica.archive) is not None and offset < local_start:
+                from kstore.testing.archives import TieredPartition
+
+                archived += TieredPartition(node, archive).read(offset, local_start, isolation)
+            return [*archived, *_log_of(node, replica).read(max(offset, local_start), isolation=isolation)]
+        except OffsetOutOfRangeError:
+            if replica.log.log_start_offset == local_start:
+                raise
 
 
 def _log_of(node: Node, replica: Partition) -> "Log":

@@ -44,11 +44,11 @@ async def release(archive: Archive) -> int:
     offset = bound_offset if is_full else limits.first_kept_offset(segments, bound_offset, now_ms)
     if offset <= archive.log.log_start_offset:
         return limits.next_expiry_ms(segments, now_ms)
-    await _release_up_to(archive, offset)
+    await release_up_to(archive, offset)
     return 0
 
 
-async def _release_up_to(archive: Archive, offset: int) -> None:
+async def release_up_to(archive: Archive, offset: int) -> None:
     rows = (await archive.confirm()).rows.between(archive.log.log_start_offset, offset).first(OBJECTS_PER_STEP)
     if not rows:
         return
