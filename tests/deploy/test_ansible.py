@@ -70,6 +70,13 @@ def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
 
 
 @pytest.mark.extended
+def test_brokers_get_the_address_of_the_store(playbooks: Path) -> None:
+    (playbooks / "server.properties").write_bytes(render(playbooks, kstore_remote_url="file:///mnt/archive")[0])
+    config = ServerConfig.from_file(str(playbooks / "server.properties"))
+    assert (config.remote_store.address, config.warnings, config.notes) == ("file:///mnt/archive", [], [])
+
+
+@pytest.mark.extended
 def test_brokers_get_the_controllers_in_place_of_zookeeper(playbooks: Path) -> None:
     text = render(playbooks, kstore_kraft=True)[0]
     (playbooks / "server.properties").write_bytes(text)

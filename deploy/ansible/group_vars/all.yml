@@ -16,6 +16,10 @@ topic_defaults:
   default.replication.factor: "{{ cluster_replicas }}"
   min.insync.replicas: "{{ 2 if cluster_replicas | int == 3 else 1 }}"
 
+cluster_store: "{{ kstore_remote_url | default('') }}"
+# KRaft controllers need this key too, because they check the settings of new topics.
+store_switch: "{{ {'remote.log.storage.system.enable': true} if cluster_store else {} }}"
+
 cluster_has_kraft: "{{ kstore_kraft | default(false) | bool }}"
 # Brokers and controllers share one range of ids, and those of brokers end at 1000.
 kraft_node_id: "{{ 1000 + zookeeper_id | default(0) | int }}"

@@ -46,7 +46,8 @@ controller_secured_properties:
 # Later ones win.
 controller_all_properties: >-
   {{ controller_shared_properties
-     | combine(controller_secured_properties if cluster_is_secured | bool else {}, controller_properties, controller_fixed_properties) }}
+     | combine(store_switch, controller_secured_properties if cluster_is_secured | bool else {},
+               controller_properties, controller_fixed_properties) }}
 
 # Succeeds if the controllers with the ids after it have just caught up with their leader.
 controller_ask: /usr/local/bin/controllers-in-sync

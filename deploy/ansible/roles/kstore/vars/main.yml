@@ -40,6 +40,7 @@ kstore_with_kraft:
 kstore_all_properties: >-
   {{ topic_defaults
      | combine(kstore_default_properties, kstore_backend.always,
+               store_switch, {'rsm.config.url': cluster_store} if cluster_store else {},
                kstore_secured_properties | combine(kstore_backend.secured) if cluster_is_secured | bool else {},
                kstore_properties, kstore_fixed_properties) }}
 
@@ -56,6 +57,8 @@ kstore_secured_properties:
     org.apache.kafka.common.security.scram.ScramLoginModule required
     username="broker" password="{{ cluster_passwords.broker }}";
   super.users: User:broker;User:admin
+
+kstore_store_dirs: "{{ [cluster_store[7:] | urldecode] if cluster_store.startswith('file:///') else [] }}"
 
 # For the command `kstore` of a release.
 kstore_client_environment: "{{ {'KSTORE_CLIENT_CONFIG': '/etc/kstore/admin.properties'} if cluster_is_secured | bool else {} }}"
