@@ -157,6 +157,27 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value }} partitions keep data that should be removed by now"
 
+      - alert: RemoteStorageFails
+        expr: kstore_remote_failing_partitions > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: remote storage fails, so the disk fills and old records may be unreadable"
+
+      - alert: UploadsBehind
+        expr: kstore_remote_upload_delay_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: segments have waited for their upload for more than ten minutes"
+
+      - alert: ArchiveAlarm
+        expr: kstore_remote_alarms > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} archives report '{{ $labels.kind }}'; see kstore cluster status"
+
       - alert: ShareRecordsDropped
         expr: increase(kstore_share_dropped_records_total[1h]) > 0
         for: 1m

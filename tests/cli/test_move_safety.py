@@ -76,6 +76,21 @@ def test_plan_begins_with_the_brokers(ask):
     assert "lower transaction.state.log.replication.factor=3" in ask("cluster drain 2").err
 
 
+@pytest.mark.parametrize(("address", "shown"), [("", "no remote storage"), ("file:///other", "file:///other")])
+def test_receiver_with_another_store_or_none_is_refused(kstore, monkeypatch, address, shown):
+    with EphemeralCluster(3, tiered=True) as cluster:
+
+        def ask(line):
+            return kstore(*line.split(), "-b", cluster.brokers[1])
+
+        create(cluster, "orders", [[1, 2], [2, 1], [1, 2]])
+        assert ask("topics alter orders -c remote.storage.enable=true").status == 0
+        assert "archived" not in ask(REASSIGN).err
+        monkeypatch.setattr(cluster._nodes.get(3).context.tiering.shared.calls, "address", address)
+        assert_refused(ask, f"broker 3 could not serve the archived records of orders: it has {shown}")
+        assert f"Remote storage differs: broker 3; {shown}, but" in ask("cluster status").out
+
+
 def test_small_disk_is_refused_unless_forced(ask, monkeypatch):
     monkeypatch.setattr(describe_log_dirs, "volume_of", lambda _: (100_000, 10_240))
     assert_refused(ask, "broker 3 would run out of disk space", "10.0 KiB free")

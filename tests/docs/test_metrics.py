@@ -13,11 +13,13 @@ TEXT = (Path(__file__).parents[2] / "docs" / "reference" / "metrics.md").read_te
 
 
 @pytest.fixture
-def collected(start_secured: StartSecured) -> set[str]:
-    """The names of the metrics that a broker has."""
+def collected(start_secured: StartSecured, tiered) -> set[str]:
+    """The names of the metrics that a broker can have."""
+    tiered.directory = tiered.directory.with_name("tiered")
     return {
         f"{metric.name}_total" if metric.type == "counter" else metric.name
-        for metric in start_secured().call(lambda app: collect(app.context, app.listeners))
+        for broker in (start_secured(), tiered.start().broker)
+        for metric in broker.call(lambda app: collect(app.context, app.listeners))
     } | {readiness(is_ready=True).name}
 
 

@@ -2,6 +2,6 @@
 
 They need no librdkafka. A figure that a broker does not send is None, and the others stay.
 
-In dependency order: quorum, configs, retention, problems, health, offsets, disks, topics, groups, transactions, moves,
-records, history, monitor.
+In dependency order: quorum, configs, retention, topics, archives, problems, health, offsets, disks, groups,
+transactions, moves, records, history, monitor.
 """

@@ -8,6 +8,7 @@ from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures import health
+from kstore.cli.figures.archives import archive_rows
 from kstore.cli.figures.configs import read_topic_configs
 from kstore.cli.figures.disks import Disks, partition_sizes, read_disks
 from kstore.cli.figures.groups import Group, read_groups
@@ -121,6 +122,8 @@ class Monitor:
             }
             for name, partitions in by_topic.items()
         }
+        for row in archive_rows(problems.archives):
+            topics.get(row["topic"], {}).update(archived=row["archived"], waiting=row["waiting"])
         rows = {name: group.row(bounds) for name, group in groups.items()}
         lag = total(row["lag"] for row in rows.values()) if survey.has_all_groups else None
         status = self._status(survey, [each for own in by_topic.values() for each in own], disks, problems)

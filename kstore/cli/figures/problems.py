@@ -2,9 +2,11 @@
 
 import time
 from collections.abc import Iterator, Mapping
+from types import MappingProxyType
 from typing import NamedTuple
 
 from kstore.cli.clients.survey import Survey
+from kstore.cli.figures.archives import Archives, archive_rows
 from kstore.cli.figures.retention import read_defaults
 from kstore.cli.terminal.output import brokers_text
 from kstore.cli.terminal.progress import duration_text
@@ -18,10 +20,12 @@ SILENT_BROKER = "silent-broker"
 UNREACHABLE = "unreachable-addresses"
 WRONG_CLOCK = "wrong-clock"
 OTHER_RETENTION = "different-retention"
+OTHER_STORES = "different-stores"
 OTHER_VERSIONS = "different-versions"
 MAX_CLOCK_DIFFERENCE_S = 60
 # The versions of brokers that do not report one.
 OLDER_KSTORE, KAFKA = "0.5.0 or older", "Kafka or old kstore"
+NO_STORE = "no remote storage"
 
 # The reasons why the problems of a broker are unknown.
 DENIED = "this client lacks the permission Describe on the cluster"
@@ -42,6 +46,12 @@ WORDINGS: Mapping[str, Wording] = {
         "No replica has an intact copy. Stop the broker, and run `kstore log repair {log_dir} --from BACKUP"
         " --execute`. Without a backup, `--give-up` lets readers skip the damaged records"
         ' (docs/failures/damage.md, "Without an intact copy").',
+    ),
+    ProblemKind.DAMAGED_ARCHIVE: Wording(
+        "Archive damaged",
+        "bad",
+        "Consumers stop at the missing records, or uploads do. If the bucket keeps versions, put the last intact one"
+        " back. Otherwise run the command that the message names (docs/failures/archive.md).",
     ),
     ProblemKind.HUNG_DISK: Wording(
         "Disk hangs",
@@ -100,6 +110,36 @@ WORDINGS: Mapping[str, Wording] = {
         "All replicas delete the records that their leader deletes, so a change of leader can lose records. Give all"
         " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster/status.md).",
     ),
+    ProblemKind.STOPPED_UPLOADS: Wording(
+        "Uploads stopped",
+        "bad",
+        "This broker does not change the archive, so its disk fills. Make sure that no copy of the broker or the"
+        " cluster uses the same store (docs/failures/remote-storage.md).",
+    ),
+    ProblemKind.FAILING_STORE: Wording(
+        "Remote storage fails",
+        "warn",
+        "Producers continue until the disk is full, and readers of archived records wait. Check the store, its address"
+        " and the credentials. Uploads resume by themselves (docs/failures/remote-storage.md).",
+    ),
+    OTHER_STORES: Wording(
+        "Remote storage differs",
+        "warn",
+        "A broker can serve tiered topics only from the store that holds their archives. Give all brokers the same"
+        " `rsm.config.url` (docs/broker/tiered-storage.md).",
+    ),
+    ProblemKind.LATE_UPLOADS: Wording(
+        "Uploads behind",
+        "warn",
+        "The disk fills while records arrive faster than they are uploaded. Look for a slow store, a limit in"
+        " `remote.log.manager.copy.max.bytes.per.second`, or an open transaction (docs/failures/remote-storage.md).",
+    ),
+    ProblemKind.CUT_ARCHIVE: Wording(
+        "Archive cut",
+        "warn",
+        "The leader uploads these offsets again from its own log. This follows an unclean election or a damaged upload,"
+        " and is shown for an hour (docs/failures/remote-storage.md).",
+    ),
     ProblemKind.DAMAGED_RECORDS: Wording(
         "Repair running",
         "warn",
@@ -149,6 +189,9 @@ class Problems(NamedTuple):
     # True if a broker could not be asked, although this client has a login for it.
     has_failed_check: bool = False
     versions: Mapping[int, str] = {}
+    # The address of each known broker's remote storage, or NO_STORE.
+    stores: Mapping[int, str] = {}
+    archives: Archives = MappingProxyType({})
 
     @property
     def failures(self) -> dict[int, str]:
@@ -193,9 +236,9 @@ class Problems(NamedTuple):
         return self._replace(rows=_merged([*self.rows, *silent]))
 
     def with_differences(self, survey: Survey) -> "Problems":
-        """Adds the versions and the retention defaults in which the brokers differ."""
+        """Adds the versions, the stores and the retention defaults in which the brokers differ."""
         defaults = {} if self.has_broker_out_of_touch else read_defaults(survey.aside())
-        rows = [*self.rows, *_difference(OTHER_VERSIONS, self.versions)]
+        rows = [*self.rows, *_difference(OTHER_VERSIONS, self.versions), *_difference(OTHER_STORES, self.stores)]
         for key in sorted({key for values in defaults.values() for key in values}):
             settings = {broker: f"{key}={values[key]}" for broker, values in defaults.items() if key in values}
             rows += _difference(OTHER_RETENTION, settings)
@@ -203,7 +246,8 @@ class Problems(NamedTuple):
 
     def as_json(self) -> JsonObject:
         unknown = [{"broker": broker, "reason": reason} for broker, reason in sorted(self.unknown.items())]
-        return {"problems": self.rows, "problems_unknown": unknown}
+        tiered = {"tiered_topics": archive_rows(self.archives)} if self.archives else {}
+        return {"problems": self.rows, "problems_unknown": unknown, **tiered}
 
 
 def read_problems(survey: Survey) -> Problems:
@@ -226,7 +270,9 @@ def read_problems(survey: Survey) -> Problems:
     rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
     versions = {broker: responses[broker].release or OLDER_KSTORE for broker in reported}
     versions |= {broker: KAFKA for broker, reason in unknown.items() if reason == NOT_REPORTED}
-    problems = Problems(_merged(rows + clocks), unknown, versions=versions)
+    stores = {broker: responses[broker].store_address or NO_STORE for broker in versions.keys() & responses.keys()}
+    archives = {(each.topic, each.partition): each for broker in reported for each in responses[broker].archives}
+    problems = Problems(_merged(rows + clocks), unknown, versions=versions, stores=stores, archives=archives)
     return problems._replace(has_failed_check=bool(problems.failures))
 
 

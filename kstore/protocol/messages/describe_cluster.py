@@ -4,7 +4,8 @@ KIP-1073).
 The tags from 10000 on are kstore's own, and Kafka ignores them. A broker lists its problems only for a client that asks
 (`server/responses/problems.py`). `problems_status` is an error code, or -1 if it does not know the question.
 `time_ms` is the broker's wall clock, and is sent to the same clients. `release` is the version of kstore. It comes
-with the problems, from brokers newer than 0.5.0.
+with the problems, from brokers newer than 0.5.0. So do the address of the broker's remote storage, and the sizes of the
+tiered partitions that it leads.
 """
 
 from kstore.protocol.api_keys import Api
@@ -49,4 +50,11 @@ class DescribeClusterResponse(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0
             left_out                   int32                    0+
         time_ms                        int64                    0+  tag 10002 0+ = -1
         release                        string                   0+  tag 10003 0+
+        store_address                  string                   0+  tag 10004 0+
+        archives                       []PartitionArchive       0+  tag 10005 0+
+            topic                      string                   0+
+            partition                  int32                    0+
+            local_bytes                int64                    0+
+            archived_bytes             int64                    0+
+            waiting_bytes              int64                    0+
     """

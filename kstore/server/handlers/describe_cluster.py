@@ -52,6 +52,13 @@ def _with_problems(context: Context, request: Request, answer: DescribeClusterRe
     if context.authorizer.allows(request, DESCRIBE_CLUSTER):
         answer.problems_status, answer.problems = NONE, (yield from find_problems(context))
         answer.release = __version__
+        if context.tiering is not None:
+            from kstore.server.remote.figures import describe
+
+            answer.store_address, answer.archives = context.tiering.shared.calls.address.rstrip("/"), []
+            for archive in context.tiering.archives:
+                answer.archives += describe(archive)
+                yield
     else:
         answer.problems_status = ClusterAuthorizationError.code
     answer.time_ms = context.clock.now_ms()

@@ -64,6 +64,10 @@ def collect(context: Context, listeners: Listeners) -> Metrics:
         from kstore.server.metrics.authentication_metrics import authentication_metrics
 
         yield from list(authentication_metrics(listeners.authenticator, context.clock.now_ms()))
+    if context.tiering is not None:
+        from kstore.server.metrics.remote_metrics import remote_metrics
+
+        yield from remote_metrics(context.tiering)
     yield from group_metrics(context)
     yield from share_metrics(context)
     yield from transaction_metrics(context)

@@ -43,6 +43,12 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
             add(hanging_transactions(context, partition.log))
         add(_late_deletions(context, partition.log))
         yield
+    if context.tiering is not None:
+        from kstore.server.remote.figures import problems_of
+
+        for archive in context.tiering.archives:
+            add(problems_of(archive))
+            yield
     for problems in found.values():
         problems.sort(key=lambda each: (not each.is_unreadable, each.since_ms, each.topic, each.partition))
         problems[:MAX_OF_A_KIND][-1].left_out = max(0, len(problems) - MAX_OF_A_KIND)

@@ -63,6 +63,13 @@ GROUP_COLUMNS = (
     Column("CAUSE", "cause"),
     Column("PARTITIONS", "summary"),
 )
+ARCHIVE_COLUMNS = (
+    Column("TIERED TOPIC", "topic"),
+    Column("PARTITIONS", "partitions", right=True),
+    Column("LOCAL", "local", right=True, text=size_text),
+    Column("ARCHIVED", "archived", right=True, text=size_text),
+    Column("TO UPLOAD", "waiting", right=True, text=size_text),
+)
 
 EXAMPLES = """
 kstore cluster status
@@ -258,6 +265,8 @@ def print_status(status: Status, more_columns: Sequence[Column], most: int | Non
     if most is not None and len(groups) > most:
         print(f"and {len(groups) - most} more")
     if status.problems is not None:
+        if tiered := status.problems.as_json().get("tiered_topics"):
+            print_table(ARCHIVE_COLUMNS, tiered[:most])
         print_problems(status.problems, most)
 
 

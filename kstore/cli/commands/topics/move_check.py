@@ -17,11 +17,14 @@ from kstore.cli.terminal.places import Key
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.protocol.problem_kinds import ProblemKind
 
+TIERED = "remote.storage.enable"
+
 
 def check_moves(plan: Plan, elections: Collection[Key] = (), *, is_forced: bool) -> None:
     """Prints each danger, and raises CommandError if there is one, unless the plan `is_forced`."""
     check = _Check(plan, elections)
     dangers = [*check.unreachable_brokers(), *check.full_disks(), *check.deletions(), *check.stopped_writes()]
+    dangers += check.other_stores()
     check.warn_of_fewer_replicas()
     for danger in dangers:
         warn(danger)
@@ -47,7 +50,7 @@ class _Check:
 
     def _read_values(self, topics: list[str]) -> dict[tuple[int, str], Values]:
         survey = self._state.survey.aside()
-        found = read_topic_values(survey, survey.brokers, topics, [*retention.TOPIC_KEYS, MIN_ISR])
+        found = read_topic_values(survey, survey.brokers, topics, [*retention.TOPIC_KEYS, MIN_ISR, TIERED])
         values = {(broker, topic): each for broker, own in found.items() for topic, each in own.items()}
         if GROUPS_TOPIC in topics:
             if not (defaults := read_broker_values(survey, [retention.OFFSETS_RETENTION])):
@@ -144,6 +147,30 @@ class _Check:
                 f"broker {broker} would delete records of {some_of(sorted(topics))} on all replicas: it applies"
                 f" {name}={strict}, and the present leaders apply {present}. Set"
                 f" {retention.broker_key(name)}={present} for broker {broker}; see `kstore cluster config`"
+            )
+
+    def other_stores(self) -> Iterator[str]:
+        found: dict[tuple[int, str], set[str]] = {}
+        problems, unknown = self._state.problems, set[str]()
+        for key, gainers in self._gainers.items():
+            if key not in problems.archives and (self._present_values(key) or {}).get(TIERED) != "true":
+                continue
+            holders = [each for each in (self._partitions[key].leader, *self._state.original(key)) if each is not None]
+            present = next((problems.stores[each] for each in holders if each in problems.stores), None)
+            for broker in gainers:
+                if present is None or broker not in problems.stores:
+                    unknown.add(key[0])
+                elif problems.stores[broker] != present:
+                    found.setdefault((broker, present), set()).add(key[0])
+        if unknown:
+            warn(
+                f"the remote storage of {some_of(sorted(unknown))} was not checked: that needs Describe on the cluster"
+            )
+        for (broker, present), topics in sorted(found.items()):
+            yield (
+                f"broker {broker} could not serve the archived records of {some_of(sorted(topics))}: it has"
+                f" {problems.stores[broker]}, and the present leaders have {present}. Give it their rsm.config.url and"
+                " remote.log.storage.system.enable=true"
             )
 
     def stopped_writes(self) -> Iterator[str]:

@@ -15,12 +15,17 @@ function faults({ offline, failing }) {
   return [offline && `${count(offline, "partition")} offline`, behind && `${count(behind, "partition")} not in sync`].filter(Boolean).join(", ");
 }
 
+const isTiered = (row) => "archived" in row;
+
+const ARCHIVED = numeric("Archived", "archived", size, "In remote storage");
+
 const TOPICS = [
   TOPIC,
   numeric("Partitions", "partitions"),
   numeric("Replicas", "replicas"),
   numeric("Records", "records", number, "Offsets from the first to the end. Transaction markers and compacted records count too"),
   numeric("Size", "size", size, "One copy"),
+  ARCHIVED,
   numeric("Records/s", "rate", rate),
   {
     title: "State",
@@ -64,6 +69,7 @@ export function Topics({ data, mayWrite }) {
   const [isWanted, filter] = useFilter("Filter topics");
   const [withInternal, setWithInternal] = useState(false);
   const rows = data.topics.filter((row) => (withInternal || !row.internal) && isWanted(row.topic));
+  const columns = TOPICS.filter((column) => column !== ARCHIVED || data.topics.some(isTiered));
   return html`
     <h1>Topics <small>${number(rows.length)}</small></h1>
     <div class="toolbar">
@@ -72,7 +78,7 @@ export function Topics({ data, mayWrite }) {
       <span class="spring" />
       ${mayWrite && html`<${Create} />`}
     </div>
-    <${Card}><${Table} columns=${TOPICS} rows=${rows} id=${(row) => row.topic} empty="No topics." /><//>`;
+    <${Card}><${Table} columns=${columns} rows=${rows} id=${(row) => row.topic} empty="No topics." /><//>`;
 }
 
 const Partitions = ({ data }) => html`
@@ -100,7 +106,8 @@ export function Topic({ data, tab, parameters, mayWrite }) {
     </div>
     <dl class="tiles">
       <${Tile} label="Records" value=${number(data.records)} detail="counted by offsets" />
-      <${Tile} label="Size" value=${size(data.size)} detail="of one copy" />
+      <${Tile} label="Size" value=${size(data.size)} detail=${isTiered(data) ? "of one local copy" : "of one copy"} />
+      ${isTiered(data) && html`<${Tile} label="Archived" value=${size(data.archived)} detail="${size(data.waiting)} to upload" />`}
       <${Tile} label="Records per second" value=${rate(data.rate)} />
       <${Tile} label="Partitions" value=${number(data.partitions)} tone=${data.failing ? "bad" : ""}
         detail=${faults(data) || `${count(data.replicas, "replica")} each`} />

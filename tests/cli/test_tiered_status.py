@@ -1,0 +1,58 @@
+"""What the status, the console's figures and the metrics show of a tiered topic."""
+
+import re
+
+import pytest
+
+from kstore.cli.clients.pool import Pool
+from kstore.cli.figures.monitor import Monitor
+from kstore.clock import ManualClock
+from tests.fix_broker import batch
+from tests.fix_metrics import collect
+from tests.fix_tiered import value_of
+
+SIZE = len(batch(value_of(0)))
+
+
+@pytest.fixture
+def status(kstore, tiered):
+    tiered.clock = ManualClock(1000)
+    tiered.create().fill(23).settle()
+    return lambda *options: kstore("cluster", "status", "-b", f"127.0.0.1:{tiered.broker.port}", *options)
+
+
+def metric(tiered, suffix):
+    families = tiered.broker.call(lambda app: collect(app.context, app.listeners))
+    return max(sample.value for each in families for sample in each.samples if sample.name.endswith(suffix))
+
+
+def test_local_and_archived_bytes_are_shown(status, tiered):
+    assert re.search(r"TIERED TOPIC +PARTITIONS +LOCAL +ARCHIVED +TO UPLOAD\nt +1 +513 B +3.3 KiB +0 B", status().out)
+    assert (metric(tiered, "remotelogsizebytes"), metric(tiered, "remote_local_bytes")) == (20 * SIZE, 3 * SIZE)
+    with Pool(f"127.0.0.1:{tiered.broker.port}", 30) as pool:
+        (monitor := Monitor(pool)).refresh()
+    assert {"records": 23, "size": 3 * SIZE, "archived": 20 * SIZE}.items() <= monitor.figures.topics["t"].items()
+
+
+def test_outage_is_reported_until_the_uploads_resume(status, tiered):
+    tiered.store.go_down()
+    tiered.fill(10).settle().clock.advance(seconds=700)
+    assert re.search(r"Remote storage fails: t-0 on broker \d+; since .*the store is down", status().out)
+    names = "remotecopylagbytes", "upload_delay_seconds", "remote_failing_partitions"
+    assert [metric(tiered, each) for each in names] == [10 * SIZE, 700, 1]
+    tiered.store.heal()
+    assert [metric(tiered.settle(), each) for each in names] == [0, 0, 0]
+    assert status("--json").rows[0]["problems"] == []
+
+
+def test_slow_uploads_are_reported(status, tiered):
+    tiered.store.holds = lambda method, key: method == "write"
+    tiered.fill(5).clock.advance(seconds=700)
+    assert "Uploads behind: t-0" in status().out
+
+
+def test_damage_is_reported_with_its_object(status, tiered):
+    (path := tiered.objects[0]).unlink()
+    tiered.fetch(0)
+    assert re.search(rf"Archive damaged: t-0 .*{path.name}: the object is missing", status().out)
+    assert metric(tiered, "kstore_remote_alarms") == 1
