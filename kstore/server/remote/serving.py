@@ -85,7 +85,7 @@ def find_bound(archive: Archive, timestamp: int) -> TimestampAndOffset | None:
         return log.offset_for_timestamp(timestamp)
     outline = _outline_of(archive)
     if timestamp != EARLIEST_TIMESTAMP and outline.start_offset == outline.end_offset:
-        return None if timestamp == LATEST_TIERED_TIMESTAMP else find_bound(archive, EARLIEST_TIMESTAMP)
+        return None
     offset = {
         EARLIEST_TIMESTAMP: archive.start_offset,
         LATEST_TIERED_TIMESTAMP: outline.end_offset - 1,
