@@ -12,6 +12,7 @@ from kstore.cli.commands.cluster import command as cluster
 from kstore.cli.commands.completers import complete_if_asked
 from kstore.cli.commands.consume import command as consume
 from kstore.cli.commands.produce import command as produce
+from kstore.cli.commands.remote import command as remote
 from kstore.cli.commands.topics import command as topics
 from kstore.cli.commands.transactions import command as transactions
 from kstore.cli.console import command as console
@@ -34,6 +35,7 @@ GROUPS = (
     quotas,
     certs,
     log,
+    remote,
     completion,
 )
 FAILED, USAGE = 1, 2

@@ -1,0 +1,4 @@
+"""The commands for the store of tiered storage.
+
+In dependency order: init, command.
+"""
