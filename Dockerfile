@@ -20,7 +20,7 @@ COPY kstore/_native kstore/_native
 RUN touch kstore/__init__.py && /opt/build/bin/python setup.py --quiet build_ext
 
 COPY . .
-ARG EXTRAS=cli,console,oauth,sasl,schemas
+ARG EXTRAS=cli,console,oauth,s3,sasl,schemas
 # The context has no history, from which setup.py would take the version.
 ARG VERSION
 RUN if [ -n "$VERSION" ]; then echo "__version__ = \"$VERSION\"" > kstore/_version.py; fi \

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from deploy.wheels import DIST, ROOT, WORK, BuildError, build, parse_arguments, pip, python_of, say
 
-EXTRAS = "cli,console,oauth,sasl"
+EXTRAS = "cli,console,oauth,s3,sasl"
 SOURCE_ONLY = "pure-sasl"  # Python without C, but its index has no wheel
 GLIBC_MINOR = 28  # of glibc 2: packages of others may need this one
 

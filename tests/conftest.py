@@ -15,6 +15,7 @@ pytest_plugins = [
     "tests.fix_fuse",
     "tests.fix_kafka",
     "tests.fix_kstore",
+    "tests.fix_minio",
     "tests.fix_tiered",
     "tests.fix_tls",
     "tests.selection",

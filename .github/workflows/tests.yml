@@ -37,6 +37,10 @@ jobs:
         with:
           path: .cache/kafka-*
           key: jars-${{ hashFiles('tests/judge/pom.xml', 'tests/judge/home.py') }}
+      # `make test-extended` installs MinIO with it.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run
 
   macos-preview:

@@ -17,6 +17,7 @@ VERSIONS = ("3.9.1", "4.3.0", "4.4.0")
 # The release of Kafka 4 that judges. `make test-slow` chooses the one before.
 KAFKA_4 = os.environ.get("KSTORE_KAFKA_4", VERSIONS[-1])
 ARTIFACTS = ("kafka_2.13", "kafka-tools", "kafka-streams")  # as in pom.xml
+MINIO_VERSION = "2025.01.20.14.49.07"  # of conda-forge's minio-server
 UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 if os.geteuid() != 0:
     UNSHARE += ("--map-root-user",)
@@ -41,6 +42,16 @@ def postgres_directory() -> Path | None:
     """The directory of PostgreSQL's programs. Debian keeps it out of PATH."""
     initdb = shutil.which("initdb") or max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
     return Path(initdb).resolve().parent if initdb else None
+
+
+def minio_program() -> Path:
+    return cache_directory() / f"minio-{MINIO_VERSION}"
+
+
+def why_minio_cannot_run() -> str | None:
+    if minio_program().exists():
+        return None
+    return f"{minio_program()} is missing: `make test-extended` installs it if micromamba is on the PATH"
 
 
 def why_kafka_cannot_run() -> str | None:

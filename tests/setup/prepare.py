@@ -5,7 +5,7 @@ by Maven where `mvn` is present.
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
 
-    python3 tests/setup/prepare.py [packages] [jars] [clang] [podman] [fuse] [jmx-exporter]
+    python3 tests/setup/prepare.py [packages] [jars] [clang] [podman] [fuse] [jmx-exporter] [minio]
 
 Without an argument it does the first two.
 """
@@ -141,6 +141,25 @@ def fetch_jmx_exporter() -> None:
     shutil.rmtree(staging, ignore_errors=True)
 
 
+def fetch_minio() -> None:
+    target = home.minio_program()
+    if target.exists():
+        return
+    if shutil.which("micromamba") is None:
+        say("no micromamba: MinIO is not installed, and the tests with S3 are not run")
+        return
+    staging = target.with_name(f"minio.{os.getpid()}")
+    say(f"installing {target}")
+    command = ["micromamba", "create", "--yes", "--quiet", "--always-copy", "--no-deps", "--prefix", str(staging)]
+    command += ["--override-channels", "--channel", "conda-forge", f"minio-server={home.MINIO_VERSION}"]
+    done = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    if done.returncode:
+        say(f"micromamba could not install MinIO; its tests are not run\n{done.stdout[-2000:]}")
+    else:
+        (staging / "bin" / "minio").replace(target)
+    shutil.rmtree(staging, ignore_errors=True)
+
+
 def main(wanted: list[str]) -> int:
     if not wanted or "packages" in wanted:
         install_packages(PACKAGES)
@@ -155,6 +174,8 @@ def main(wanted: list[str]) -> int:
         fetch_jars()
     if "jmx-exporter" in wanted:
         fetch_jmx_exporter()
+    if "minio" in wanted:
+        fetch_minio()
     return 0
 
 

@@ -39,11 +39,14 @@ _ADVICE = {
     "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
     "ExpiredToken": "renew AWS_SESSION_TOKEN",
     "InvalidToken": "check AWS_SESSION_TOKEN",
+    "InvalidTokenId": "check AWS_SESSION_TOKEN",
     "NoSuchBucket": "the bucket does not exist",
     "AuthorizationHeaderMalformed": "check the region",
     "RequestTimeTooSkewed": "check this machine's clock",
 }
 _SECRETS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
+# obstore panics if one of these is not valid in a header, which happens to secrets that were read from a file.
+_VARIABLES_IN_HEADERS = (*_SECRETS, "AWS_REGION", "AWS_DEFAULT_REGION")
 
 
 class S3Store(Store):
@@ -51,6 +54,9 @@ class S3Store(Store):
         self.address = f"s3://{bucket}/{prefix}".rstrip("/")
         self.has_tls = not (endpoint or "").lower().startswith("http://")
         self._at_endpoint = f" at {endpoint}" if endpoint else ""
+        for name in _VARIABLES_IN_HEADERS:
+            if not os.environ.get(name, "").isprintable():
+                raise StoreError(f"cannot open {self.address}: {name} contains a line break or a control character")
         plain: S3Config = {}
         if endpoint:
             plain["endpoint"] = plain["aws_endpoint_url_s3"] = endpoint
@@ -98,7 +104,7 @@ class S3Store(Store):
     def read_range(self, key: str, position: int, size: int) -> bytes | None:
         with self._errors("read", key), _unless_absent():
             try:
-                return self._client.get_range(key, start=position, length=size).to_bytes()
+                return self._client.get_range(key, start=position, length=size or 1).to_bytes()[:size]
             except exceptions.GenericError as error:
                 if _status_of(str(error)) != "416":
                     raise
@@ -172,9 +178,12 @@ def _explain(message: str, action: str) -> str:
         if advice is None and (status == "403" or code == "AccessDenied"):
             advice = f"the credentials need {_PERMISSIONS[action]}"
         return " ".join(filter(None, ["the store responds with", status, code])) + (f"; {advice}" if advice else "")
+    if fault := re.search(r"InvalidCertificate\(\s*(\w+)", message):
+        advice = "; to trust a private authority, name its PEM file in SSL_CERT_FILE"
+        return f"the store's certificate is refused ({fault[1]}){advice if fault[1] == 'UnknownIssuer' else ''}"
     reason = re.sub(r"\?\S+", "", message.partition("\n")[0].rpartition(" - ")[2])
     with suppress(IndexError):
-        reason += ": " + re.findall(r'(?:message: "|error: InvalidCertificate\(\s*)([^"\n,]+)', message)[-1]
+        reason += ": " + re.findall(r'message: "([^"\n,]+)', message)[-1]
     for secret in filter(None, map(os.environ.get, _SECRETS)):
         reason = reason.replace(secret, "(hidden)")
     return reason[:300]
