@@ -3,9 +3,10 @@
     python -m tests.sim 20000:30000         many seeds, on both cores; resumes an interrupted run
     python -m tests.sim --story 20017       the events of one seed
     python -m tests.sim --log 20017         the same, with what the brokers log
+    python -m tests.sim --tiered 0:500      with tiered topics, and faults of their store
 
 In dependency order: loop (virtual time, processes), network, zookeeper, kazoo_client, disk, listeners (the simulated
 system); invariants, ledger, transactions (the checks); broker, clients, transactional_producer, admin, monitor; plan,
-faults (what goes wrong); surroundings, world, scripted, shrink. kstore has no code for the simulator: brokers are built
-by `kstore.server.app`.
+faults (what goes wrong); surroundings, world, scripted, shrink, tiered, kinds. kstore has no code for the simulator:
+brokers are built by `kstore.server.app`.
 """

@@ -8,24 +8,25 @@ import os
 import sys
 import time
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from tests.sim.plan import Plan, plan_of
+from tests.sim.kinds import ORDINARY, TIERED, Kind
+from tests.sim.plan import Plan
 from tests.sim.shrink import shrink
-from tests.sim.world import Outcome, simulate
+from tests.sim.world import Outcome
 
-STATE = Path("build/sim/state.json")
 CHUNK = 8
 REPORT_S = 10.0
 
 
-def run_chunk(seeds: list[int]) -> list[tuple[int, str | None, str, float, float, dict[str, int]]]:
+def run_chunk(kind: Kind, seeds: list[int]) -> list[tuple[int, str | None, str, float, float, dict[str, int]]]:
     """Returns (seed, violation, trace, simulated seconds, CPU seconds, faults) for each seed."""
     results = []
     for seed in seeds:
         began = time.process_time()
-        outcome = simulate(plan_of(seed))
+        outcome = kind.simulate(kind.plan_of(seed))
         results.append(
             (
                 seed,
@@ -95,13 +96,15 @@ class State:
         temporary.replace(self.path)
 
 
-def run_many(seeds: range, *, jobs: int, state_path: Path, most_failures: int, out: Any = sys.stdout) -> State:
+def run_many(
+    seeds: range, *, jobs: int, state_path: Path, most_failures: int, kind: Kind = ORDINARY, out: Any = sys.stdout
+) -> State:
     state = State(state_path)
     wanted = [seed for seed in seeds if seed not in state.done]
     chunks = [wanted[at : at + CHUNK] for at in range(0, len(wanted), CHUNK)]
     began = told = time.monotonic()
     count = 0
-    for results in in_processes(chunks, jobs):
+    for results in in_processes(kind, chunks, jobs):
         bad = state.take(results)
         count += len(results)
         for seed in bad:
@@ -126,13 +129,13 @@ def run_many(seeds: range, *, jobs: int, state_path: Path, most_failures: int, o
     return state
 
 
-def in_processes(chunks: list[list[int]], jobs: int) -> Iterator[Any]:
+def in_processes(kind: Kind, chunks: list[list[int]], jobs: int) -> Iterator[Any]:
     if jobs == 1:
-        yield from map(run_chunk, chunks)
+        yield from map(partial(run_chunk, kind), chunks)
         return
     context = multiprocessing.get_context("fork")
     with context.Pool(jobs, maxtasksperchild=50) as pool:
-        yield from pool.imap_unordered(run_chunk, chunks)
+        yield from pool.imap_unordered(partial(run_chunk, kind), chunks)
         pool.close()
         pool.join()
 
@@ -142,6 +145,8 @@ def tell(plan: Plan, outcome: Outcome, out: Any = sys.stdout) -> None:
         f"seed {plan.seed}: {plan.brokers} brokers, {plan.log_dirs} disks each, {plan.partitions} partitions", file=out
     )
     print(f"producers (acks, idempotent): {plan.producers}", file=out)
+    if plan.settings:
+        print(f"settings: {dict(plan.settings)}", file=out)
     for line in outcome.story:
         print(line, file=out)
     print(f"{dict(outcome.counts)}\ntrace {outcome.trace}\n{outcome.violation or 'nothing was violated'}", file=out)
@@ -151,30 +156,33 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim", description=__doc__)
     parser.add_argument("seeds", help="FIRST:BEHIND, or one seed")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
-    parser.add_argument("--state", type=Path, default=STATE, help="where it is kept what has been run")
+    parser.add_argument("--state", type=Path, help="where it is kept what has been run")
     parser.add_argument("--failures", type=int, default=20, help="after so many it stops")
     parser.add_argument("--story", action="store_true", help="tells one seed")
     parser.add_argument("--log", action="store_true", help="tells one seed, with the brokers' logs")
     parser.add_argument("--shrink", action="store_true", help="tells the shortest story that fails as one seed does")
+    parser.add_argument("--tiered", action="store_true", help="with tiered topics, and faults of their store")
     options = parser.parse_args(arguments)
+    kind = TIERED if options.tiered else ORDINARY
+    options.state = options.state or kind.state_path
     first, _, behind = options.seeds.partition(":")
     seeds = range(int(first), int(behind) if behind else int(first) + 1)
     if options.story or options.log or options.shrink:
-        plan = plan_of(seeds[0])
+        plan = kind.plan_of(seeds[0])
         if options.shrink:
-            plan = shrink(plan)
+            plan = shrink(plan, kind.failure_of)
         if options.log:
             logging.basicConfig(level=logging.INFO, format="%(name)s %(message)s", stream=sys.stdout)
-        outcome = simulate(plan, shows_log=options.log)
+        outcome = kind.simulate(plan, shows_log=options.log)
         tell(plan, outcome)
         return 1 if outcome.violation else 0
-    state = run_many(seeds, jobs=options.jobs, state_path=options.state, most_failures=options.failures)
+    state = run_many(seeds, jobs=options.jobs, state_path=options.state, most_failures=options.failures, kind=kind)
     failed = [seed for seed in state.failed if seed in seeds]
     for seed in failed[:3]:
-        plan = shrink(plan_of(seed))
+        plan = shrink(kind.plan_of(seed), kind.failure_of)
         path = options.state.parent / f"seed-{seed}.txt"
         with path.open("w") as file:
-            tell(plan, simulate(plan), file)
+            tell(plan, kind.simulate(plan), file)
         print(f"the story of seed {seed}, shrunk to {len(plan.events)} faults, is in {path}:")
         print(path.read_text())
     done = len([seed for seed in state.done if seed in seeds])

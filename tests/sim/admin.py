@@ -2,21 +2,25 @@
 
 import asyncio
 import random
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
+from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
+from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from tests.sim.clients import Client
 
 if TYPE_CHECKING:
     from tests.sim.world import World
 
 CREATE_VERSION, DELETE_VERSION, DELETE_RECORDS_VERSION, REASSIGN_VERSION, ELECT_VERSION = 5, 5, 2, 0, 2
+ALTER_VERSION = 1
 # LEADER_NOT_AVAILABLE, REQUEST_TIMED_OUT, INVALID_REPLICATION_FACTOR (too few live brokers), NOT_CONTROLLER
 ASK_AGAIN = {5, 7, 38, 41}
 
@@ -25,6 +29,9 @@ class Admin(Client):
     def __init__(self, world: "World", choose: random.Random) -> None:
         super().__init__(world, "admin", choose)
         self._wishes: asyncio.Queue[Any] = asyncio.Queue()
+        # The highest offsets in requests to delete records, and in those that have succeeded.
+        self.asked_starts: Counter[TopicPartition] = Counter()
+        self.confirmed_starts: Counter[TopicPartition] = Counter()
 
     def make(self, name: str, partitions: int, replicas: int, configs: Mapping[str, str]) -> None:
         topic = CreateTopicsRequest.CreatableTopic(
@@ -38,6 +45,9 @@ class Admin(Client):
     def delete(self, name: str) -> None:
         self._wishes.put_nowait((name, DeleteTopicsRequest(topic_names=[name], timeout_ms=5000), DELETE_VERSION))
 
+    def alter(self, name: str, configs: Mapping[str, str]) -> None:
+        self._wishes.put_nowait((name, alter_request(name, configs), ALTER_VERSION))
+
     def delete_records(self, key: TopicPartition, *, keeps: int) -> None:
         self._wishes.put_nowait((key, keeps, -1))
 
@@ -48,13 +58,19 @@ class Admin(Client):
         before = self.world.judge.history_of(*key).end - keeps
         if leader is None or before <= 0:
             return
+        await self.delete_below(leader[0], key, before)
+
+    async def delete_below(self, host: str, key: TopicPartition, before: int) -> int | None:
+        """Returns the error code, or None if no response arrives."""
+        self.asked_starts[key] = max(self.asked_starts[key], before)
         part = DeleteRecordsRequest.DeleteRecordsPartition(partition_index=key.partition, offset=before)
         topic = DeleteRecordsRequest.DeleteRecordsTopic(name=key.topic, partitions=[part])
-        answer = await self.ask(
-            leader[0], DeleteRecordsRequest(topics=[topic], timeout_ms=3000), DELETE_RECORDS_VERSION
-        )
+        answer = await self.ask(host, DeleteRecordsRequest(topics=[topic], timeout_ms=3000), DELETE_RECORDS_VERSION)
         code = None if answer is None else answer.topics[0].partitions[0].error_code
         self.world.trace(f"records of {key} below {before} are deleted: {code}")
+        if code == 0:
+            self.confirmed_starts[key] = max(self.confirmed_starts[key], before)
+        return code
 
     def reassign(self, key: TopicPartition, replicas: list[int] | None) -> None:
         """None cancels the running move."""
@@ -83,6 +99,13 @@ class Admin(Client):
                     self.world.trace(f"{type(request).__name__} {name}: {codes}")
                     break
                 await self.back_off()
+
+
+def alter_request(topic: str, configs: Mapping[str, str]) -> IncrementalAlterConfigsRequest:
+    request = IncrementalAlterConfigsRequest
+    changes = [request.AlterableConfig(name=key, value=value) for key, value in configs.items()]
+    resource = request.AlterConfigsResource(resource_type=TOPIC_RESOURCE, resource_name=topic, configs=changes)
+    return request(resources=[resource])
 
 
 def error_codes(answer: Any) -> Iterator[int]:

@@ -144,6 +144,7 @@ class Judge:
         self.controller_epoch = 0
         self.in_debt: set[str] = set()
         self.min_in_sync = 2
+        self.unclean_topics: set[str] = set()
         # Logical times, counted in znode changes: each broker's last data loss and registration, and each partition's
         # last state change.
         self._changes = 0
@@ -378,7 +379,8 @@ class Judge:
             raise Violation(f"{key}: {before} became {now}")
         # A replica outside the ISR may be elected only for a leaderless partition, if it has the most complete log
         # (rule last-replica-standing). That log is checked when the replica becomes the leader.
-        if NO_LEADER not in (before.leader, now.leader) and now.leader not in before.isr:
+        is_unclean = NO_LEADER not in (before.leader, now.leader) and now.leader not in before.isr
+        if is_unclean and key.topic not in self.unclean_topics:
             raise Violation(f"{key}: {now.leader} was elected and was not in sync: {before}")
         if self._is_safe(key.topic):
             for known, history in self.histories.items():

@@ -162,8 +162,11 @@ class SimLoop(asyncio.AbstractEventLoop):
     ) -> "asyncio.Future[Any]":
         """Runs a thread's job in one step after a delay, and delivers its result after another delay.
 
-        A blocking call on an object with a `begin` method runs as a coroutine instead.
+        A blocking call on an object with a `begin` method runs as a coroutine instead. An executor with a `simulate`
+        method runs the job itself.
         """
+        if hasattr(executor, "simulate"):
+            return executor.simulate(function, *args)
         begin = getattr(getattr(function, "__self__", None), "begin", None)
         if begin is not None:
             return self.create_task(begin(function.__name__, *args))

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.zk import znodes
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
-from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
+from tests.sim.admin import ALTER_VERSION, alter_request
 from tests.sim.clients import Client
 
 if TYPE_CHECKING:
     from tests.sim.world import World
 
-DESCRIBE_VERSION, ALTER_VERSION = 4, 1
+DESCRIBE_VERSION = 4
 YEAR_MS = 365 * 86_400_000
 
 
@@ -29,13 +29,9 @@ class Monitor(Client):
             if self.world.is_quiet or self.choose.random() < 0.7:
                 await self.ask(self.some_broker(), describe, DESCRIBE_VERSION)
             else:
-                await self.ask(self.some_broker(), self._set_retention(YEAR_MS + number), ALTER_VERSION)
+                change = alter_request(self._resource["resource_name"], {"retention.ms": str(YEAR_MS + number)})
+                await self.ask(self.some_broker(), change, ALTER_VERSION)
             await asyncio.sleep(2 * self.choose.random())
-
-    def _set_retention(self, retention_ms: int) -> IncrementalAlterConfigsRequest:
-        request = IncrementalAlterConfigsRequest
-        config = request.AlterableConfig(name="retention.ms", value=str(retention_ms))
-        return request(resources=[request.AlterConfigsResource(**self._resource, configs=[config])])
 
 
 def stale_setting(world: "World", topic: str) -> str | None:

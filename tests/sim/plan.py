@@ -55,6 +55,8 @@ class Plan(NamedTuple):
     has_slow_producers: bool = False
     # A monitor keeps asking the brokers and changes a setting, and the clocks of the brokers differ.
     is_monitored: bool = False
+    # Further settings of the topics.
+    settings: tuple[tuple[str, str], ...] = ()
 
     def clock_offset_ms(self, broker: str) -> int:
         minutes = random.Random(f"clock {self.seed} {broker}").choice((0, 0, 20, -20))

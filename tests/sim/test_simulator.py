@@ -121,7 +121,7 @@ def test_a_failing_plan_is_shrunk_to_the_faults_that_cause_the_failure() -> None
 def test_an_interrupted_run_resumes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run: list[int] = []
 
-    def run_chunk(seeds: list[int]) -> list[tuple[int, str | None, str, float, float, dict[str, int]]]:
+    def run_chunk(_kind: object, seeds: list[int]) -> list[tuple[int, str | None, str, float, float, dict[str, int]]]:
         run.extend(seeds)
         return [(seed, "bad" if seed == 23 else None, "", 120.0, 0.5, {"kill": 1}) for seed in seeds]
 

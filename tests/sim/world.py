@@ -49,9 +49,12 @@ class Outcome(NamedTuple):
 
 
 class World:
+    consumer_type = Consumer
+
     def __init__(self, plan: Plan, *, overrides: Mapping[str, str] | None = None) -> None:
         seed = plan.seed
         self.plan = plan
+        self.settings = {"min.insync.replicas": "2", **dict(plan.settings)}
         self.loop = SimLoop()
         self.network = Network(self.loop, random.Random(f"network {seed}"))
         self.zookeeper = ZooKeeper(self.loop)
@@ -147,7 +150,7 @@ class World:
             if not self._by_name[name].is_alive:
                 continue
             try:
-                self.judge.look(name, log)
+                self._judge_log(name, log)
                 self._by_name[name].check_fetchers()
                 self.transactions.follow(
                     log.topic_partition, self.judge.history_of(*log.topic_partition), self.loop.now
@@ -164,6 +167,9 @@ class World:
                 log.log_end_offset,
                 log.latest_epoch,
             )
+
+    def _judge_log(self, name: str, log: PartitionLog) -> None:
+        self.judge.look(name, log)
 
     def _owner(self, log: PartitionLog) -> str:
         return log.log_dir.path[len(self.disks.root) + 1 :].partition("/")[0]
@@ -228,7 +234,7 @@ class World:
         for number, broker in enumerate(self.brokers):
             self.later(0.05 * number, broker.start)
         self.admin.start()
-        self.admin.make(TOPIC, plan.partitions, REPLICAS, {"min.insync.replicas": "2"})
+        self.admin.make(TOPIC, plan.partitions, REPLICAS, self.settings)
         for number, (acks, idempotent) in enumerate(plan.producers):
             choose = random.Random(f"producer {plan.seed} {number}")
             key = self.keys[number % len(self.keys)]
@@ -237,7 +243,7 @@ class World:
             self.later(2.0, producer.start)
         for number in range(plan.consumers):
             choose = random.Random(f"consumer {plan.seed} {number}")
-            consumer = Consumer(self, f"c{number}", choose, self.keys[number % len(self.keys)])
+            consumer = self.consumer_type(self, f"c{number}", choose, self.keys[number % len(self.keys)])
             self.consumers.append(consumer)
             self.later(2.0, consumer.start)
         if plan.transactional_ids:
@@ -262,20 +268,20 @@ class World:
         self._pass(max(plan.end_s, self.loop.now))
 
     def _start_scratch(self) -> None:
-        self.admin.make(SCRATCH, 1, 1, {"min.insync.replicas": "2"})
+        self.admin.make(SCRATCH, 1, 1, self.settings)
         key, choose = TopicPartition(SCRATCH, 0), random.Random(f"scratch {self.plan.seed}")
         self.producers.append(producer := Producer(self, "ps", choose, key, acks=-1, idempotent=True))
-        self.consumers.append(consumer := Consumer(self, "cs", choose, key))
+        self.consumers.append(consumer := self.consumer_type(self, "cs", choose, key))
         self.later(2.0, producer.start)
         self.later(2.0, consumer.start)
 
     def _start_transactions(self) -> None:
-        self.admin.make(PAYMENTS, PAYMENT_PARTITIONS, REPLICAS, {"min.insync.replicas": "2"})
+        self.admin.make(PAYMENTS, PAYMENT_PARTITIONS, REPLICAS, self.settings)
         for number in range(self.plan.transactional_ids):
             self.later(2.0, self.start_transactional_producer, f"t{number}", 0)
         for number, key in enumerate(self.transaction_keys):
             choose = random.Random(f"reader {self.plan.seed} {number}")
-            reader = Consumer(self, f"r{number}", choose, key, isolation_level=READ_COMMITTED)
+            reader = self.consumer_type(self, f"r{number}", choose, key, isolation_level=READ_COMMITTED)
             self.consumers.append(reader)
             self.later(2.0, reader.start)
 

@@ -1,0 +1,27 @@
+"""The two kinds of runs. A seed has a plan of each kind."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.sim.plan import Plan, plan_of
+from tests.sim.tiered.plan import tiered_plan_of
+from tests.sim.tiered.world import TieredWorld
+from tests.sim.world import Outcome, World
+
+
+class Kind(NamedTuple):
+    plan_of: Callable[[int], Plan]
+    world_type: type[World]
+    state_path: Path
+
+    def simulate(self, plan: Plan, *, shows_log: bool = False) -> Outcome:
+        return self.world_type(plan).run(shows_log=shows_log)
+
+    def failure_of(self, plan: Plan) -> Outcome | None:
+        outcome = self.simulate(plan)
+        return outcome if outcome.violation else None
+
+
+ORDINARY = Kind(plan_of, World, Path("build/sim/state.json"))
+TIERED = Kind(tiered_plan_of, TieredWorld, Path("build/sim/tiered/state.json"))

@@ -1,0 +1,120 @@
+"""Records and topics are deleted, and tiering is turned on and off."""
+
+from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.cluster.zk import znodes
+from kstore.errors import InvalidConfigError, OffsetOutOfRangeError
+from kstore.model import EARLIEST_TIMESTAMP
+from kstore.testing.znodes.tree import Operation
+from tests.sim.scripted import KEY, OLD
+from tests.sim.tiered.faults import UNCLEAN, UNCLEAN_SETTINGS
+from tests.sim.tiered.plan import NOT_YET, OFF, ON
+from tests.sim.tiered.scripted import TieredCluster, story
+from tests.sim.tiered.store import Trouble
+
+GZIP = 1
+
+
+@story
+def test_stale_replica_finds_no_deleted_record_by_time(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], UNCLEAN_SETTINGS, UNCLEAN)
+    with cluster.trouble():
+        cluster.send(*[b"packed"] * 10, compression=GZIP)
+        cluster.fill(20)
+        cluster.kill(3)
+    cluster.settle()
+    assert cluster.delete_below(5) == 0
+    assert cluster.list_offset(0) == (0, 5)
+    cluster.kill(2)
+    cluster.start(3)
+    cluster.await_leader(3)
+    assert cluster.list_offset(0) == cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 5)
+    assert cluster.fetch(4).error_code == OffsetOutOfRangeError.code
+    assert cluster.read(5) == [b"packed"] * 5 + [b"old"] * 20
+
+
+@story
+def test_slow_deletion_spares_the_objects_of_later_uploads(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3])
+    cluster.fill(30)
+    cluster.settle()
+    with cluster.trouble(Trouble.SLOW, broker="b2", method="list", delay_s=4):
+        assert cluster.delete_below(10) == 0
+        cluster.wait(1)
+        cluster.elect(3)
+        cluster.wait(1)
+        with cluster.trouble(Trouble.SLOW, method="swap", delay_s=8):
+            cluster.fill(30, b"new")
+            cluster.wait(8)
+    cluster.settle()
+    assert cluster.read(10) == [b"old"] * 20 + [b"new"] * 30
+
+
+@story
+def test_namesake_of_a_deleted_topic_has_its_own_archive(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], key=OLD)
+    cluster.fill(30)
+    cluster.settle()
+    cluster.read()
+    deleted = cluster.archive_of(OLD)
+    with cluster.trouble(Trouble.SLOW, method="write", delay_s=2):
+        cluster.fill(10)
+        cluster.wait(1)
+        cluster.delete(OLD)
+    cluster.begin([2, 3], key=OLD)
+    cluster.fill(30, b"new")
+    assert deleted.objects
+    cluster.until(lambda: not deleted.objects)
+    assert cluster.read() == [b"new"] * 30
+
+
+@story
+def test_first_archive_begins_where_every_replica_can_continue_it(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3, 4], NOT_YET)
+    cluster.fill(40)
+    cluster.deletions.allow(KEY, 14)
+    cluster.broker("b3").partition(KEY).log.maybe_increment_log_start_offset(14)
+    cluster.wait(5)
+    with cluster.trouble(method="write"):
+        assert cluster.alter(ON) == 0
+        cluster.until(lambda: not cluster.manifest.is_closed)
+        cluster.elect(3)
+    cluster.settle()
+    assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 14)
+    assert cluster.read(14) == [b"old"] * 26
+
+
+@story
+def test_follower_that_has_missed_the_setting_serves_the_archive_when_elected(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3, 4], NOT_YET)
+    cluster.fill(30)
+    # No notification follows this change, and only the leader reads it.
+    zookeeper, path, first = cluster.zookeeper, f"{znodes.CONFIG_TOPICS}/{KEY.topic}", cluster.broker("b2")
+    changed = zookeeper.nodes[path].data.replace(b'enable":"false', b'enable":"true')
+    zookeeper.do(zookeeper.sessions[zookeeper.nodes["/controller"].owner], Operation("set", path, changed))
+    cluster.finish(first.process, first.app.context.topics.refresh_configs([(TOPIC_RESOURCE, KEY.topic)]))
+    log = cluster.broker("b3").partition(KEY).log
+    cluster.until(lambda: log.log_start_offset > 0)
+    assert not log.config.remote_storage_enable
+    cluster.kill(2)
+    cluster.await_leader(3)
+    assert cluster.read() == [b"old"] * 30
+
+
+@story
+def test_tiering_stays_off_until_the_archive_is_closed(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3])
+    cluster.fill(30)
+    cluster.settle()
+    with cluster.trouble(method="swap"):
+        with cluster.trouble():
+            assert cluster.alter(OFF) == 0
+            cluster.restart(2, 3)
+            assert cluster.delete_below(29) == 0
+            assert cluster.alter(ON) == InvalidConfigError.code
+        assert cluster.alter(ON) == InvalidConfigError.code
+    cluster.settle()
+    assert cluster.alter(ON) == 0
+    cluster.fill(20, b"new")
+    cluster.settle()
+    assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 29)
+    assert cluster.read(29) == [b"old"] + [b"new"] * 20
