@@ -375,10 +375,13 @@ class Fetcher(FetcherCore):
             return NO_EFFECTS
         has_committed = self.apply(partition, state, kept, now_ms, monotonic_ms)
         if self.has_other_work():  # it may begin only after the next response
-            self.short_waits_until_ms = max(self.short_waits_until_ms, monotonic_ms + self.limits.wait_max_ms)
+            self._shorten_waits(monotonic_ms)
         if not has_committed:
             return NO_EFFECTS
         return (HighWatermarkAdvanced(partition.topic_partition, partition.log.high_watermark),)
+
+    def _shorten_waits(self, monotonic_ms: int) -> None:
+        self.short_waits_until_ms = max(self.short_waits_until_ms, monotonic_ms + self.limits.wait_max_ms)
 
     def on_congestion(self, partition: Partition, state: PartitionFetchState, size: int) -> None:
         if partition.log.log_dir.charge(self._writer_of(partition), size):
@@ -479,6 +482,9 @@ class Fetcher(FetcherCore):
                 if partition.log.log_dir.space.is_full and not state.reports_start:
                     state.reports_start = start > partition.log.log_start_offset or 0 <= state.leader_start < start
                     state.leader_start = start
+                    if state.reports_start:
+                        # The fetch may put this replica into the ISR. Leaving it again would cancel a long wait.
+                        self._shorten_waits(monotonic_ms)
                 elif not self._fit_to_bounds(partition, LogBounds(start, end), now_ms):
                     state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
             except DiskWaitError:
