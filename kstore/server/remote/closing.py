@@ -12,18 +12,21 @@ from kstore.server.remote.archive import Archive
 logger = logging.getLogger(__name__)
 
 
-async def close(archive: Archive, *, may_get_manifest: bool) -> None:
+async def close(archive: Archive, *, follows_claim: bool) -> None:
     """Empties the manifest by a claim, and deletes the objects of all earlier claims.
 
-    With `may_get_manifest` it is written even if there is none, so that an unanswered first claim cannot succeed later.
+    It is written even if it is missing or closed, if an unanswered claim could otherwise open it later. That may be
+    this leader's own claim (`follows_claim`), or one of an earlier leader.
     """
     topic = archive.topic_partition.topic
     await archive.shared.initialize_if_new()
     async with archive.swapping:
         manifest, version = await archive.files.run(lambda files: _read_any(files, topic))
-        if manifest is None and not may_get_manifest:
+        is_later_epoch = archive.partition.leader_epoch > (manifest.leader_epoch if manifest else 0)
+        may_be_opened = follows_claim or (is_later_epoch and archive.context.backend.has_other_brokers)
+        if manifest is None and not may_be_opened:
             return
-        if manifest is None or not manifest.is_closed:
+        if manifest is None or not manifest.is_closed or (may_be_opened and not archive.claim.is_held):
             await archive.shared.settings.confirm(topic)
             if not tiered.is_turned_off(archive.context.topics.image.topic_config(topic)):
                 raise KafkaStorageError(f"the settings of topic {topic} have changed")

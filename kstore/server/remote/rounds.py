@@ -126,7 +126,7 @@ class Rounds:
         elif archive.shared.awaits_adoption:
             archive.stop_changing(f"this log directory is a backup; {claiming.ADOPT_ADVICE}")
         elif archive.mode is Mode.TURNED_OFF:
-            await closing.close(archive, may_get_manifest=self._follows_claim)
+            await closing.close(archive, follows_claim=self._follows_claim)
         else:
             await closing.look_for_archive(archive)
         return NEVER

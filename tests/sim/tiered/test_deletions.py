@@ -118,3 +118,22 @@ def test_tiering_stays_off_until_the_archive_is_closed(cluster: TieredCluster) -
     cluster.settle()
     assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 29)
     assert cluster.read(29) == [b"old"] + [b"new"] * 20
+
+
+def turn_on_and_off_during_a_claim(cluster: TieredCluster, closer: int) -> None:
+    with cluster.trouble(Trouble.LATE, broker=f"b{cluster.leader.leader_id}", method="swap", delay_s=10):
+        assert cluster.alter(ON) == 0
+        cluster.until(lambda: cluster.bucket.late_requests)
+        with cluster.trouble():
+            assert cluster.alter(OFF) == 0
+            cluster.elect(closer)
+            cluster.wait(1)
+    cluster.until(lambda: not cluster.bucket.late_requests)
+    assert cluster.manifest.is_closed
+
+
+@story
+def test_late_claim_does_not_open_the_archive_of_a_topic_that_is_turned_off(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], NOT_YET)
+    for closer in (3, 3, 2):
+        turn_on_and_off_during_a_claim(cluster, closer)
