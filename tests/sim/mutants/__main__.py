@@ -9,9 +9,11 @@ from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.sim.kinds import ORDINARY, TIERED
 from tests.sim.mutants.checks import failing_test, violation_of
 from tests.sim.mutants.mutant import Mutant, StartProcesses
 from tests.sim.mutants.rules import MUTANTS
+from tests.sim.mutants.tiered_rules import TIERED_MUTANTS
 
 TABLE = Path("tests/sim/mutants/table.md")
 FIRST_SEED = 1
@@ -26,9 +28,9 @@ class Found(NamedTuple):
 
 
 def search(mutant: Mutant, start: StartProcesses, *, most: int, jobs: int) -> Found:
-    began = time.monotonic()
+    began, kind = time.monotonic(), TIERED if mutant in TIERED_MUTANTS else ORDINARY
     with start(jobs) as processes:
-        runs = [processes.submit(violation_of, FIRST_SEED + number) for number in range(most)]
+        runs = [processes.submit(violation_of, FIRST_SEED + number, kind) for number in range(most)]
         for number, run in enumerate(runs):
             violation = result_of(run)
             if violation is not None:
@@ -86,7 +88,7 @@ def write_table(path: Path, rows: dict[str, str]) -> None:
 
 def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.mutants", description=__doc__)
-    parser.add_argument("rules", nargs="*", help="names from docs/internals/replication.md; all without any")
+    parser.add_argument("rules", nargs="*", help="names of rules in docs/internals; all without any")
     parser.add_argument("--most", type=int, default=40, help="seeds for each, before the unit tests are asked")
     parser.add_argument("--jobs", type=int, default=os.cpu_count() or 1)
     parser.add_argument("--table", type=Path, default=TABLE)

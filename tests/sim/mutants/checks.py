@@ -5,12 +5,11 @@ import os
 from collections.abc import Sequence
 from typing import Any
 
-from tests.sim.plan import plan_of
-from tests.sim.world import simulate
+from tests.sim.kinds import ORDINARY, Kind
 
 
-def violation_of(seed: int) -> str | None:
-    return simulate(plan_of(seed)).violation
+def violation_of(seed: int, kind: Kind = ORDINARY) -> str | None:
+    return kind.simulate(kind.plan_of(seed)).violation
 
 
 def first_violation(seeds: range) -> str | None:

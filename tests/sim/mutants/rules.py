@@ -1,6 +1,7 @@
 """Mutants of the code that enforces the rules in docs/internals/replication.md. Each starts with its rule's name."""
 
 from tests.sim.mutants.mutant import Mutant
+from tests.sim.mutants.tiered_rules import TIERED_MUTANTS
 
 HANG_TESTS = ("tests/sim/test_hung_disk.py", "tests/replica/test_stalls.py")
 MOVE_TESTS = ("tests/sim/test_moves.py", "tests/replica/test_move.py")
@@ -955,4 +956,5 @@ MUTANTS = (
         "",
         HANG_TESTS,
     ),
+    *TIERED_MUTANTS,
 )

@@ -14,6 +14,20 @@ OFF = {KEY: "false", DELETE_KEY: "true"}
 NOT_YET = {KEY: "false"}
 # The `other` of a fault of the store that hits all brokers.
 EVERYONE = "everyone"
+# Events that follow each other closely, and the share of the seeds that have them.
+BURSTS = (
+    (0.5, ("reassign", "elect preferred") * 5),
+    (0.2, ("tiering off", "delete records", "tiering on", "expire") * 3),
+    (0.2, ("delete records", "pause") * 3),
+)
+
+
+def burst(choose: random.Random, kinds: tuple[str, ...]) -> list[Event]:
+    events, at_s = [], choose.uniform(10, LAST_FAULT_S - 15)
+    for kind in kinds:
+        at_s += 5 * choose.random() ** 3
+        events.append(Event(round(at_s, 2), kind, "leader", round(choose.uniform(1, 12), 2)))
+    return events
 
 
 def store_faults(choose: random.Random, others: list[Event]) -> list[Event]:
@@ -54,6 +68,9 @@ def tiered_plan_of(seed: int) -> Plan:
     ):
         if choose.random() < share:
             add(*kinds)
+    for share, kinds in BURSTS:
+        if choose.random() < share:
+            events += burst(choose, kinds)
     events += store_faults(choose, events)
     return plan._replace(
         events=tuple(sorted(events)), settings=tuple(settings.items()), quiet_at_s=QUIET_AT_S, end_s=0, closing=""

@@ -1,0 +1,147 @@
+"""Mutants of the rules in docs/internals/tiered-storage.md. They run with tiered plans."""
+
+from tests.sim.mutants.mutant import Mutant
+
+DELETIONS = ("tests/sim/tiered/test_deletions.py",)
+ELECTIONS = ("tests/sim/tiered/test_elections.py",)
+OUTAGES = ("tests/sim/tiered/test_outages.py",)
+PRODUCERS = ("tests/sim/tiered/test_producers.py",)
+
+TIERED_MUTANTS = (
+    Mutant(
+        "claim-first/1",
+        "a leader claims the archive of a later epoch",
+        "server.remote.claiming:_may_claim",
+        "manifest.leader_epoch <= own_epoch",
+        "True",
+        ELECTIONS,
+    ),
+    Mutant(
+        "claim-first/2",
+        "a new leader takes the manifest over without a swap",
+        "server.remote.claiming:claim",
+        "await archive.swap(claimed, None if stored is None else stored.version)",
+        "(archive.claim.on_swap_confirmed(claimed) or claimed) if stored else await archive.swap(claimed, None)",
+        ELECTIONS,
+    ),
+    Mutant(
+        "compare-first/1",
+        "a log with other records continues the archive",
+        "remote.claims:compare",
+        "tail.batch_before_end.contradicts(manifest.last_batch)",
+        "False",
+        ELECTIONS,
+    ),
+    Mutant(
+        "compare-first/2",
+        "a log that is only behind cuts the archive",
+        "remote.claims:compare",
+        "return Fit.BEHIND",
+        "pass",
+        ELECTIONS,
+    ),
+    Mutant(
+        "wait-briefly/1",
+        "a leader that has lost its disk waits for only ten seconds",
+        "server.remote.claiming:hold_clients",
+        "is_empty and log.partial_ms is not None",
+        "False",
+        OUTAGES,
+    ),
+    Mutant(
+        "wait-briefly/2",
+        "the only in-sync replica does not wait for its claim",
+        "server.remote.claiming:hold_clients",
+        "len(leader.isr) == 1",
+        "False",
+        ELECTIONS,
+    ),
+    Mutant(
+        "continue-exactly/1",
+        "the log is not flushed before the end of the archive rises",
+        "server.remote.uploading:upload",
+        "await local_log.flush(archive)",
+        "pass",
+        PRODUCERS,
+    ),
+    Mutant(
+        "continue-exactly/2",
+        "a footer lists only the aborted transactions that end in its object",
+        "remote.objects:overlapping",
+        "each.first_offset < end_offset",
+        "each.last_offset < end_offset",
+        PRODUCERS,
+    ),
+    Mutant(
+        "release-last/1",
+        "a segment is released without reading its copy back",
+        "server.remote.releasing:_verify",
+        "files.verify(row, in_full=not files.store.has_tls)",
+        "pass",
+        OUTAGES,
+    ),
+    Mutant(
+        "release-last/2",
+        "a segment is released before its upload",
+        "server.remote.releasing:_release_up_to",
+        "rows[-1].end_offset",
+        "archive.log.high_watermark",
+        OUTAGES,
+    ),
+    Mutant(
+        "keep-producers/1",
+        "a fresh leader does not copy the producer table",
+        "server.remote.claiming:_on_claimed",
+        "producers.copy_missing_to(archive.log.producer_state)",
+        "pass",
+        PRODUCERS,
+    ),
+    Mutant(
+        "keep-producers/2",
+        "a fresh leader accepts unknown producers before its claim",
+        "server.remote.archive:Archive.check_append",
+        "is_unknown and self.may_lack_producers",
+        "False",
+        PRODUCERS,
+    ),
+    Mutant(
+        "start-in-manifest",
+        "DeleteRecords moves only the local start",
+        "server.remote.serving:delete_records",
+        "await deleting.move_start(archive, offset)",
+        "pass",
+        DELETIONS,
+    ),
+    Mutant(
+        "delete-below-start",
+        "the object that contains the start is deleted too",
+        "server.remote.deleting:delete_objects",
+        "start_offset = archive.start_offset\n",
+        "start_offset = archive.require_outline().spans[0].end_offset if archive.outline.spans else 0\n",
+        DELETIONS,
+    ),
+    Mutant(
+        "explicit-deletion",
+        "a move marks the topic as deleted",
+        "replica.manager:ReplicaManager.delete",
+        "if with_topic and ",
+        "if ",
+        ELECTIONS,
+    ),
+    Mutant(
+        "explicit-off/1",
+        "tiering is turned on again before the archive is closed",
+        "server.remote.topic_rules:_ends_turned_off",
+        "is_turned_off(before)",
+        "False",
+        DELETIONS,
+    ),
+    Mutant(
+        "explicit-off/2",
+        "a new leader does not read the settings again",
+        "server.remote.tiering:Tiering._on_elected",
+        "mode = Mode.UNCONFIRMED",
+        "pass",
+        DELETIONS,
+    ),
+)

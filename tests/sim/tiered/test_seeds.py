@@ -1,0 +1,18 @@
+"""A few tiered seeds. `make sim TIERED=1` runs more."""
+
+import pytest
+
+from tests.marks import amount, first_cases
+from tests.sim.kinds import TIERED
+
+
+@pytest.mark.parametrize("seed", first_cases(3, range(1, 1 + amount(5, long=24))))
+def test_nothing_is_violated_whatever_happens_to_brokers_and_store(seed: int) -> None:
+    outcome = TIERED.simulate(TIERED.plan_of(seed))
+    assert outcome.violation is None, "\n".join(outcome.story)
+    assert sum(": manifest [" in line for line in outcome.story) > 5
+
+
+@pytest.mark.extended
+def test_the_same_seed_gives_the_same_trace() -> None:
+    assert len({TIERED.simulate(TIERED.plan_of(3)).trace for _ in range(2)}) == 1
