@@ -1,4 +1,4 @@
-"""docs/internals/replication.md defines each rule that the code cites, and names tests that are there."""
+"""The internals define each rule that the code cites, and name tests that are there."""
 
 import re
 from collections.abc import Iterator
@@ -7,7 +7,10 @@ from pathlib import Path
 from tests.docs.test_guarantees import names_in, references
 
 REPOSITORY = Path(__file__).resolve().parents[2]
-TEXT = (REPOSITORY / "docs" / "internals" / "replication.md").read_text()
+REPLICATION = (REPOSITORY / "docs" / "internals" / "replication.md").read_text()
+# Kafka's tiered storage has another design, so these rules name no source in it.
+TIERED = (REPOSITORY / "docs" / "internals" / "tiered-storage.md").read_text()
+TEXT = f"{REPLICATION}\n{TIERED}\n"
 RULES = re.findall(r"^\*\*([a-z]+(?:-[a-z]+)+)\*\*: ", TEXT, re.MULTILINE)
 
 # `(rule acks-all)`, `rules a-b, c-d and e-f`; a line may end inside.
@@ -36,7 +39,7 @@ def test_every_rule_that_is_cited_is_defined() -> None:
 def test_every_rule_has_a_reason_a_source_and_a_test_that_is_there() -> None:
     assert len(RULES) == len(set(RULES)) > 25
     for entry in re.findall(rf"^\*\*{NAME}\*\*: .*?(?=\n\n)", TEXT, re.MULTILINE | re.DOTALL):
-        assert "\nKafka: " in entry, entry
+        assert ("\nKafka: " if entry in REPLICATION else "\nWithout it: ") in entry, entry
         tests = references(entry)
         assert tests, entry
         for file, name in tests:
