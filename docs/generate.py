@@ -28,6 +28,8 @@ SUPPORTED = "honoured"
 REFUSED = "refused"
 CLUSTER_ONLY = "cluster"
 KRAFT_ONLY = "kraft"
+STORE_ONLY = "store"
+STORE_NOTE = "only with [tiered storage](tiered-storage.md)"
 # The text of the page names these among the refused keys.
 REFUSED_IN_CLUSTER = ("zookeeper.metadata.migration.enable",)
 # The table of Kafka's keys has the defaults of 3.9, in which these protocols were previews.
@@ -72,6 +74,8 @@ def notes_on(key: ConfigKey) -> str:
         notes.append("only in a cluster")
     if key.effect == KRAFT_ONLY:
         notes.append("only under KRaft controllers")
+    if key.effect == STORE_ONLY:
+        notes.append(STORE_NOTE)
     if key.name == "group.coordinator.rebalance.protocols":
         notes.append("without ZooKeeper the default is `classic,consumer`")
     if key.name == "log.message.timestamp.after.max.ms":
@@ -99,13 +103,13 @@ def supported_broker_keys() -> str:
                 notes_on(key),
             )
             for key in broker_keys()
-            if key.effect in (SUPPORTED, CLUSTER_ONLY, KRAFT_ONLY)
+            if key.effect in (SUPPORTED, CLUSTER_ONLY, KRAFT_ONLY, STORE_ONLY)
         ),
     )
 
 
 def broker_keys_without_effect() -> str:
-    others = (SUPPORTED, CLUSTER_ONLY, KRAFT_ONLY, REFUSED)
+    others = (SUPPORTED, CLUSTER_ONLY, KRAFT_ONLY, STORE_ONLY, REFUSED)
     by_reason: dict[str, list[str]] = {}
     for key in broker_keys():
         if key.effect not in others and key.name not in REFUSED_IN_CLUSTER:
@@ -128,8 +132,10 @@ def topic_keys() -> str:
     def status(key: ConfigKey) -> str:
         if key.effect == CLUSTER_ONLY:
             return "only in a cluster"
-        if key.name == "remote.storage.enable":
-            return f"`true` is refused: {REASONS[key.effect]}"
+        if key.effect == STORE_ONLY:
+            return STORE_NOTE
+        if key.name == "remote.log.copy.disable":
+            return "`true` is refused for a tiered topic"
         return "" if key.effect == SUPPORTED else f"no effect: {REASONS[key.effect]}"
 
     return table(

@@ -52,8 +52,8 @@ def test_named_tests_exist() -> None:
 
 
 def test_every_promise_has_tests() -> None:
-    promised = re.findall(r"^\| (\d\.\d+) \| .+ \|$", PROMISES, re.MULTILINE)
-    rows = re.findall(r"^\| (\d\.\d+) \| (.+) \|$", TEXT, re.MULTILINE)
+    promised = re.findall(r"^\| (\d+\.\d+) \| .+ \|$", PROMISES, re.MULTILINE)
+    rows = re.findall(r"^\| (\d+\.\d+) \| (.+) \|$", TEXT, re.MULTILINE)
     assert len(promised) > 25
     assert [number for number, _ in rows] == promised
     assert [number for number, tests in rows if not references(tests)] == []
@@ -71,13 +71,13 @@ def is_in_make_test(file: str, name: str) -> bool:
 
 
 def test_make_test_checks_every_promise() -> None:
-    rows = re.findall(r"^\| (\d\.\d+) \| (.+) \|$", TEXT, re.MULTILINE)
+    rows = re.findall(r"^\| (\d+\.\d+) \| (.+) \|$", TEXT, re.MULTILINE)
     assert [number for number, tests in rows if not any(is_in_make_test(*each) for each in references(tests))] == []
 
 
 def test_promises_are_numbered_without_gaps() -> None:
     sections: dict[str, list[int]] = {}
-    for section, place in re.findall(r"^\| (\d)\.(\d+) \|", PROMISES, re.MULTILINE):
+    for section, place in re.findall(r"^\| (\d+)\.(\d+) \|", PROMISES, re.MULTILINE):
         sections.setdefault(section, []).append(int(place))
     assert all(places == list(range(1, len(places) + 1)) for places in sections.values())
 
@@ -88,5 +88,5 @@ def test_every_anomaly_belongs_to_a_promise() -> None:
 
 
 def test_numbers_in_the_text_are_promises() -> None:
-    numbers = set(re.findall(r"^\| (\d\.\d+) \|", PROMISES, re.MULTILINE))
-    assert set(re.findall(r"\((\d\.\d+)\)", PROMISES)) <= numbers
+    numbers = set(re.findall(r"^\| (\d+\.\d+) \|", PROMISES, re.MULTILINE))
+    assert set(re.findall(r"\((\d+\.\d+)\)", PROMISES)) <= numbers
