@@ -7,6 +7,7 @@ import pytest
 from kstore.cli.clients.pool import Pool
 from kstore.cli.figures.monitor import Monitor
 from kstore.clock import ManualClock
+from kstore.server.remote import figures, reader
 from tests.fix_broker import batch
 from tests.fix_metrics import collect
 from tests.fix_tiered import value_of
@@ -56,3 +57,11 @@ def test_damage_is_reported_with_its_object(status, tiered):
     tiered.fetch(0)
     assert re.search(rf"Archive damaged: t-0 .*{path.name}: the object is missing", status().out)
     assert metric(tiered, "kstore_remote_alarms") == 1
+
+
+def test_outage_that_only_a_consumer_meets_is_reported(status, tiered, monkeypatch):
+    monkeypatch.setattr(figures, "FAILING_AFTER_MS", 0)
+    monkeypatch.setattr(reader, "PROTECTED_S", 600)
+    tiered.store.go_down()
+    tiered.fetch(0)
+    assert "Remote storage fails: t-0" in status().out

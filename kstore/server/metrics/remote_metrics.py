@@ -7,7 +7,7 @@ from prometheus_client.core import CounterMetricFamily
 from kstore.server.metrics.page import Metrics, Series, labels_of
 from kstore.server.metrics.replication_metrics import gauge
 from kstore.server.remote.archive import Alarm
-from kstore.server.remote.figures import failing_ms, figures_of
+from kstore.server.remote.figures import figures_of, outage_of
 from kstore.server.remote.tiering import Tiering
 
 TOPIC_METRICS = "kafka_server_brokertopicmetrics"
@@ -25,7 +25,7 @@ def remote_metrics(tiering: Tiering) -> Metrics:
     alarms, failing, waiting_ms = Counter[Alarm](), 0, 0
     for archive in tiering.archives:
         alarms.update(archive.alarms().keys())
-        failing += failing_ms(archive) > 0
+        failing += outage_of(archive) is not None
         if (figures := figures_of(archive)) is not None:
             waiting_ms = max(waiting_ms, figures.waiting_ms)
             for field, by_topic in sums.items():

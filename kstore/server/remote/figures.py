@@ -49,11 +49,12 @@ def figures_of(archive: Archive) -> Figures | None:
     )
 
 
-def failing_ms(archive: Archive) -> int:
-    """For how long the background work has failed, or 0 if that is not worth a report yet."""
-    since_ms = archive.failing_since_ms
-    duration_ms = 0 if since_ms is None else archive.context.clock.monotonic_ms() - since_ms
-    return duration_ms if duration_ms >= FAILING_AFTER_MS else 0
+def outage_of(archive: Archive) -> tuple[int, str] | None:
+    """For how many milliseconds the rounds or a read have failed, and the error. None if that is still short."""
+    found = archive.reader.oldest_outage()
+    if archive.failure is not None and not archive.failure.is_damage and archive.failing_since_ms is not None:
+        found = archive.context.clock.monotonic_ms() - archive.failing_since_ms, archive.failure.message
+    return found if found is not None and found[0] >= FAILING_AFTER_MS else None
 
 
 def problems_of(archive: Archive) -> Iterator[Problem]:
@@ -66,8 +67,9 @@ def problems_of(archive: Archive) -> Iterator[Problem]:
         found = problem(KINDS[alarm], -1, message)
         found.is_unreadable = alarm is Alarm.HOLE
         yield found
-    if archive.failure is not None and not archive.failure.is_damage and (duration_ms := failing_ms(archive)):
-        yield problem(ProblemKind.FAILING_STORE, now_ms - duration_ms, archive.failure.message)
+    if (outage := outage_of(archive)) is not None:
+        duration_ms, message = outage
+        yield problem(ProblemKind.FAILING_STORE, now_ms - duration_ms, message)
     elif (figures := figures_of(archive)) is not None and figures.waiting_ms >= BEHIND_AFTER_MS:
         yield problem(ProblemKind.LATE_UPLOADS, now_ms - figures.waiting_ms, f"{figures.waiting_bytes:,} bytes wait")
 

@@ -7,6 +7,7 @@ that wait for records of the partition. An offset leads to its row, the row to a
 import asyncio
 import math
 from asyncio.tasks import sleep
+from collections import deque
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass
@@ -19,12 +20,13 @@ from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.names import MANIFEST
 from kstore.remote.objects import BLOCK_BYTES, Footer
 from kstore.remote.pieces import LoadedBlock, Location, Piece, locate
-from kstore.remote.rows import GIVEN_UP, ROW_BYTES, Row, Rows
+from kstore.remote.rows import GIVEN_UP, Row, Rows
 from kstore.server.remote.cache import PROTECTED_S, Entry, Shelf
 from kstore.server.remote.shared import PartitionCalls
 
 BLOCKS_AHEAD = 8
-CACHED_ROWS = 64
+# A partition keeps a few runs of rows, for consumers at different offsets. A run needs 4 KB.
+ROW_RUNS, ROWS_PER_RUN = 4, 64
 # The memory of a decoded block or aborted transaction in a footer.
 ITEM_BYTES = 200
 RETRY_S = 1
@@ -50,6 +52,7 @@ class Failure(NamedTuple):
 class Demand:
     """An offset that a request has missed. It is dropped when no request has asked for it for a while."""
 
+    first_asked_s: float
     asked_s: float
     failure: Failure | None = None
 
@@ -68,7 +71,8 @@ class Reader:
         self._loop = shared.context.loop
         self._wake = wake
         self._on_damage = on_damage
-        self._rows: Shelf[Rows] = Shelf(shared.indexes)
+        # They are not in the cache, because each miss would cost a download of the whole manifest.
+        self._rows: deque[Rows] = deque(maxlen=ROW_RUNS)
         self._footers: Shelf[tuple[Row, Footer]] = Shelf(shared.indexes)
         self._blocks: Shelf[Download] = Shelf(shared.blocks)
         self._demands: dict[int, Demand] = {}
@@ -88,6 +92,13 @@ class Reader:
         task.add_done_callback(self._tasks.pop)
         return task
 
+    def oldest_outage(self) -> tuple[int, str] | None:
+        """For how many milliseconds a consumer has waited for a store that fails, and the error."""
+        for demand in self._demands.values():
+            if demand.failure is not None and not demand.failure.is_damage:
+                return round(1000 * (self._loop.time() - demand.first_asked_s)), demand.failure.message
+        return None
+
     # --- requests ---
 
     def is_ready(self, offset: int) -> bool:
@@ -100,7 +111,7 @@ class Reader:
             if demand.failure is not None:
                 raise demand.failure.error()
         elif len(self._demands) < MAX_DEMANDS:
-            demand = self._demands[offset] = Demand(self._loop.time())
+            demand = self._demands[offset] = Demand(self._loop.time(), self._loop.time())
             self._count_readers()
             self._start(self._serve(offset, demand))
         return False
@@ -221,12 +232,12 @@ class Reader:
             return locate(row, footer, offset)
 
     async def _row_of(self, offset: int) -> Row:
-        if (cached := self._rows.find(offset)) is None:
-            rows = await self._files.run(lambda files: _read_rows(files, offset), self._shared.calls.readers)
-            cached = self._rows.add(range(rows[0].first_offset, rows[-1].end_offset), ROW_BYTES * len(rows), rows)
-        row = cached.value.find(offset)
-        assert row is not None
-        return row
+        for rows in self._rows:
+            if (row := rows.find(offset)) is not None:
+                return row
+        rows = await self._files.run(lambda files: _read_rows(files, offset), self._shared.calls.readers)
+        self._rows.appendleft(rows)
+        return rows[0]
 
 
 def _size_of(location: Location) -> int:
@@ -240,4 +251,4 @@ def _read_rows(files: ArchiveFiles, offset: int) -> Rows:
         raise KafkaStorageError(f"offset {offset} of {files.folder} is being deleted")
     if (row := manifest.rows.find(offset)) is None:
         raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest ends before offset {offset}")
-    return manifest.rows.between(row.first_offset, LONG_MAX).first(CACHED_ROWS)
+    return manifest.rows.between(row.first_offset, LONG_MAX).first(ROWS_PER_RUN)

@@ -23,7 +23,7 @@ from kstore.server.remote.store_calls import Result, StoreCalls
 
 logger = logging.getLogger(__name__)
 
-# Rows and footers have their own part of the cache, because blocks would evict them before their next use.
+# Footers have their own part of the cache, because blocks would evict them before their next use.
 INDEX_SHARE = 8
 
 
