@@ -8,7 +8,7 @@ from asyncio.tasks import sleep
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from kstore.errors import OffsetNotAvailableError
+from kstore.errors import KafkaStorageError, OffsetNotAvailableError
 from kstore.log.partition.partition_log import TimestampAndOffset
 from kstore.replica.partition import Partition
 
@@ -38,8 +38,25 @@ async def wait_for_start(partition: Partition) -> int:
     while (archive := partition.archive) is not None and partition.start_offset < 0:
         archive.check_current()
         await sleep(RETRY_S)
-    partition.require_leader(-1)
+        partition.require_leader(-1)
     return partition.start_offset
+
+
+def epoch_end_offset(partition: Partition, epoch: int) -> int:
+    """Uses the manifest's history if it is known, because the tail lets all older epochs end at the local start."""
+    found = partition.log.epoch_end_offset(epoch)
+    if partition.archive is not None:
+        from kstore.server.remote import serving
+
+        with suppress(KafkaStorageError):
+            found = serving.epoch_end_offset(partition.archive, epoch, found)
+    return found.end_offset
+
+
+async def wait_for_epoch(partition: Partition, epoch: int) -> None:
+    """Waits for the manifest if the epoch has ended before the tail."""
+    if partition.log.epoch_end_offset(epoch).end_offset == partition.log.log_start_offset:
+        await wait_for_start(partition)
 
 
 async def find_timestamp(archive: "Archive", timestamp: int) -> TimestampAndOffset | None:

@@ -84,6 +84,8 @@ async def load_state(
     # A first read keeps the stored epoch, because the next leader needs it if this one fails before the cut.
     is_inherited = term.is_restored(stored_epoch) or UNSET < stored_epoch < term.epoch
     epochs = [stored_epoch, term.epoch] if is_inherited else [term.epoch]
+    if is_inherited:
+        await archived.wait_for_epoch(partition, term.last_writing_epoch(stored_epoch))
     for epoch in epochs:
         state = await client.ask(READ, key, ShareState(leader_epoch=epoch))
         end_offset = cut_offset(term, stored_epoch, _used_end(state), _log_ends(partition, term, stored_epoch))
@@ -102,7 +104,7 @@ def _log_ends(partition: Partition, term: Term, stored_epoch: int) -> LogEnds:
     leader, stored = partition.leader, partition.log
     if leader is None or leader.since_epoch != term.since_epoch:
         raise NotLeaderOrFollowerError(f"{partition.topic_partition} has changed its leader")
-    of_writer = stored.epoch_end_offset(term.last_writing_epoch(stored_epoch)).end_offset
+    of_writer = archived.epoch_end_offset(partition, term.last_writing_epoch(stored_epoch))
     before_term = stored.epoch_end_offset(term.since_epoch - 1).end_offset if term.since_epoch < leader.epoch else -1
     return LogEnds(of_writer, leader.epoch_start_offset if before_term < 0 else before_term, stored.log_end_offset)
 

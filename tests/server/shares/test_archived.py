@@ -4,6 +4,7 @@ import pytest
 
 from kstore.clock import ManualClock
 from kstore.server.remote import claiming
+from kstore.server.shares.archived import epoch_end_offset
 from tests.fix_tiered import value_of
 from tests.server.shares.share_clients import ACCEPT, REJECT, SMALL, letters, wait
 
@@ -61,3 +62,10 @@ def test_dead_letter_has_a_copy_of_an_archived_record(archived, new_queue):
     member.acknowledge((3, 3, REJECT))
     wait(lambda: letters(archived.client, "dlq.t"))
     assert [value for _, value, _ in letters(archived.client, "dlq.t")] == [value_of(3)]
+
+
+def test_end_of_a_released_epoch_comes_from_the_manifest(archived):
+    archived.broker.stop()
+    (archived.directory / ".kafka_cleanshutdown").unlink()
+    assert archived.start().settle().fill(20).settle().local_start > 23
+    assert archived.look(lambda partition: epoch_end_offset(partition, 0)) == 23
