@@ -96,6 +96,8 @@ def apply_configs(
         topic = after.topics.get(name)
         if topic is not None and (brokers_changed or after.topic_config(name) != before.topic_config(name)):
             keys = [TopicPartition(name, index) for index in topic.partitions]
+            # The log of an earlier topic with this name keeps its settings, which say whether it has an archive.
+            keys = [key for key in keys if (own := replicas.logs.logs.get(key)) and own.topic_id in (None, topic.id)]
             configure_logs(name, keys, after, config(), replicas, effects)
 
 

@@ -4,6 +4,8 @@ The controller stores any value for a broker, so this broker checks those resour
 does not refuse. It also applies the rules of tiered storage, because the controller does not know the store.
 """
 
+from collections.abc import Sequence
+
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import KafkaError
@@ -38,7 +40,10 @@ def handle(context: Context, request: Request) -> object:
 async def alter(context: Context, request: Request, asked: MessageStruct) -> MessageStruct:
     handler: MessageStruct = alter_configs if request.api_key == Api.ALTER_CONFIGS else incremental_alter_configs
     kind: MessageStruct = schema(request.api_key)[1]
-    wishes = await with_tiering_checks(context, [handler.wish_for(each) for each in asked.resources])
+    wishes: Sequence[Wish] = [handler.wish_for(each) for each in asked.resources]
+    topics = [wish.name for wish in wishes if wish.resource_type == TOPIC_RESOURCE and context.tiering is not None]
+    if any(context.authorizer.allows(request, ALTER_TOPIC_CONFIGS, name) for name in topics):
+        wishes = await with_tiering_checks(context, wishes)
     refusals = [(each, refusal_of(context, request, wish)) for each, wish in zip(asked.resources, wishes, strict=True)]
     asked.resources = [resource for resource, refusal in refusals if refusal is None]
     response = kind()

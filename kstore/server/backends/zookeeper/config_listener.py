@@ -156,8 +156,8 @@ class ConfigListener(ChangeListener[Resource]):
         self._rarely.log(
             resource,
             logging.WARNING,
-            "topic %s: ZooKeeper has no configuration, so no record is deleted. Set its configuration again, or remove"
-            " its directories if the topic was deleted",
+            "topic %s: ZooKeeper has no configuration, so no record is deleted. Set its configuration again (with"
+            " remote.storage.enable if it was tiered), or remove its directories if the topic was deleted",
             name,
         )
         return KEEP_EVERYTHING
