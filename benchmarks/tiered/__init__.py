@@ -1,0 +1,1 @@
+"""The benchmark of tiered storage: `figures` runs the `loads`, partly through the relay `front`."""
