@@ -173,11 +173,11 @@ cluster-test: peers ## clusters on a real ZooKeeper
 
 # Three brokers under load and random faults for MINUTES. SEED=n repeats an earlier run. BESIDE_KAFKA=1 makes one of
 # the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.4 in place of ZooKeeper. MAPPED=1 turns on
-# mapped appends. A failure leaves all directories and logs, and says where.
+# mapped appends, and TIERED=1 tiered storage. A failure leaves all directories and logs, and says where.
 chaos: peers ## three brokers under random faults: MINUTES=n
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
 		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft) $(if $(ROLLING),--rolling-restarts) \
-		$(if $(MAPPED),--mapped-appends)
+		$(if $(MAPPED),--mapped-appends) $(if $(TIERED),--tiered)
 
 # One broker at transaction version 2, with kills and late EndTxn requests, for MINUTES.
 chaos-version-2: peers ## the same for transaction version 2

@@ -13,8 +13,10 @@ import time
 import traceback
 from collections import Counter
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 
+from tests.chaos import tiered
 from tests.chaos.bit_rot import SCRUB, wait_until_healed
 from tests.chaos.cluster import KAFKA, KSTORE, Cluster
 from tests.chaos.disk import why_disks_cannot_fail
@@ -42,9 +44,12 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--kafka", action="store_true", help="one of the three is an Apache Kafka broker")
     parser.add_argument("--kraft", action="store_true", help="KRaft controllers of Kafka 4 in place of ZooKeeper")
     parser.add_argument("--mapped-appends", action="store_true", help="kstore's brokers get that option")
+    parser.add_argument("--tiered", action="store_true", help="the topics are tiered, and the store fails too")
     parser.add_argument("--rolling-restarts", action="store_true", help="each history begins with one")
     parser.add_argument("--directory", type=Path, default=None, help="where clusters live; kept after a failure")
     options = parser.parse_args(arguments)
+    if options.tiered and options.kafka:
+        parser.error("Apache Kafka cannot read kstore's archives, so --tiered cannot be combined with --kafka")
     seed = random.SystemRandom().randrange(1 << 31) if options.seed is None else options.seed
     base = options.directory or Path(tempfile.mkdtemp(prefix="kstore-chaos-"))
     return Chaos(options, seed, base).run()
@@ -101,6 +106,8 @@ class Chaos:
         if rng.random() < 0.3:
             # Requests then wait for fsyncs that hang.
             overrides = {**overrides, "log.flush.interval.messages": "1"}
+        if self.options.tiered:
+            overrides = {**overrides, **tiered.broker_settings(directory)}
         with kind(
             directory,
             kinds=kinds,
@@ -110,6 +117,8 @@ class Chaos:
             overrides=overrides,
             kstore_options=(*SCRUB, *(["--mapped-appends"] if self.options.mapped_appends else [])),
         ) as cluster:
+            if self.options.tiered:
+                tiered.initialize_store(cluster)
             number = first
             while number < first + HISTORIES_OF_A_CLUSTER and (self.left_s > 0 or number == first):
                 self._history(cluster, number, directory)
@@ -131,13 +140,22 @@ class Chaos:
 
         java = " with Java" if with_java else " with transactions of Java" if with_java_transactions else ""
         self.say(f"history {number}{java}")
-        story = Story(cluster, topic, partitions=PARTITIONS, load=load)
+        is_tiered = self.options.tiered
+        configs = tiered.TOPIC_CONFIGS if is_tiered else {}
+        new_story = partial(Story, cluster, partitions=PARTITIONS, configs=configs)
+        story = new_story(topic, load=load)
         seed = f"{self.seed} history {number}"
         faults = RandomFaults(
-            topic, PARTITIONS, seed=seed, disks_fail=cluster.failing_disks, kraft=self.options.kraft, say=self.say
+            topic,
+            PARTITIONS,
+            seed=seed,
+            disks_fail=cluster.failing_disks,
+            kraft=self.options.kraft,
+            tiered=is_tiered,
+            say=self.say,
         )
-        transactions = Story(cluster, f"{topic}-transactions", partitions=PARTITIONS, load=load_transactions)
-        shares = ShareStory(cluster, f"{topic}-jobs", partitions=PARTITIONS)
+        transactions = new_story(f"{topic}-transactions", load=load_transactions)
+        shares = ShareStory(cluster, f"{topic}-jobs", partitions=PARTITIONS, configs=configs)
         with story, transactions, shares if self.has_share_groups else nullcontext():
             if self.options.rolling_restarts:
                 self.say(RollingRestart().begin(cluster))
@@ -145,6 +163,9 @@ class Chaos:
             faults.run(cluster, min(self.options.seconds, max(20.0, self.left_s)))
             heal_everything(cluster)
             self.say(f"history {number}: all is repaired, {wait_until_healed(cluster)} findings in this cluster")
+        if is_tiered:
+            size = sum(tiered.wait_until_archived(cluster, each.topic) for each in (story, transactions))
+            self.say(f"history {number}: {size:,} bytes are archived")
         self.shares.update(shares.counts)
         self.say(f"history {number}: share group: {counted(shares.counts) or 'none'}")
         self.faults.update(faults.counts)

@@ -17,14 +17,15 @@ from tests.judge.kraft import Controller, Quorum
 
 METADATA = "__cluster_metadata"
 ALL_OFFSETS = 1 << 62
-SESSION_KEY = "broker.session.timeout.ms"  # the controllers apply it
+SESSION_KEY = "broker.session.timeout.ms"
+CONTROLLER_KEYS = (SESSION_KEY, "remote.log.storage.system.enable")
 SETTINGS = {"listener.security.protocol.map": "CLIENTS:PLAINTEXT,BROKERS:PLAINTEXT,CONTROLLER:PLAINTEXT"}
 
 
 class KraftCluster(Cluster):
     def __init__(self, directory: Path, *, voters: int = 1, version: str = KAFKA_4, **options: Any) -> None:
-        session = {key: value for key, value in (options.get("overrides") or {}).items() if key == SESSION_KEY}
-        self.quorum = Quorum(version, directory / "controllers", size=voters, overrides=session)
+        shared = {key: value for key, value in (options.get("overrides") or {}).items() if key in CONTROLLER_KEYS}
+        self.quorum = Quorum(version, directory / "controllers", size=voters, overrides=shared)
         self._log, self._follower, self._image = b"", MetadataFollower(), ClusterImage()
         super().__init__(directory, self.quorum.controllers, **options)
 

@@ -36,6 +36,7 @@ from tests.chaos.faults import (
     leader_of,
     transaction_coordinator,
 )
+from tests.chaos.tiered import StoreAway
 from tests.judge.java import JudgeError
 from tests.slips.slips import SLIPS
 
@@ -56,7 +57,7 @@ def slip(rng: random.Random, target: Target) -> Fault:
     return OperatorSlips(target, rng.choice(sorted(SLIPS)), place=rng.random(), is_killed=rng.random() < 0.5)
 
 
-def choices(*, disks_fail: bool, kraft: bool = False) -> dict[str, Choice]:
+def choices(*, disks_fail: bool, kraft: bool = False, tiered: bool = False) -> dict[str, Choice]:
     hows = (BOTH, BOTH, ONE_WAY, RESET)
     found = {
         "kill": Choice(5, lambda rng, target: Kill(target)),
@@ -75,6 +76,9 @@ def choices(*, disks_fail: bool, kraft: bool = False) -> dict[str, Choice]:
         found["controller away"] = Choice(4, lambda rng, target: ActiveControllerAway(rng.choice(("killed", "paused"))))
     else:
         found["end session"] = Choice(2, lambda rng, target: EndSession(target))
+    if tiered:
+        found["store away"] = Choice(5, lambda rng, target: StoreAway())
+        found["kill without store"] = Choice(5, lambda rng, target: Together([Kill(target), StoreAway()]))
     if disks_fail:
         found["full disk"] = Choice(1, lambda rng, target: DiskFails(target, error_number=errno.ENOSPC))
         found["hung disk"] = Choice(4, lambda rng, target: DiskHangs(target, only_syncs=rng.random() < 0.4))
@@ -116,6 +120,7 @@ class RandomFaults:
         seed: str,
         disks_fail: bool,
         kraft: bool = False,
+        tiered: bool = False,
         say: Callable[[str], None] = print,
     ) -> None:
         self.topic = topic
@@ -123,7 +128,7 @@ class RandomFaults:
         self.rng = random.Random(seed)
         self.say = say
         self.counts: Counter[str] = Counter()
-        self._choices = choices(disks_fail=disks_fail, kraft=kraft)
+        self._choices = choices(disks_fail=disks_fail, kraft=kraft, tiered=tiered)
 
     def plan(self) -> Planned:
         """Returns the next fault of the sequence, which depends only on the seed."""

@@ -97,11 +97,13 @@ def share_anomalies(values: Collection[bytes], deliveries: Sequence[Delivery], d
 
 
 class ShareStory(Story):
-    def __init__(self, cluster: Cluster, topic: str, *, partitions: int = 3) -> None:
+    def __init__(
+        self, cluster: Cluster, topic: str, *, partitions: int = 3, configs: dict[str, str] | None = None
+    ) -> None:
         self.deliveries: list[Delivery] = []
         self.counts = Counter[str]()
         self._letters = Where(cluster.bootstrap, f"dlq.{topic}", 1)
-        super().__init__(cluster, topic, partitions=partitions, load=self._load)
+        super().__init__(cluster, topic, partitions=partitions, load=self._load, configs=configs)
 
     def _load(self, history: History, where: Where) -> list[Worker]:
         members = [ShareMember(history, f"member-{number}", where, self.deliveries) for number in range(4)]

@@ -119,7 +119,8 @@ class Story:
         self.configs = {"min.insync.replicas": "2", **(configs or {})}
         self.assignment = assignment
         self.recovery_s = recovery_s
-        self.same_logs = same_logs
+        # The tails of a tiered topic begin at different offsets.
+        self.same_logs = same_logs and "remote.storage.enable" not in self.configs
         self.report: Report
 
     @property
