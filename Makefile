@@ -259,6 +259,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/embedded/test_batch_backlog.py \
 	    tests/embedded/zeros --ignore tests/embedded/zeros/test_disks.py \
 	    tests/server/network/test_event_loop.py \
+	    tests/remote/test_fuzz.py \
 	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py \
 	    tests/coordinator/group/test_*.py tests/server/handlers/test_list_offsets.py tests/fuzz/test_native_loops.py \
 	    tests/coordinator/transaction tests/server/transactions tests/server/coordinators \

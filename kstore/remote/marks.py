@@ -8,6 +8,7 @@ import re
 from enum import Enum, auto
 from typing import NamedTuple
 
+from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError, require
 
 MAX_MARK_BYTES = 1024
@@ -33,7 +34,8 @@ def decode_mark(content: bytes) -> Mark:
         mark = Mark(**json.loads(content))
     except (ValueError, TypeError, RecursionError):
         raise DamagedArchiveError("the mark is not the JSON of a deletion") from None
-    require(is_topic_name(mark.topic) and type(mark.deleted_ms) is int, "the mark has an invalid topic or time")
+    is_time = type(mark.deleted_ms) is int and 0 <= mark.deleted_ms <= LONG_MAX
+    require(is_topic_name(mark.topic) and is_time, "the mark has an invalid topic or time")
     return mark
 
 

@@ -2,6 +2,7 @@
 
 CLUSTER_ID/store.json                              shows that the address is the right one
 CLUSTER_ID/deleted/TOPIC_ID                        the mark of a deleted topic
+CLUSTER_ID/TOPIC.TOPIC_ID/restore.json             names the source of a restored topic
 CLUSTER_ID/TOPIC.TOPIC_ID/PARTITION/manifest
 CLUSTER_ID/TOPIC.TOPIC_ID/PARTITION/END-CLAIM-DIGEST             an object
 CLUSTER_ID/TOPIC.TOPIC_ID/PARTITION/END-CLAIM-DIGEST.manifest    a manifest that was saved before a cut
@@ -16,13 +17,14 @@ from kstore.model import LONG_MAX, uuid_from_text, uuid_to_text
 STORE_FILE = "store.json"
 MARKS = "deleted"
 MANIFEST = "manifest"
+RESTORE_NOTE = "restore.json"
 SAVED_SUFFIX = ".manifest"
 # The claim number of the objects that `kstore remote restore` has copied. The claims of leaders begin at 1.
 RESTORED = 0
 # With its id, a longer topic name would exceed the 255 bytes of a directory's name. Its manifests have the whole name.
 MAX_TOPIC_LENGTH = 232
 
-_OBJECT = re.compile(r"([0-9]{20})-([0-9]{1,18})-([0-7][0-9a-f]{15})(\..+)?")
+_OBJECT = re.compile(r"([0-9]{20})-(0|[1-9][0-9]{0,16})-([0-7][0-9a-f]{15})(\..+)?")
 
 
 class ObjectName(NamedTuple):
@@ -47,7 +49,9 @@ def digest_of(content: bytes) -> int:
 def parse_object_name(name: str) -> ObjectName | None:
     """Also accepts a suffix, as saved manifests and unfinished files have. None for any other name."""
     found = _OBJECT.fullmatch(name)
-    return None if found is None else ObjectName(int(found[1]), int(found[2]), int(found[3], 16))
+    if found is None or int(found[1]) >= LONG_MAX:
+        return None
+    return ObjectName(int(found[1]), int(found[2]), int(found[3], 16))
 
 
 def store_file_key(cluster_id: str) -> str:
@@ -70,3 +74,8 @@ def parse_topic_id(name: str) -> bytes | None:
     """The id in the name of a mark or of a topic's folder."""
     text = name.rpartition(".")[2]
     return uuid_from_text(text) if re.fullmatch(r"[A-Za-z0-9_-]{21}[AQgw]", text) else None
+
+
+def parse_partition(name: str) -> int | None:
+    """The number in the name of a partition's folder."""
+    return int(name) if re.fullmatch(r"0|[1-9][0-9]{0,5}", name) else None

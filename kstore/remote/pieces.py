@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from kstore._native.batches.builder import empty_batch
 from kstore._native.log.blocks import select_batches
+from kstore.remote.envelope import require
 from kstore.remote.objects import Aborted, Block, Footer, overlapping
 from kstore.remote.rows import Row
 
@@ -49,4 +50,5 @@ class LoadedBlock(NamedTuple):
         if not batches:
             next_offset = min(end_offset, offset + MAX_BATCH_OFFSETS)
             return Piece(bytes(empty_batch(base_offset=offset, last_offset=next_offset - 1)), next_offset, ())
+        require(next_offset > offset, "the offsets of the batches in a block do not rise")
         return Piece(batches, next_offset, overlapping(self.aborted, offset, next_offset))

@@ -1,0 +1,53 @@
+"""The manifests and settings that `kstore remote restore` and `kstore remote adopt` write."""
+
+import re
+from collections.abc import Iterable, Mapping
+
+from kstore.log.partition.leader_epoch import EpochEntry
+from kstore.remote.claims import Fit, fitted
+from kstore.remote.manifest import Manifest
+from kstore.remote.names import RESTORED
+from kstore.remote.objects import epochs_between
+from kstore.remote.rows import Row, Rows
+
+RETENTION_KEYS = ("retention.ms", "retention.bytes")
+NO_LIMIT = "-1"
+# The leader epochs of a restored partition begin again.
+RESTORED_EPOCHS = (EpochEntry(0, 0),)
+
+
+def longest_retention(configs: Iterable[Mapping[str, str]]) -> dict[str, str]:
+    """The limits that delete no record which one of these settings keeps. An unknown limit counts as none."""
+    known = list(configs)
+
+    def longest(key: str) -> str:
+        limits = [each.get(key, NO_LIMIT) for each in known]
+        are_limited = all(re.fullmatch(r"[0-9]{1,19}", each) for each in limits)
+        return max(limits, key=int, default=NO_LIMIT) if are_limited else NO_LIMIT
+
+    return {key: longest(key) for key in RETENTION_KEYS}
+
+
+def restored_row(row: Row) -> Row:
+    return row._replace(claim=RESTORED) if row.has_object else row
+
+
+def restored(source: Manifest, topic: str, partition_count: int) -> Manifest:
+    """It has no producers, because the new cluster may reuse their ids."""
+    return Manifest(
+        topic,
+        partition_count,
+        source.config,
+        claim=RESTORED,
+        start_offset=source.start_offset,
+        end_offset=source.end_offset,
+        last_batch=source.last_batch._replace(epoch=0),
+        epochs=epochs_between(RESTORED_EPOCHS, source.start_offset, source.end_offset),
+        rows=Rows(map(restored_row, source.rows)),
+    )
+
+
+def adopted(manifest: Manifest, fit: Fit, *, local_start: int, leader_epoch: int) -> Manifest:
+    """Its claim stops the original broker. It has no producers, because the backup will issue their ids again."""
+    continued = fitted(manifest, fit, local_start)
+    return continued._replace(claim=manifest.claim + 1, leader_epoch=leader_epoch, producers=b"")
