@@ -13,7 +13,7 @@ from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.store import Store
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.model import LONG_MAX, TopicPartition
-from kstore.remote.envelope import DamagedArchiveError, require
+from kstore.remote.envelope import SIZE, DamagedArchiveError, require
 from kstore.remote.manifest import ENVELOPE, Manifest, decode_manifest
 from kstore.remote.names import MANIFEST, RESTORED, SAVED_SUFFIX, ObjectName, digest_of, parse_object_name, topic_folder
 from kstore.remote.objects import FOOTER, Block, Footer, decode_footer
@@ -62,9 +62,9 @@ class ArchiveFiles:
             ENVELOPE.check_size(stored.size)
             return StoredManifest(decode_manifest(stored.content), stored.version)
 
-    def require_manifest(self) -> Manifest:
-        if (stored := self.read_manifest()) is None:
-            raise DamagedArchiveError(f"{self.address_of(MANIFEST)}: the manifest is missing")
+    def require_manifest(self, name: str = MANIFEST) -> Manifest:
+        if (stored := self.read_manifest(name)) is None:
+            raise DamagedArchiveError(f"{self.address_of(name)}: the manifest is missing")
         return stored.manifest
 
     def read_version(self) -> str | None:
@@ -90,6 +90,11 @@ class ArchiveFiles:
             if (name := parse_object_name(each.name)) is not None:
                 yield name, self.key_of(each.name)
 
+    def object_sizes(self) -> dict[ObjectName, int]:
+        """Leaves out saved manifests and unfinished files."""
+        listed = ((parse_object_name(each.name), each) for each in self.store.list_files(self.folder))
+        return {name: each.size for name, each in listed if name is not None and str(name) == each.name}
+
     def highest_claim(self) -> int | None:
         """None if there are no objects."""
         return max((name.claim for name, _ in self.list_objects()), default=None)
@@ -98,8 +103,8 @@ class ArchiveFiles:
         listed = takewhile(lambda each: each[0].end_offset <= max_end_offset, self.list_objects())
         self.store.delete([key for name, key in listed if is_unwanted(name)])
 
-    def _read_part(self, row: Row, position: int, size: int) -> bytes:
-        content = self.store.read_range(self.key_of(row.name), position, size)
+    def _read_part(self, name: ObjectName, position: int, size: int) -> bytes:
+        content = self.store.read_range(self.key_of(name), position, size)
         if content is None:
             require_initialized(self.store, self.cluster_id)
             raise DamagedArchiveError("the object is missing")
@@ -111,18 +116,31 @@ class ArchiveFiles:
             offsets = f"{row.first_offset} to {row.end_offset - 1}"
             raise DamagedArchiveError(f"{self.address_of(MANIFEST)}: the offsets {offsets} have no object")
         with self._naming(row.name):
-            FOOTER.check_size(row.footer_size)
-            content = self._read_part(row, row.size, row.footer_size)
-            require(digest_of(content) == row.digest, "the footer does not match the object's name")
-            footer = decode_footer(content)
+            footer = self._footer_at(row.name, row.size, row.footer_size)
             is_covered = footer.first_offset <= row.first_offset and row.end_offset <= footer.end_offset
-            require(is_covered and footer.size == row.size, "the footer does not match the manifest")
+            require(is_covered, "the footer does not match the manifest")
             return footer
+
+    def find_footer(self, name: ObjectName, object_size: int) -> Footer:
+        """Reads the footer of an object without its row."""
+        with self._naming(name):
+            end = max(0, object_size - SIZE.size)
+            (size,) = SIZE.unpack(self._read_part(name, end, SIZE.size))
+            require(size <= end, f"the object is too short for a footer of {size} bytes")
+            return self._footer_at(name, end - size, size)
+
+    def _footer_at(self, name: ObjectName, position: int, size: int) -> Footer:
+        FOOTER.check_size(size)
+        content = self._read_part(name, position, size)
+        require(digest_of(content) == name.digest, "the footer does not match the object's name")
+        footer = decode_footer(content)
+        require((footer.size, footer.end_offset) == (position, name.end_offset), "the footer is of another object")
+        return footer
 
     def read_block(self, location: Location) -> LoadedBlock:
         row, block = location.row, location.block
         with self._naming(row.name):
-            batches = self._read_part(row, block.position, block.size)
+            batches = self._read_part(row.name, block.position, block.size)
             _check_block(block, memoryview(batches))
         # The epochs of a restored partition begin again.
         batches = with_first_epoch(batches) if row.claim == RESTORED else batches
@@ -132,7 +150,7 @@ class ArchiveFiles:
         footer = self.read_footer(row)
         if in_full:
             with self._naming(row.name):
-                batches = memoryview(self._read_part(row, 0, row.size))
+                batches = memoryview(self._read_part(row.name, 0, row.size))
                 for block in footer.blocks:
                     _check_block(block, batches[block.position : block.position + block.size])
 

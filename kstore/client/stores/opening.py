@@ -2,6 +2,7 @@
 
 import os
 import re
+from ipaddress import ip_address
 from urllib.parse import unquote
 
 from kstore.client.stores.directory import DirectoryStore
@@ -27,7 +28,7 @@ def open_store(address: str, *, endpoint: str | None = None, region: str | None 
     if found is None or shown != address:
         raise StoreError(f"{shown!r} is not the address of a store, such as s3://bucket/prefix or file:///path")
     endpoint = endpoint or next(filter(None, map(os.environ.get, _ENDPOINT_VARIABLES)), None)
-    if endpoint and not re.fullmatch(r"https?://([\w.-]+|\[[\w:.]+\])(:\d{1,5})?(/[\w./-]*)?", endpoint, re.ASCII):
+    if endpoint and not _is_endpoint(endpoint):
         raise StoreError(f"the endpoint {without_secrets(endpoint)!r} of {address} is not like https://host:port")
     if region and not re.fullmatch(r"[A-Za-z0-9_-]+", region):
         raise StoreError(f"the region {region!r} of {address} is not like us-east-1")
@@ -36,3 +37,16 @@ def open_store(address: str, *, endpoint: str | None = None, region: str | None 
     except ImportError:
         raise StoreError(f"{address} needs the package obstore: {how_to_install('s3', 'obstore')}") from None
     return S3Store(found[1], (found[2] or "").strip("/"), endpoint=endpoint and endpoint.rstrip("/"), region=region)
+
+
+def _is_endpoint(text: str) -> bool:
+    """obstore panics at its first request if the port or the IP address is invalid."""
+    found = re.fullmatch(r"https?://([\w.-]+|\[[\w.]*:[\w:.]+\])(?::(\d{1,5}))?(/[\w./-]*)?", text, re.ASCII)
+    if found is None or int(found[2] or 0) > 0xFFFF:
+        return False
+    if found[1].startswith("[") or found[1].rstrip(".").rpartition(".")[2].isdecimal():
+        try:
+            ip_address(found[1].strip("[]"))
+        except ValueError:
+            return False
+    return True

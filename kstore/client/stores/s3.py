@@ -80,7 +80,7 @@ class S3Store(Store):
             self._uploader = connect(cheap, UPLOAD_TIMEOUT) if self.has_tls else self._signing_uploader
 
     @contextmanager
-    def _errors(self, action: str, key: str) -> Iterator[None]:
+    def _errors(self, action: str, key: str, *, is_swap: bool = False) -> Iterator[None]:
         if os.getpid() != _PROCESS_ID:
             raise ForkedError(
                 f"{self.address} cannot be used after a fork, because the parent process has used S3; start the child"
@@ -88,9 +88,9 @@ class S3Store(Store):
             )
         try:
             yield
-        except (exceptions.PreconditionError, exceptions.AlreadyExistsError):
-            raise SwapConflictError(f"{self.address}/{key} has changed since it was read") from None
         except (exceptions.BaseError, OSError, ValueError) as error:
+            if is_swap and isinstance(error, exceptions.PreconditionError | exceptions.AlreadyExistsError):
+                raise SwapConflictError(f"{self.address}/{key} has changed since it was read") from None
             reason = _explain(str(error), action)
             raise StoreError(f"cannot {action} {self.address}/{key}{self._at_endpoint}: {reason}") from None
 
@@ -119,7 +119,7 @@ class S3Store(Store):
 
     def _put(self, key: str, content: bytes, mode: "PutMode") -> None:
         client = self._client if len(content) < LARGE_WRITE_BYTES else self._uploader
-        with self._errors("write", key):
+        with self._errors("write", key, is_swap=mode != "overwrite"):
             try:
                 client.put(key, content, mode=mode, use_multipart=False)
             except (exceptions.GenericError, exceptions.PermissionDeniedError) as error:

@@ -1,0 +1,116 @@
+"""Finds the archived topics of all clusters in a store. Everything here raises StoreError."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.initializing import is_initialized
+from kstore.client.stores.mark_files import read_marks
+from kstore.client.stores.store import Store, StoreError
+from kstore.errors import ConfigError, UnknownTopicOrPartitionError
+from kstore.model import TopicPartition, uuid_to_text
+from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.manifest import Manifest
+from kstore.remote.names import MANIFEST, MAX_TOPIC_LENGTH, STORE_FILE, parse_partition, parse_topic_id, topic_folder
+
+SHOWN_NAMES = 20
+
+
+@dataclass(frozen=True)
+class ArchivedTopic:
+    store: Store
+    cluster_id: str
+    name: str
+    id: bytes
+    deleted_ms: int | None = None
+
+    @property
+    def full_name(self) -> str:
+        """It tells the topic from others with the same name."""
+        return f"{self.name}.{uuid_to_text(self.id)}"
+
+    @property
+    def folder(self) -> str:
+        return topic_folder(self.cluster_id, self.name, self.id)
+
+    def files(self, partition: int) -> ArchiveFiles:
+        return ArchiveFiles(self.store, self.cluster_id, TopicPartition(self.name, partition), self.id)
+
+    @cached_property
+    def stored_partitions(self) -> list[int]:
+        return sorted(each for each in map(parse_partition, self.store.list_folders(self.folder)) if each is not None)
+
+    def readable_manifests(self) -> Iterator[Manifest]:
+        """The last partition comes first, because it knows the highest partition count."""
+        for partition in reversed(self.stored_partitions):
+            with suppress(DamagedArchiveError):
+                if (stored := self.files(partition).read_manifest()) is not None:
+                    yield stored.manifest
+
+    @cached_property
+    def partition_count(self) -> int:
+        last = next(self.readable_manifests(), Manifest(self.name))
+        return max(last.partition_count, max(self.stored_partitions, default=0) + 1)
+
+    def manifest(self, partition: int) -> Manifest:
+        """An empty one for a partition that has never been archived. Raises DamagedArchiveError."""
+        files = self.files(partition)
+        if (stored := files.read_manifest()) is not None:
+            return stored.manifest
+        if next(files.list_objects(), None) is None:
+            return Manifest(self.name)
+        raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest is missing, but there are objects")
+
+    def check_partition(self, partition: int) -> None:
+        if type(partition) is not int or not 0 <= partition < self.partition_count:
+            last = self.partition_count - 1
+            raise UnknownTopicOrPartitionError(f"{self.name} has the partitions 0 to {last}, but not {partition!r}")
+
+
+def list_topics(store: Store) -> list[ArchivedTopic]:
+    """Includes the deleted topics whose objects still exist."""
+    folders = [each for each in store.list_folders("") if each != "lost+found"]  # Only root may read that one.
+    clusters = [each for each in folders if is_initialized(store, each)]
+    if not clusters:
+        raise StoreError(
+            f"{store.address} is not the store of any cluster, because none of its folders contains {STORE_FILE}; use"
+            " the address in the brokers' rsm.config.url"
+        )
+    return sorted((topic for each in clusters for topic in topics_of(store, each)), key=lambda topic: topic.name)
+
+
+def topics_of(store: Store, cluster_id: str) -> Iterator[ArchivedTopic]:
+    deleted = {topic_id: mark.deleted_ms for topic_id, mark in read_marks(store, cluster_id).items()}
+    for folder in store.list_folders(cluster_id):
+        if (name := folder.rpartition(".")[0]) and (topic_id := parse_topic_id(folder)):
+            topic = ArchivedTopic(store, cluster_id, name, topic_id, deleted.get(topic_id))
+            if len(name) == MAX_TOPIC_LENGTH:
+                topic = replace(topic, name=next((each.topic for each in topic.readable_manifests()), name))
+            yield topic
+
+
+def topics_named(store: Store, topics: Sequence[ArchivedTopic], name: str) -> list[ArchivedTopic]:
+    """`name` may also be an id, or a full name. Raises UnknownTopicOrPartitionError if there is no such topic."""
+    if found := [each for each in topics if name in (each.name, each.full_name, uuid_to_text(each.id))]:
+        return found
+    names = sorted({each.name for each in topics})
+    shown = ", ".join(names[:SHOWN_NAMES]) + (" and others" if names[SHOWN_NAMES:] else "")
+    raise UnknownTopicOrPartitionError(f"{store.address} contains no topic {name!r}; it has {shown or 'none'}")
+
+
+def only_one(namesakes: Sequence[ArchivedTopic]) -> ArchivedTopic:
+    """Raises ConfigError if there are several."""
+    first, *others = namesakes
+    if not others:
+        return first
+    choices = ", ".join(
+        f"{each.full_name} (cluster {each.cluster_id}{'' if each.deleted_ms is None else ', deleted'})"
+        for each in namesakes
+    )
+    raise ConfigError(f"{first.store.address} contains several topics {first.name!r}; name one with its id: {choices}")
+
+
+def find_topic(store: Store, name: str) -> ArchivedTopic:
+    return only_one(topics_named(store, list_topics(store), name))
