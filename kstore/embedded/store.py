@@ -20,14 +20,14 @@ from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
 from kstore.embedded.options import OptionValue, codec, topic_configs, warn_of_large_segments
 from kstore.embedded.partitioner import partition_of
-from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.home import expand_home, is_store_address
 from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic
-from kstore.errors import KstoreError
+from kstore.errors import ConfigError, KstoreError
 from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.manager import LogManager
@@ -40,6 +40,7 @@ from kstore.server.backends.standalone.keep_mark import has_keep_mark
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
+from kstore.server.metadata import tiered
 from kstore.server.metadata.catalog import Decision, log_config, reconfigured_partitions
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
@@ -191,7 +192,14 @@ class LogStore(Closable):
     ) -> "LogStore": ...
     @overload
     @classmethod
-    def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> "ReadonlyStore": ...
+    def open(
+        cls,
+        path: str | os.PathLike[str],
+        *,
+        readonly: Literal[True],
+        endpoint: str | None = None,
+        region: str | None = None,
+    ) -> "ReadonlyStore": ...
 
     @classmethod
     def open(
@@ -201,6 +209,8 @@ class LogStore(Closable):
         readonly: bool = False,
         clock: Clock | None = None,
         background: bool = True,
+        endpoint: str | None = None,
+        region: str | None = None,
     ) -> "LogStore | ReadonlyStore":
         """Opens the store in the directory `path`, and creates it if it does not exist. With `path=None`, the store is
         kept in memory.
@@ -208,9 +218,19 @@ class LogStore(Closable):
         With `readonly=True`, the store writes nothing, so you can open a directory that Kafka or kstore is using.
         `background` has the same meaning as in `Log.open`.
 
+        With `readonly=True`, `path` can also be the address of the brokers' tiered storage, `s3://bucket/prefix` or
+        `file:///path`. The store then contains the archived topics. `endpoint` and `region` say where a bucket is.
+
         Raises DirectoryInUseError if another writer is using the directory, ConfigError if it belongs to a cluster with
         several nodes, and CorruptRecordError if its metadata is damaged. It can also raise OSError.
         """
+        if (endpoint or region) and not str(path).startswith("s3://"):
+            raise ValueError("endpoint= and region= apply only to an address that begins with s3://")
+        if readonly and is_store_address(path):
+            load("kstore.embedded.archives.store")
+            from kstore.embedded.archives.store import ArchiveStore
+
+            return ArchiveStore(str(path), endpoint=endpoint, region=region)
         if readonly:
             load("kstore.embedded.readonly.store")
             from kstore.embedded.readonly.store import ReadonlyStore
@@ -380,7 +400,16 @@ def open_or_create_metadata(directory: str, config: ServerConfig, logs: LogManag
     partitions = partitions_without_metadata(directory)
     if partitions:
         return create_metadata(directory, logs, partitions, now_ms=now_ms)
-    return open_metadata(config, logs, now_ms=now_ms)
+    return open_metadata(config, logs, now_ms=now_ms, check_tiered=_refuse_tiered)
+
+
+def _refuse_tiered(config: ServerConfig, image: ClusterImage, _node_id: int) -> None:
+    if names := [name for name in tiered.tiered_topics(image) if name in image.topics]:
+        raise ConfigError(
+            f"topic {', '.join(names)} has {tiered.KEY}=true, so only a broker with its remote storage can write to"
+            f" {config.metadata_dir}. With readonly=True, LogStore.open reads the local records from this directory,"
+            " and those that kstore has archived from the address in rsm.config.url"
+        )
 
 
 class _NoTimers:

@@ -39,7 +39,7 @@ def test_broker_on_its_own_and_store_refuse_the_directory_and_leave_it_unchanged
     metadata.close(now_ms=0)
     before = files_in(directory)
     assert "topic archive has remote.storage.enable=true" in refusal(KstoreServer(directory))
-    with pytest.raises(ConfigError, match=r"archive.*move its replicas"):
+    with pytest.raises(ConfigError, match=r"archive.*only a broker.*readonly=True"):
         kstore.LogStore.open(directory)
     assert files_in(directory) == before
     with kstore.LogStore.open(directory, readonly=True) as store:

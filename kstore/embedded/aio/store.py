@@ -109,7 +109,14 @@ class AsyncLogStore(AsyncReadonlyStore):
     ) -> Opening[Self]: ...
     @overload
     @classmethod
-    def open(cls, path: str | os.PathLike[str], *, readonly: Literal[True]) -> Opening[AsyncReadonlyStore]: ...
+    def open(
+        cls,
+        path: str | os.PathLike[str],
+        *,
+        readonly: Literal[True],
+        endpoint: str | None = None,
+        region: str | None = None,
+    ) -> Opening[AsyncReadonlyStore]: ...
 
     @classmethod
     def open(
@@ -119,13 +126,16 @@ class AsyncLogStore(AsyncReadonlyStore):
         readonly: bool = False,
         clock: Clock | None = None,
         background: bool = True,
+        endpoint: str | None = None,
+        region: str | None = None,
     ) -> Opening[Self] | Opening[AsyncReadonlyStore]:
         """Opens or creates a store, like `LogStore.open`. Use the result with `await` or `async with`."""
 
         def open_store() -> AsyncReadonlyStore:
-            if readonly:
-                return AsyncReadonlyStore(LogStore.open(path, readonly=True))  # type: ignore[call-overload]
-            return cls(LogStore.open(path, clock=clock, background=background))
+            store = LogStore.open(  # type: ignore[call-overload]
+                path, readonly=readonly, clock=clock, background=background, endpoint=endpoint, region=region
+            )
+            return AsyncReadonlyStore(store) if readonly else cls(store)
 
         return Opening(openers.run_to_end(open_store, lambda store: store._readable.close()))
 

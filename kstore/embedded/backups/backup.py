@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from time import monotonic, sleep
 from typing import NamedTuple
 
+from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.backups.building import Building, OnProgress
@@ -16,6 +17,7 @@ from kstore.embedded.backups.target import Manifest, Target
 from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
+from kstore.log.file_table import ADOPT_FILE
 from kstore.model import TopicPartition
 from kstore.server.metadata import tiered
 
@@ -86,10 +88,14 @@ def _attempt(source: Source, target: Target, previous: Manifest | None, on_progr
             check_segments(log, target.path, segments)
         building = Building(content, target, segments, on_progress)
         building.check_space()
+        tiered_topics: list[str] = []  # The metadata log comes first.
         for log in content.logs:
-            building.add(log)
+            building.add(log, is_tiered=log.name.topic in tiered_topics)
             if log.name == METADATA_PARTITION:
-                _check_complete(source, content, f"{target.new}/{log.name}")
+                cluster = read_image(f"{target.new}/{log.name}")
+                _check_complete(source, content, cluster)
+                if tiered_topics := tiered.tiered_topics(cluster):
+                    content.small_files[ADOPT_FILE] = b""
     building.finish()
     forget_lost_records(content, target.new)
     target.install(building.segments)
@@ -97,13 +103,12 @@ def _attempt(source: Source, target: Target, previous: Manifest | None, on_progr
     return BackupResult(count, building.copied_bytes, building.linked_bytes)
 
 
-def _check_complete(source: Source, content: Content, metadata_directory: str) -> None:
+def _check_complete(source: Source, content: Content, cluster: ClusterImage) -> None:
     assert source.owner is not None
     names = {log.name for log in content.logs}
-    cluster = read_image(metadata_directory)
     for topic, image in cluster.topics.items():
-        if tiered.is_tiered(cluster, topic):
-            raise BackupError(f"topic {topic} has {tiered.KEY}=true, so a backup would lack its remote records")
+        if tiered.is_tiered(cluster, topic) and tiered.KAFKAS_TOPIC in cluster.topics:
+            raise BackupError(f"topic {topic} has {tiered.KEY}=true, so a backup would lack Kafka's remote records")
         for number, partition in image.partitions.items():
             name = TopicPartition(topic, number)
             if tuple(partition.replicas) != (source.owner.node_id,):

@@ -71,7 +71,7 @@ class Building:
         if disk.total and disk.free < needed:  # Some file systems report no sizes.
             raise BackupError(f"{self._target.path} needs {needed:,} bytes of free space, and has {disk.free:,}")
 
-    def add(self, log: SourceLog) -> None:
+    def add(self, log: SourceLog, *, is_tiered: bool) -> None:
         directory = f"{self._target.new}/{log.name}"
         os.makedirs(directory)
         _write_files(directory, log.small_files)
@@ -81,7 +81,8 @@ class Building:
                 self._reuse(name)
             else:
                 copy_segment(log, pin, following, f"{self._target.new}/{name}", self._advance)
-        self._recover(log, directory, self._reuse_indexes(log))
+        # The recovery of a tiered log keeps the producers of its archived records (rule keep-producers).
+        self._recover(log, directory, self._reuse_indexes(log), CONFIG._replace(remote_storage_enable=is_tiered))
         _complete(directory, [log.path], log.pins[0].status)
 
     def finish(self) -> None:
@@ -131,12 +132,12 @@ class Building:
                 Path(self._target.new, str(log.name), file_name(pin.base_offset, suffix)).touch()
         return log.pins[count].base_offset if count else 0
 
-    def _recover(self, source: SourceLog, directory: str, recovery_point: int) -> None:
+    def _recover(self, source: SourceLog, directory: str, recovery_point: int, config: LogConfig) -> None:
         now_ms = SystemClock().now_ms()
         log = self._logs[source.name] = PartitionLog.open(
             directory,
             source.name,
-            CONFIG,
+            config,
             log_dir=self._log_dir,
             log_start_offset=source.start_offset,
             recovery_point=recovery_point,

@@ -8,6 +8,7 @@ import warnings
 from collections.abc import Callable
 
 from kstore.embedded.paths.directories import has_segments
+from kstore.errors import ConfigError
 
 
 def _has_log(directory: str) -> bool:
@@ -16,8 +17,18 @@ def _has_log(directory: str) -> bool:
     return any(has_segments(os.path.join(directory, name)) for name in (os.curdir, *os.listdir(directory)))
 
 
+def is_store_address(path: object) -> bool:
+    """True for the store of tiered storage, unless an earlier version has created a directory of that name."""
+    return isinstance(path, str) and path.startswith(("s3://", "file://")) and not os.path.exists(path)
+
+
 def expand_home(path: str | os.PathLike[str], has_data: Callable[[str], bool] = _has_log) -> str:
     literal = os.fspath(path)
+    if is_store_address(literal):
+        raise ConfigError(
+            f"an address with {literal.partition(':')[0]}:// names the store of tiered storage, which only brokers"
+            " write; read it with LogStore.open(address, readonly=True), or pass a plain path"
+        )
     expanded = os.path.expanduser(literal)
     if expanded == literal or not has_data(literal):
         return expanded

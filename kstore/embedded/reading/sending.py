@@ -3,11 +3,14 @@
 With TLS the batches are read and encrypted here.
 """
 
+import os
 import select
 import sys
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore._native.batches.batch import iter_batches
 from kstore._native.storage.file_records import FileSlice
 
 if TYPE_CHECKING:
@@ -31,18 +34,19 @@ class Slice:
     def __init__(self, piece: "FileSlice | bytes", offset: int) -> None:
         self.size = 0
         self.next_offset = offset
-        self._piece = None if isinstance(piece, bytes) else piece  # the end of a log is b""
-        if self._piece is not None:
-            for header in self._piece.batch_headers():
-                self.size += header.size_in_bytes
-                self.next_offset = header.next_offset
+        self._piece = piece  # Bytes come from an archive, and the end of a log is b"".
+        for batch in iter_batches(piece) if isinstance(piece, bytes) else piece.batch_headers():
+            self.size += batch.size_in_bytes
+            self.next_offset = batch.next_offset
 
     def read(self) -> bytes:
-        return b"" if self._piece is None else self._piece.read()[: self.size]
+        return self._piece if isinstance(self._piece, bytes) else self._piece.read()[: self.size]
 
     def send_some(self, descriptor: int, already_sent: int) -> int:
         """Sends until the socket would block, and returns the number of bytes. Raises OSError."""
-        if self._piece is None:
+        if isinstance(self._piece, bytes):
+            with suppress(BlockingIOError):
+                return os.write(descriptor, memoryview(self._piece)[already_sent:])
             return 0
         return self._piece.send_to(descriptor, already_sent, self.size - already_sent)
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from math import ceil
 from weakref import ref
 
+from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import Place
 from kstore._native.library.piece import piece_of
@@ -205,5 +206,7 @@ class Source(ABC):
     def _is_marker(self, offset: int, *, wait: bool = True) -> bool:
         """Reads only the header of the batch. Without `wait` it may raise NotCachedError."""
         records = self._fetch(offset, 1) if wait else self._fetch_cached(offset, 1)
-        header = None if isinstance(records, bytes) else next(iter(records.batch_headers()), None)
+        if isinstance(records, bytes):
+            return any(batch.is_control and batch.base_offset == offset for batch in iter_batches(records))
+        header = next(iter(records.batch_headers()), None)
         return header is not None and header.attributes & CONTROL != 0 and header.base_offset == offset

@@ -5,12 +5,13 @@ end. So segments may be created, deleted and compacted during a read. A compacte
 renamed is read as `.swap`. Records above the high watermark are read, too, because the files do not show it.
 """
 
+import logging
 import os
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import cached_property, lru_cache, partial
 from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
@@ -29,8 +30,14 @@ from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
+from kstore.late_imports import load
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
-from kstore.log.file_table import CLEANER_OFFSET_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, PARTITION_METADATA
+from kstore.log.file_table import (
+    CLEANER_OFFSET_CHECKPOINT,
+    LOG_START_OFFSET_CHECKPOINT,
+    PARTIAL_FILE,
+    PARTITION_METADATA,
+)
 from kstore.log.recoveries import losses_since
 from kstore.log.segment.end_verdict import EndState
 from kstore.log.segment.torn_writes import may_end_with_zeros
@@ -365,6 +372,50 @@ class ReadonlyLog(LogInFiles):
         )
 
 
+class TailWarnings:
+    """Warns once for each tiered topic of a log directory whose older records may be only in its archive."""
+
+    def __init__(self, root: str) -> None:
+        self._metadata = os.path.join(root, partition_dir_name(TopicPartition(METADATA_TOPIC, 0)))
+        self._warned: set[str] = set()
+
+    def check(self, log: ReadonlyLog) -> None:
+        is_partial = os.path.exists(os.path.join(log.path, PARTIAL_FILE))
+        if log.topic in self._warned or not (is_partial or os.path.isdir(self._metadata)):
+            return
+        with suppress(KstoreError, OSError):  # A read reports the errors that concern it.
+            if (start := log._start(log._names())) and (is_partial or log.topic in self._tiered_topics):
+                self._warned.add(log.topic)
+                logging.getLogger(__name__).warning(
+                    "%s contains only the tail of a tiered topic, from offset %d on; to read the older records, open"
+                    " the address in the broker's rsm.config.url",
+                    log.path,
+                    start,
+                )
+
+    @cached_property
+    def _tiered_topics(self) -> list[str]:
+        paths = [entry.path for entry in os.scandir(self._metadata) if entry.name.endswith((LOG_SUFFIX, ".checkpoint"))]
+        if not any(_contains(path, b"remote.storage.enable") for path in paths):
+            return []
+        load("kstore.cluster.metadata_log.metadata_load", "kstore.server.metadata.tiered")
+        from kstore.cluster.metadata_log.metadata_load import read_image
+        from kstore.server.metadata.tiered import tiered_topics
+
+        return tiered_topics(read_image(self._metadata))
+
+
+def _contains(path: str, text: bytes) -> bool:
+    """It does not map the file, because the process would get SIGBUS if the writer shortened it."""
+    with open(path, "rb") as file:
+        before = b""
+        while chunk := file.read(1 << 20):
+            if text in before + chunk:
+                return True
+            before = chunk[-len(text) :]
+    return False
+
+
 def _list_segments(directory: str) -> Names:
     try:
         with os.scandir(directory) as entries:
@@ -394,11 +445,13 @@ def open_readonly(path: str) -> ReadonlyLog:
     root, name = os.path.split(path)
     topic_partition = parse_partition_dir_name(name)
     if topic_partition is not None and has_segments(path):
-        return ReadonlyLog(os.path.realpath(root), topic_partition)
-    partitions = partitions_in(path)
-    if len(partitions) != 1:
+        log = ReadonlyLog(os.path.realpath(root), topic_partition)
+    elif len(partitions := partitions_in(path)) == 1:
+        log = ReadonlyLog(os.path.realpath(path), partitions[0])
+    else:
         raise ConfigError(f"{path} holds {len(partitions)} logs: LogStore.open({path!r}, readonly=True) opens it")
-    return ReadonlyLog(os.path.realpath(path), partitions[0])
+    TailWarnings(log._root).check(log)
+    return log
 
 
 def partitions_in(path: str) -> list[TopicPartition]:

@@ -1,7 +1,7 @@
 """The topics in a log directory that another process may be writing."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from weakref import WeakSet
 
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
@@ -9,7 +9,7 @@ from kstore.embedded.paths.directories import refuse_partition
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
-from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, TailWarnings, has_partition, partitions_in
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.times import Time
@@ -25,6 +25,7 @@ class ReadonlyStore(Closable):
         self._root = os.path.realpath(path)  # The program may change its working directory, or a link in the path.
         self._logs: WeakSet[ReadonlyLog] = WeakSet()
         self._is_closed = False
+        self._tails = TailWarnings(self._root)
         os.listdir(path)
         refuse_partition(path)
 
@@ -39,6 +40,11 @@ class ReadonlyStore(Closable):
     def _partitions(self) -> list[TopicPartition]:
         self._check()
         return partitions_in(self._root)
+
+    def _partitions_of(self, topic: str) -> Sequence[int]:
+        if numbers := [each.partition for each in self._partitions() if each.topic == topic]:
+            return numbers
+        raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}")
 
     def __contains__(self, topic: object) -> bool:
         return topic in self.topics
@@ -56,6 +62,7 @@ class ReadonlyStore(Closable):
         if topic_partition != METADATA_PARTITION and not has_partition(self._root, topic_partition):
             raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}")
         log = ReadonlyLog(self._root, topic_partition)
+        self._tails.check(log)
         self._logs.add(log)
         return log
 
@@ -73,11 +80,7 @@ class ReadonlyStore(Closable):
         """Returns the records of a topic for a data frame, like `LogStore.scan`. It covers only the partitions that are
         in this directory.
         """
-        known = [each for each in self._partitions() if each.topic == topic]
-        if not known:
-            raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}")
-        numbers = [each.partition for each in known]
-        ranges = topic_ranges(lambda n: self.log(topic, n), numbers, partitions, offset, until)
+        ranges = topic_ranges(lambda n: self.log(topic, n), self._partitions_of(topic), partitions, offset, until)
         return Scan(ranges, since, before, isolation)
 
     def close(self) -> None:

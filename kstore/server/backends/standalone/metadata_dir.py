@@ -7,6 +7,7 @@ mode is refused, because its topics are stored in ZooKeeper.
 
 import logging
 import os
+from collections.abc import Callable
 
 from kstore._native.storage.new_files import make_log_directory
 from kstore.cluster.image import ClusterImage
@@ -32,9 +33,16 @@ logger = logging.getLogger(__name__)
 FIRST_NODE_ID = 1
 
 
-def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> MetadataLog:
+def open_metadata(
+    config: ServerConfig,
+    logs: LogManager,
+    *,
+    now_ms: int,
+    check_tiered: Callable[[ServerConfig, ClusterImage, int], None] | None = tiered.refuse_tiered,
+) -> MetadataLog:
     """Marks the directories of `logs` as this node's, and opens the metadata log.
 
+    `check_tiered` may refuse tiered topics before any file changes. A caller that opens no partition passes None.
     Raises ConfigError for directories that are not ours, CorruptRecordError, KafkaStorageError, OSError.
     """
     for live in logs.live_dirs:
@@ -59,8 +67,8 @@ def open_metadata(config: ServerConfig, logs: LogManager, *, now_ms: int) -> Met
         cluster_id = logs.cluster_id or (found and found.cluster_id) or uuid_to_text(random_uuid())
         node_id = logs.node_id if logs.node_id >= 0 else found.node_id if found else FIRST_NODE_ID
         directory = os.path.join(path, str(METADATA_PARTITION))
-        if os.path.isdir(directory) and mentions(directory, tiered.KEY.encode()):
-            tiered.refuse_tiered(config, read_image(directory), node_id)
+        if check_tiered is not None and os.path.isdir(directory) and mentions(directory, tiered.KEY.encode()):
+            check_tiered(config, read_image(directory), node_id)
         if lock is not None:
             directory_id = own_metadata_dir(path, found, cluster_id, node_id)
         logs.write_owner(cluster_id, node_id)

@@ -1,0 +1,54 @@
+"""The manifest of an archive that a broker may still be changing."""
+
+import sys
+from threading import RLock
+from time import monotonic
+
+from kstore.client.stores.catalog import ArchivedTopic
+from kstore.embedded.archives.downloads import Downloads
+from kstore.errors import UnknownTopicOrPartitionError
+from kstore.log.checks.epochs import epoch_at
+from kstore.remote.manifest import Manifest
+
+# A manifest is read again if it is older than this when a reader needs the bounds of the log.
+FRESH_S = 5.0
+
+
+class CurrentManifest:
+    """The methods raise KafkaError."""
+
+    def __init__(self, topic: ArchivedTopic, partition: int, background: Downloads[None]) -> None:
+        self._topic, self._partition, self._background = topic, partition, background
+        self.last = topic.manifest(partition)
+        # For each cut that was noticed, the offset from which records were removed.
+        self.cuts: list[int] = []
+        self._read_s = monotonic()
+        self._lock = RLock()
+
+    def get(self) -> Manifest:
+        """An event loop does not wait for the store, so it sees a new manifest only at a later call."""
+        if (now_s := monotonic()) - self._read_s >= FRESH_S:
+            if (asyncio := sys.modules.get("asyncio")) is not None and asyncio._get_running_loop() is not None:
+                self._background.start((self, int(now_s)), self.reload)
+            else:
+                self.reload()
+        return self.last
+
+    def reload(self) -> None:
+        old, new = self.last, self._topic.manifest(self._partition)
+        if old.write_id and not new.write_id:
+            raise UnknownTopicOrPartitionError(f"the archive of {self._topic.name}-{self._partition} was deleted")
+        with self._lock:
+            if self.last is old:  # Otherwise another thread may have read a later one.
+                if (offset := _first_replaced(old, new)) < old.end_offset:
+                    self.cuts.append(offset)
+                self.last, self._read_s = new, monotonic()
+
+
+def _first_replaced(old: Manifest, new: Manifest) -> int:
+    """Records that replace others have another leader epoch. The epochs in and after a hole are not exact."""
+    for offset in sorted(entry.start_offset for entry in {*old.epochs} ^ {*new.epochs}):
+        is_in_both = all((row := each.rows.find(offset)) and row.has_object for each in (old, new))
+        if is_in_both and epoch_at(old.epochs, offset) != epoch_at(new.epochs, offset):
+            return offset
+    return new.end_offset
