@@ -67,7 +67,9 @@ def produce(
     return {"topic": topic, "partition": partition, "offset": result.base_offset}
 
 
-def create_topic(pool: Pool, name: str, partitions: int, replicas: int, configs: Mapping[str, str]) -> None:
+def create_topic(
+    pool: Pool, name: str, partitions: int, replicas: int, configs: Mapping[str, str], *, validate_only: bool = False
+) -> None:
     """-1 is the broker's default."""
     kind = CreateTopicsRequest
     topic = kind.CreatableTopic(
@@ -76,7 +78,7 @@ def create_topic(pool: Pool, name: str, partitions: int, replicas: int, configs:
         replication_factor=replicas,
         configs=[kind.CreatableTopicConfig(name=key, value=value) for key, value in configs.items()],
     )
-    request = kind(topics=[topic], timeout_ms=pool.timeout_ms)
+    request = kind(topics=[topic], timeout_ms=pool.timeout_ms, validate_only=validate_only)
     response = pool.ask_controller(request, CREATE_VERSIONS, codes=lambda found: [found.topics[0].error_code])
     if (result := response.topics[0]).error_code:
         error = TopicExistsError if result.error_code == TopicAlreadyExistsError.code else CommandError

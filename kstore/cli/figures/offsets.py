@@ -9,6 +9,8 @@ from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 
 VERSIONS = range(2, 6)
 CONSUMER = -1
+# Followers respond to this replica id too (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
+ANY_REPLICA = -2
 
 
 def offsets_at(
@@ -40,3 +42,16 @@ def read_bounds(survey: Survey, keys: Collection[Key], isolation: int = READ_UNC
     first = offsets_at(survey, keys, EARLIEST_TIMESTAMP)
     ends = offsets_at(survey, keys, LATEST_TIMESTAMP, isolation)
     return {key: Bounds(min(first[key], end), end) for key, end in ends.items() if key in first}
+
+
+def replica_ends(survey: Survey, topic: str) -> dict[tuple[int, int], int]:
+    """The log end offsets by broker and partition. Leaves out the replicas that do not respond."""
+    kind, partitions = ListOffsetsRequest, survey.topics[topic]
+    asked = [kind.ListOffsetsPartition(partition_index=each.number, timestamp=LATEST_TIMESTAMP) for each in partitions]
+    request = kind(replica_id=ANY_REPLICA, topics=[kind.ListOffsetsTopic(name=topic, partitions=asked)])
+    return {
+        (broker, each.partition_index): each.offset
+        for broker, response in survey.ask_all(request, VERSIONS).items()
+        for each in response.topics[0].partitions
+        if not each.error_code
+    }

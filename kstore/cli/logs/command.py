@@ -4,13 +4,18 @@ import argparse
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.places import parse_offset
+from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
 from kstore.cli.values.options import add_decoding
 from kstore.errors import KstoreError
 from kstore.model import LONG_MAX
+
+if TYPE_CHECKING:
+    from kstore.cli.logs.archives import Archives
 
 KINDS = ("log", "index", "timeindex", "txnindex", "snapshot", "checkpoint", "epochs", "offsets", "properties")
 
@@ -101,7 +106,12 @@ def add_commands(commands: Commands) -> None:
         ),
         examples=DUMP_EXAMPLES,
     )
-    dump.add_argument("paths", nargs="+", metavar="PATH", help="a log directory, a partition's directory, or a file")
+    dump.add_argument(
+        "paths",
+        nargs="+",
+        metavar="PATH",
+        help="a log directory, a partition's directory, a file, or a store's address",
+    )
     dump.add_argument(
         "--records", action="store_true", help="also show records, and decode those of Kafka's internal topics"
     )
@@ -127,17 +137,26 @@ def add_commands(commands: Commands) -> None:
         ),
         examples=VERIFY_EXAMPLES,
     )
-    verify.add_argument("paths", nargs="+", metavar="DIR", help="a log directory, or a partition's directory")
+    verify.add_argument(
+        "paths", nargs="+", metavar="DIR", help="a log directory, a partition's directory, or a store's address"
+    )
     verify.add_argument("--strict", action="store_true", help="exit with status 1 even if there are only notices")
     verify.add_argument(
         "--quiet", action="store_true", help="print only the findings, without the progress and the summary"
     )
     add_json(verify)
+    add_archive_options(dump)
+    add_archive_options(verify)
     add_repair(group)
     add_export(group)
     add_backup(group)
     add_queues(group)
     add_cursors(group)
+
+
+def add_archive_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--topic", help="with the address of a store (s3://... or file:///...), use only this topic")
+    add_store_options(parser)
 
 
 def add_repair(group: Commands) -> None:
@@ -176,7 +195,7 @@ def add_export(group: Commands) -> None:
         " directory.",
         examples=EXPORT_EXAMPLES,
     )
-    export.add_argument("path", metavar="PATH", help="a log directory, or a partition's directory")
+    export.add_argument("path", metavar="PATH", help="a log directory, a partition's directory, or a store's address")
     export.add_argument("--topic", help="the topic to export; required if the directory contains several")
     export.add_argument(
         "-p",
@@ -215,6 +234,7 @@ def add_export(group: Commands) -> None:
         "--format", choices=("parquet", "csv", "jsonl"), help="the output format (default for standard output: jsonl)"
     )
     add_decoding(export)
+    add_store_options(export)
 
 
 def add_backup(group: Commands) -> None:
@@ -300,6 +320,7 @@ def add_cursors(group: Commands) -> None:
     )
     for parser in (cursors, seek):
         parser.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
+        add_archive_options(parser)
     cursors.add_argument(
         "--file", action="append", default=[], help="also show a cursor whose file is outside the directory; repeatable"
     )
@@ -356,15 +377,37 @@ def kinds(text: str) -> tuple[str, ...]:
     return wanted
 
 
+def archives_of(options: argparse.Namespace, paths: list[str], *, has_local_topic: bool = False) -> "Archives | None":
+    """None if the paths are local ones."""
+    from kstore.embedded.paths.home import is_store_address
+
+    refuse_unused_store_options(options, paths[0])
+    if not any(map(is_store_address, paths)):
+        if options.topic is not None and not has_local_topic:
+            raise UsageError("--topic applies only to the address of a store; name the partitions' directories instead")
+        return None
+    if paths[1:]:
+        raise UsageError("the address of a store must be the only path")
+    from kstore.cli.logs.archives import Archives
+
+    return Archives(paths[0], options.topic, options.endpoint, options.region)
+
+
 def run_dump(options: argparse.Namespace) -> int:
     from kstore.cli.logs.dump import Dump, DumpOptions
     from kstore.cli.logs.files import find_files
 
     first_offset, last_offset = options.offsets or (0, LONG_MAX)
-    dump = Dump(
-        sys.stdout,
-        DumpOptions(options.json, options.records, options.full, not options.raw, first_offset, last_offset),
-    )
+    shown = DumpOptions(options.json, options.records, options.full, not options.raw, first_offset, last_offset)
+    if (archives := archives_of(options, options.paths)) is not None:
+        from kstore.cli.logs.archive_dump import ArchiveDump
+
+        if options.only not in (None, ("log",)):
+            raise UsageError(f"--only {','.join(options.only)}: an archive has only the kind log")
+        with reporting("standard output", UsageError):
+            (archive_dump := ArchiveDump(sys.stdout, shown)).archives(archives)
+        return FAILED if archive_dump.damaged else 0
+    dump = Dump(sys.stdout, shown)
     try:
         for path in options.paths:
             for file in find_files(path):
@@ -381,7 +424,13 @@ def run_verify(options: argparse.Namespace) -> int:
     from kstore.cli.logs.verify import verify
 
     try:
-        findings = verify(options.paths, as_json=options.json, quiet=options.quiet)
+        if (archives := archives_of(options, options.paths)) is None:
+            findings = verify(options.paths, as_json=options.json, quiet=options.quiet)
+        else:
+            from kstore.cli.logs.archive_verify import verify_archives
+
+            with reporting("standard output", UsageError):
+                findings = verify_archives(archives, as_json=options.json, quiet=options.quiet)
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -403,7 +452,7 @@ def run_repair(options: argparse.Namespace) -> int:
 def run_export(options: argparse.Namespace) -> int:
     from kstore.cli.logs.export import export
 
-    export(options)
+    export(options, archives_of(options, [options.path], has_local_topic=True))
     return 0
 
 
@@ -415,7 +464,7 @@ def run_backup(options: argparse.Namespace) -> int:
 
 
 @contextmanager
-def reporting(path: str) -> Iterator[None]:
+def reporting(path: str, kind: type[CommandError] = CommandError) -> Iterator[None]:
     """Turns the errors of the library into one line."""
     try:
         yield
@@ -424,7 +473,7 @@ def reporting(path: str) -> Iterator[None]:
     except OSError as error:
         raise UsageError(f"{error.filename or path}: {error.strerror or error}") from error
     except (KstoreError, ValueError) as error:
-        raise CommandError(str(error)) from None
+        raise kind(str(error)) from None
 
 
 def run_queues(options: argparse.Namespace) -> int:
@@ -458,12 +507,13 @@ def run_cursors(options: argparse.Namespace) -> int:
     from kstore.cli.logs.cursors import show_cursors
 
     with reporting(options.path):
-        return 0 if show_cursors(options.path, options.file, as_json=options.json) else FAILED
+        place = archives_of(options, [options.path]) or options.path
+        return 0 if show_cursors(place, options.file, as_json=options.json) else FAILED
 
 
 def run_seek(options: argparse.Namespace) -> int:
     from kstore.cli.logs.cursors import seek
 
     with reporting(options.path):
-        seek(options.path, options.cursor, options.to, executes=options.execute)
+        seek(archives_of(options, [options.path]) or options.path, options.cursor, options.to, executes=options.execute)
     return 0

@@ -1,6 +1,7 @@
 """`kstore log cursors` and `kstore log seek`: show and move the library's cursors."""
 
 import os
+from typing import TYPE_CHECKING
 
 from kstore._native.storage.new_files import check_link
 from kstore.cli.logs.queue_changes import carry_out, choose_file, range_from
@@ -14,6 +15,9 @@ from kstore.embedded.reading.cursor_file import DamagedCursorError
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import KstoreError
 
+if TYPE_CHECKING:
+    from kstore.cli.logs.archives import Archives
+
 SUFFIX = ".cursor"
 COLUMNS = [
     *(Column(name.upper(), name) for name in ("log", "cursor")),
@@ -21,14 +25,14 @@ COLUMNS = [
 ]
 
 
-def show_cursors(path: str, files: list[str], *, as_json: bool) -> bool:
+def show_cursors(path: "str | Archives", files: list[str], *, as_json: bool) -> bool:
     """False if a cursor cannot continue."""
     rows: list[Row] = []
     is_intact = True
     for file, log in _find_cursors(path, files).items():
         try:
             offset = (cursor := Cursor(log, file)).offset
-            names = {"log": os.path.basename(log.path), "cursor": _name_of(file)}
+            names = {"log": str(log._topic_partition), "cursor": _name_of(file)}
             rows.append({**names, "offset": offset, "lag": max(0, log.end_offset - offset)})
             cursor._check_place()
         except KstoreError as error:
@@ -38,7 +42,7 @@ def show_cursors(path: str, files: list[str], *, as_json: bool) -> bool:
     return is_intact
 
 
-def seek(path: str, name: str, target: int | str, *, executes: bool) -> None:
+def seek(path: "str | Archives", name: str, target: int | str, *, executes: bool) -> None:
     """`target` is an offset, "start" or "end". Raises UsageError, KstoreError, OSError."""
     file, log = _find_cursor(path, name)
     offset, end_offset = range_from(log, target)
@@ -68,10 +72,15 @@ def _is_cursor(file: str) -> bool:
     return kind == CURSOR_MAGIC or (kind != MAGIC and file.endswith(SUFFIX))
 
 
-def _find_cursors(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
+def _find_cursors(path: "str | Archives", files: list[str]) -> dict[str, ReadonlyLog]:
     """The logs by the files of their cursors: the ones in the directory, and `files`."""
-    logs = find_logs(path)
-    cursors = {file: log for log in logs.values() for file in reader_files(log) if _is_cursor(file)}
+    if isinstance(path, str):
+        logs = find_logs(path)
+        cursors = {file: log for log in logs.values() for file in reader_files(log) if _is_cursor(file)}
+    elif files:
+        logs, cursors = {str(log._topic_partition): log for log in path.logs_of_one_topic()}, {}
+    else:
+        raise UsageError("an archive contains no cursors; name the cursor's own file, such as ./uplink.cursor")
     for file in files:
         check_link(os.path.abspath(file))
         name = os.fsdecode(first_words(file)[-1])
@@ -84,9 +93,9 @@ def _find_cursors(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
     return cursors
 
 
-def _find_cursor(path: str, name: str) -> tuple[str, ReadonlyLog]:
+def _find_cursor(path: "str | Archives", name: str) -> tuple[str, ReadonlyLog]:
     """`name` is that of a cursor in the directory, or a file with a slash."""
     cursors = _find_cursors(path, [name] if os.sep in name else [])
-    file = choose_file("cursor", path, name, {each: _name_of(each) for each in cursors})
+    file = choose_file("cursor", str(path), name, {each: _name_of(each) for each in cursors})
     check_link(file)
     return file, cursors[file]

@@ -130,13 +130,7 @@ class Dump:
                         continue
                     if found.base_offset > options.last_offset:
                         return
-                    self.damaged += not valid
-                    if options.as_json:
-                        yield encode_json(batch_row(file.label, position, found, valid)) + "\n"
-                    else:
-                        yield batch_line(position, found, valid) + "\n"
-                    if options.with_records and found.count:
-                        yield from self._record_lines(file, position, found)
+                    yield from self._lines_of_batch(file, position, found, valid)
                 elif isinstance(found, OldMessage):
                     next_offset = found.offset + 1
                     self.damaged += not found.crc_valid
@@ -152,6 +146,15 @@ class Dump:
                 yield self._damage_line(file, records.size_in_bytes, Damage(0, loss, True))
         finally:
             records.close()
+
+    def _lines_of_batch(self, file: LogFile, position: int, batch: RecordBatch, valid: bool) -> Iterator[str]:
+        self.damaged += not valid
+        if self.options.as_json:
+            yield encode_json(batch_row(file.label, position, batch, valid)) + "\n"
+        else:
+            yield batch_line(position, batch, valid) + "\n"
+        if self.options.with_records and batch.count:
+            yield from self._record_lines(file, position, batch)
 
     def _start_position(self, file: LogFile) -> int:
         """A position at or before the first requested offset, from the index."""

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
-from typing import BinaryIO
+from typing import TYPE_CHECKING, BinaryIO
 
 from kstore._native.library.piece import Piece
 from kstore.cli.logs.export_formats import WRITERS
@@ -17,8 +17,11 @@ from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.reading.views.scan import Scan
-from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, TailWarnings, open_readonly, partitions_in
 from kstore.errors import KstoreError
+
+if TYPE_CHECKING:
+    from kstore.cli.logs.archives import Archives
 
 FORMATS = {".parquet": "parquet", ".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
 
@@ -61,10 +64,13 @@ class ShownScan(Scan):
                 warn_of_open_transaction(f"{log.topic}-{log.partition}", hidden, None, producer_id)
 
 
-def export(options: argparse.Namespace) -> None:
+def export(options: argparse.Namespace, archives: "Archives | None" = None) -> None:
     write = WRITERS[choose_format(options.format, options.output)]
     try:
-        logs = find_logs(options.path, options.topic, options.partition)
+        if archives is None:
+            logs = find_logs(options.path, options.topic, options.partition)
+        else:
+            logs = archives.logs_of_one_topic(options.partition or ())
     except OSError as error:
         raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
     except KstoreError as error:
@@ -113,7 +119,12 @@ def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[R
             raise UsageError(
                 f"{path} has no partition {number} of '{topic}'; it has {listed(list(map(str, by_number)))}"
             )
-    return [by_number[number] for number in sorted(set(numbers or by_number))]
+    chosen = [by_number[number] for number in sorted(set(numbers or by_number))]
+    if not has_segments(path):
+        tails = TailWarnings(path)
+        for log in chosen:
+            tails.check(log)
+    return chosen
 
 
 def listed(names: list[str]) -> str:

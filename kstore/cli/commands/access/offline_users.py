@@ -53,7 +53,7 @@ def write_record(config: ServerConfig, user: str, changes: CredentialChanges) ->
     with ExitStack() as opened:
         logs = open_logs(config)
         opened.callback(logs.close_handles)
-        metadata = open_metadata(config, logs, now_ms=now_ms)
+        metadata = open_metadata(config, logs, now_ms=now_ms, check_tiered=None)
         opened.callback(metadata.close, now_ms=now_ms)
         written = metadata.append(credential_records(metadata.image, user, changes), now_ms=now_ms)
         written.run()

@@ -1,0 +1,56 @@
+"""Copies the archives of a topic within their store. A partition's copy is complete when it has a manifest."""
+
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from kstore.cli.clients.survey import MAX_THREADS
+from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.progress import Progress
+from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
+from kstore.client.stores.catalog import ArchivedTopic
+from kstore.remote.manifest import Manifest
+from kstore.remote.names import SAVED_SUFFIX, parse_object_name, parse_partition
+from kstore.remote.recovery import restored, restored_row
+from kstore.remote.rows import Row
+
+
+def choose_saved(source: ArchivedTopic, addresses: Sequence[str]) -> dict[int, str]:
+    """The names of saved manifests by partition. Each is given as PARTITION/NAME, or with its whole address."""
+    chosen: dict[int, str] = {}
+    for address in addresses:
+        folder, _, name = address.rpartition(f"{source.folder}/")[2].partition("/")
+        partition = parse_partition(folder)
+        is_saved = parse_object_name(name) is not None and name.partition(".")[1:] == (".", SAVED_SUFFIX[1:])
+        if partition is None or not is_saved or source.files(partition).read_manifest(name) is None:
+            listing = f"kstore remote list {source.store.address} {source.full_name}"
+            raise UsageError(f"{address} is not a saved manifest of {source.name}; `{listing}` shows them")
+        if chosen.setdefault(partition, name) != name:
+            raise UsageError(f"--manifest names two manifests of partition {partition}")
+    return chosen
+
+
+def copy_archives(source: ArchivedTopic, manifests: Sequence[Manifest], target: ArchivedTopic) -> None:
+    """Raises StoreError, DamagedArchiveError."""
+    left = {number: each for number, each in enumerate(manifests) if target.files(number).read_version() is None}
+    progress = Progress("copying", sum(each.rows.size_in_bytes for each in left.values()), has_bar=True)
+    try:
+        for number, manifest in left.items():
+            _copy_objects(source.files(number), manifest, target.files(number), progress)
+            target.files(number).swap(with_new_write_id(restored(manifest, target.name, len(manifests))), None)
+    finally:
+        progress.clear()
+
+
+def _copy_objects(source: ArchiveFiles, manifest: Manifest, target: ArchiveFiles, progress: Progress) -> None:
+    copied = {key for _, key in target.list_objects()}
+
+    def copy(row: Row) -> int:
+        if (key := target.key_of(restored_row(row).name)) not in copied:
+            source.read_footer(row)
+            source.store.copy(source.key_of(row.name), key)
+        target.read_footer(restored_row(row))
+        return row.size
+
+    with ThreadPoolExecutor(MAX_THREADS) as threads:
+        for size in threads.map(copy, (row for row in manifest.rows if row.has_object)):
+            progress.advance(size)

@@ -1,0 +1,196 @@
+"""`kstore remote restore`: creates a topic from an archive, which it leaves unchanged.
+
+1. Create an ordinary topic with `max.message.bytes=0`, so that no producer can write first.
+2. Note the source in the new topic's folder, and copy the archives there.
+3. Turn tiering on, together with the retention. The leaders move their logs to the ends (rule compare-first).
+4. When all replicas are there, apply the other settings, which admits producers.
+
+The note and the topic's settings show how far an interrupted run has come, so the next one continues there.
+"""
+
+import json
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple, TypeVar
+
+from kstore.cli.changes import create_topic
+from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.clients.pool import RETRY_S
+from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.remote.copying import choose_saved, copy_archives
+from kstore.cli.commands.remote.init import find_other_store
+from kstore.cli.commands.remote.listing import offsets_texts
+from kstore.cli.commands.topics.alter_configs import alter_topics
+from kstore.cli.figures.configs import read_topic_configs
+from kstore.cli.figures.offsets import replica_ends
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import count_text, size_text, some_of, warn
+from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named
+from kstore.client.stores.initializing import is_initialized
+from kstore.client.stores.store import Store
+from kstore.remote.manifest import Manifest
+from kstore.remote.names import RESTORE_NOTE, RESTORED
+from kstore.remote.recovery import longest_retention
+from kstore.server.metadata import tiered
+
+SIZE_KEY = "max.message.bytes"
+CLOSED_TO_PRODUCERS = {SIZE_KEY: "0"}
+MAX_NOTE_BYTES = 1 << 20
+
+Result = TypeVar("Result")
+
+
+class Wanted(NamedTuple):
+    topic: str
+    new_name: str | None
+    replicas: int | None
+    settings: Mapping[str, str]
+    saved_manifests: Sequence[str]
+
+
+class Restore:
+    """The methods raise CommandError and KstoreError."""
+
+    def __init__(self, store: Store, client: ClusterClient, wanted: Wanted, *, wait_s: float) -> None:
+        if tiered.KEY in wanted.settings or _refuses_producers(wanted.settings):
+            raise UsageError(f"a restore sets {tiered.KEY} and {SIZE_KEY}=0 itself, so --config cannot")
+        self._store, self._client, self._wanted, self._wait_s = store, client, wanted, wait_s
+        self._survey = Survey(client)
+        namesakes = topics_named(store, list_topics(store), wanted.topic)
+        self._name = namesakes[0].name if wanted.new_name is None else wanted.new_name
+        own_id = self._survey.topic_ids.get(self._name)
+        self._source = only_one([each for each in namesakes if each.id != own_id] or namesakes)
+        self._saved = choose_saved(self._source, wanted.saved_manifests)
+        self._note = json.dumps({"source": self._source.folder, "manifests": self._saved}, sort_keys=True).encode()
+
+    def run(self) -> None:
+        self._check_cluster()
+        manifests = list(map(self._manifest_of, range(self._source.partition_count)))
+        if all(each.is_closed or not each.write_id for each in manifests):
+            raise CommandError(f"{self._source.full_name} has no archive, as after tiering was turned off")
+        settings = _settings_of(manifests) | dict(self._wanted.settings)
+        if self._name not in self._survey.topics:
+            size = len(manifests), self._wanted.replicas or -1
+            create_topic(self._client, self._name, *size, settings, validate_only=True)
+            create_topic(self._client, self._name, *size, CLOSED_TO_PRODUCERS)
+        target, own = self._retry(self._find_target)
+        if self._is_complete(target, own):
+            print(f"{self._name} was already restored from {self._source.full_name}, so nothing was changed")
+            return
+        _warn_of_missing_records(self._source.name, manifests, settings)
+        if not tiered.is_true(own, tiered.KEY):
+            copy_archives(self._source, manifests, target)
+            first = (tiered.KEY, "cleanup.policy", "retention.", "local.retention.")
+            self._alter({key: value for key, value in settings.items() if key.startswith(first)})
+        ends = [self._retry(_claimed_end, target, number) for number in range(len(manifests))]
+        self._retry(self._check_replicas, ends)
+        self._alter({SIZE_KEY: None, **settings})
+        self._retry(self._check_open)
+        total = size_text(sum(each.rows.size_in_bytes for each in manifests))
+        print(f"restored {self._name} from {self._source.full_name}: {count_text(len(ends), 'partition')}, {total}")
+
+    def _check_cluster(self) -> None:
+        address, cluster_id = self._store.address, self._survey.cluster_id
+        if mismatch := find_other_store(self._store, self._survey):
+            raise CommandError(f"a restore copies only within the cluster's own store; {mismatch}")
+        if not is_initialized(self._store, cluster_id):
+            raise CommandError(
+                f"{address} is not initialized for cluster {cluster_id}. If all its brokers have this address in"
+                f" rsm.config.url, run `kstore remote init {address}` first"
+            )
+
+    def _manifest_of(self, partition: int) -> Manifest:
+        if partition in self._saved:
+            return self._source.files(partition).require_manifest(self._saved[partition])
+        return self._source.manifest(partition)
+
+    def _find_target(self) -> tuple[ArchivedTopic, dict[str, str]]:
+        """The new topic, and its own settings."""
+        self._survey = survey = Survey(self._client, [self._name])
+        if (rows := read_topic_configs(survey, [self._name]).get(self._name)) is None:
+            raise CommandError(f"the settings of {self._name} cannot be read, which needs DescribeConfigs")
+        own = {row["key"]: row["value"] for row in rows if row["source"] == "topic"}
+        return ArchivedTopic(self._store, survey.cluster_id, self._name, survey.topic_ids[self._name]), own
+
+    def _is_complete(self, target: ArchivedTopic, own: Mapping[str, str]) -> bool:
+        """Refuses a topic that this restore has not created, and writes the note of a new one."""
+        key, is_tiered = f"{target.folder}/{RESTORE_NOTE}", tiered.is_true(own, tiered.KEY)
+        note = self._store.read(key, MAX_NOTE_BYTES)
+        is_ours = own == CLOSED_TO_PRODUCERS if note is None else note.content == self._note
+        if is_ours and is_tiered and not _refuses_producers(own):
+            return True
+        partitions = self._survey.topics[self._name]
+        fits = _refuses_producers(own) and len(partitions) == self._source.partition_count
+        if not (is_ours and fits) or (not is_tiered and any(self._retry(self._log_ends).values())):
+            raise CommandError(f"the topic {self._name} already exists; delete it, or choose another name with --as")
+        if self._wanted.replicas not in (None, count := len(partitions[0].replicas)):
+            raise CommandError(f"the restore of {self._name} has begun with --replicas {count}; continue with that")
+        if note is None:
+            self._store.swap(key, self._note, None)
+        return False
+
+    def _log_ends(self) -> dict[tuple[int, int], int]:
+        """The end offset of each replica, by broker and partition."""
+        survey = Survey(self._client, [self._name])
+        ends = replica_ends(survey, self._name)
+        for partition in survey.topics[self._name]:
+            for broker in partition.replicas:
+                if (broker, partition.number) not in ends:
+                    raise CommandError(f"broker {broker} does not report its log of {self._name}-{partition.number}")
+        return ends
+
+    def _check_replicas(self, ends: Sequence[int]) -> None:
+        """A replica that became the leader with an empty log would give the restored offsets to new records."""
+        for (broker, number), offset in self._log_ends().items():
+            if offset < ends[number]:
+                raise CommandError(f"{self._name}-{number} has not reached offset {ends[number]} on broker {broker}")
+
+    def _check_open(self) -> None:
+        if _refuses_producers(self._find_target()[1]):
+            raise CommandError(f"{self._name} still has {SIZE_KEY}=0")
+
+    def _alter(self, values: Mapping[str, str | None]) -> None:
+        alter_topics(self._client, {self._name: values})
+
+    def _retry(self, attempt: Callable[..., Result], *arguments: object) -> Result:
+        deadline = time.monotonic() + self._wait_s
+        while True:
+            try:
+                return attempt(*arguments)
+            except CommandError as error:
+                if time.monotonic() > deadline:
+                    raise CommandError(f"{error}. Repeat the command to continue the restore") from None
+            time.sleep(RETRY_S)
+
+
+def _refuses_producers(settings: Mapping[str, str]) -> bool:
+    return CLOSED_TO_PRODUCERS.items() <= settings.items()
+
+
+def _settings_of(manifests: Sequence[Manifest]) -> dict[str, str]:
+    configs = [each.config for each in manifests if each.write_id and not each.is_closed]
+    own = {key: value for config in configs for key, value in config.items() if not _refuses_producers({key: value})}
+    return {"cleanup.policy": "delete", **own, **longest_retention(configs), tiered.KEY: "true"}
+
+
+def _claimed_end(target: ArchivedTopic, partition: int) -> int:
+    if (manifest := target.manifest(partition)).claim == RESTORED:
+        raise CommandError(
+            f"the leader of {target.name}-{partition} has not taken over its archive. Check that it has"
+            f" rsm.config.url={target.store.address}, and look for errors in its output"
+        )
+    return manifest.end_offset
+
+
+def _warn_of_missing_records(name: str, manifests: Sequence[Manifest], settings: Mapping[str, str]) -> None:
+    for number, manifest in enumerate(manifests):
+        if manifest.is_closed or not manifest.write_id:
+            warn(f"{name}-{number} has no archive, so it will be empty")
+        if holes := offsets_texts(manifest.rows.holes()):
+            warn(
+                f"{name}-{number} lacks the offsets {some_of(holes)}, where consumers stop; see `kstore remote rebuild`"
+            )
+    limit = settings["retention.ms"]
+    times = [each.rows[0].max_timestamp for each in manifests if each.rows and each.rows[0].has_object]
+    if times and limit.isdecimal() and min(times) + int(limit) < 1000 * time.time():
+        warn(f"retention.ms={limit} will delete old records from the copy; a restore with -c retention.ms=-1 keeps all")

@@ -1,0 +1,63 @@
+"""`kstore log verify` for the store of tiered storage: downloads all listed objects, and checks their checksums."""
+
+import sys
+
+from kstore.cli.logs.archives import Archives, walk_object
+from kstore.cli.logs.checks.findings import Findings
+from kstore.cli.logs.verify import print_summary
+from kstore.cli.terminal.progress import Progress
+from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.names import MANIFEST
+from kstore.remote.producers import ProducerTable
+from kstore.remote.rows import GIVEN_UP, Row
+
+
+def verify_archives(archives: Archives, *, as_json: bool, quiet: bool) -> Findings:
+    """Raises KstoreError if the store fails."""
+    progress = Progress("verifying", 0, enabled=not quiet)
+    findings, listed = Findings(sys.stdout, as_json=as_json, progress=progress), []
+    for topic, number in archives.partitions():
+        findings.checked["partitions"] += 1
+        try:
+            manifest = topic.manifest(number)
+            listed.append((topic.files(number), manifest.rows))
+            ProducerTable(manifest.producers, now_ms=0, expiration_ms=0)
+        except DamagedArchiveError as error:
+            _report(findings, topic.files(number).address_of(MANIFEST), "manifest", str(error))
+    progress.total = sum(rows.size_in_bytes for _, rows in listed)
+    try:
+        for files, rows in listed:
+            for row in rows:
+                _check_row(files, row, findings)
+                progress.advance(row.size, files.folder)
+    finally:
+        progress.clear()
+    if not quiet:
+        print_summary(findings, progress.total, as_json=as_json)
+    return findings
+
+
+def _check_row(files: ArchiveFiles, row: Row, findings: Findings) -> None:
+    address = files.address_of(row.name if row.has_object else MANIFEST)
+    if row.claim == GIVEN_UP:
+        findings.note(address, "given-up", f"the offsets {row.first_offset} to {row.end_offset - 1} were given up")
+        return
+    findings.checked["segments"] += row.has_object
+    for _, found in walk_object(files, row):
+        if not isinstance(found, str):
+            findings.checked["batches"] += 1
+            findings.checked["records"] += found.count
+        elif _is_still_listed(files, row):
+            _report(findings, address, "object", found)
+    findings.end_of_file(address)
+
+
+def _is_still_listed(files: ArchiveFiles, row: Row) -> bool:
+    """Retention may have deleted the object during the run."""
+    current = files.require_manifest().rows.find(row.end_offset - 1)
+    return current is not None and current.name == row.name
+
+
+def _report(findings: Findings, address: str, code: str, error: str) -> None:
+    findings.damaged(address, code, error.removeprefix(f"{address}: "))

@@ -1,0 +1,135 @@
+import shutil
+
+import pytest
+
+from kstore import backup
+from kstore.cli.commands.remote.adopt import Adoption
+from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.mark_files import read_marks
+from kstore.errors import KafkaStorageError
+from kstore.log.dirs.manager import LogManager
+from kstore.log.file_table import ADOPT_FILE, BACKUP_FILE
+from tests.fix_broker import batch
+from tests.fix_tiered import value_of
+from tests.judge.java import wait_until
+
+
+@pytest.fixture
+def copy(tmp_path):
+    return tmp_path / "copy"
+
+
+def switch_to(tiered, directory):
+    tiered.broker.stop()
+    tiered.directory = directory
+
+
+def assert_continues_at(tiered, offset):
+    assert tiered.start().settle().fill(11).settle().read() == list(range(offset + 11))
+    assert (tiered.alarms, tiered.local_start > offset) == ({}, True)
+
+
+def test_backup_changes_nothing_until_it_is_adopted(tiered, remote, copy):
+    tiered.create().fill(13).settle().client.create_topic("plain")
+    backup(tiered.directory, copy)
+    tiered.client.produce("t", batch(value_of(13), timestamp=1013, producer_id=7, producer_epoch=0, base_sequence=0))
+    before = tiered.fill(9).settle().manifest
+    switch_to(tiered, copy)
+    assert tiered.start().settle().read() == list(range(13))
+    assert tiered.client.produce("t", batch(b"new")).error_code == KafkaStorageError.code
+    assert "stop the broker first" in remote("adopt", status=1).err
+    assert tiered.manifest == before
+    tiered.broker.stop()
+    assert "ended at offset 13, and continues at 20" in remote("adopt").out
+    assert (bool(before.producers), tiered.manifest.producers) == (True, b"")
+    assert tiered.manifest.leader_epoch > before.leader_epoch
+    assert len(list(copy.glob("t-0.*-stray"))) == 1
+    assert_continues_at(tiered, 20)
+
+
+def test_topic_that_was_deleted_after_the_backup_keeps_its_archive_and_tail(tiered, remote, kstore, copy):
+    tiered.create().fill(13).settle().client.create_topic("plain")
+    backup(tiered.directory, copy)
+    kstore("topics", "delete", "t", "-b", f"127.0.0.1:{tiered.broker.port}")
+    wait_until(lambda: read_marks(tiered.store, tiered.files.cluster_id), timeout=60, what="the mark")
+    switch_to(tiered, copy)
+    tiered.overrides["rsm.config.delete.delay.ms"] = "0"
+    remote("adopt")
+    assert not read_marks(tiered.store, tiered.files.cluster_id)
+    assert_continues_at(tiered, 13)
+    assert tiered.broker.call(lambda app: app.context.replicas.get("plain", 0).leader_epoch) > 0
+
+
+def test_backup_without_tiered_topics_needs_no_adoption(tiered, copy):
+    backup(tiered.start().directory, copy)
+    switch_to(tiered, copy)
+    assert tiered.start().create().fill(13).settle().local_start == 10
+    assert (copy / BACKUP_FILE).exists()
+
+
+def test_later_retention_and_partitions_are_kept(tiered, remote, kstore, copy):
+    def grow():
+        kstore("topics", "alter", "t", "--partitions", 2, "-b", f"127.0.0.1:{tiered.broker.port}")
+        return tiered.settle()
+
+    backup(tiered.create(retention_bytes="1000").fill(3).settle().directory, copy)
+    assert tiered.alter(retention_bytes="100000") is None
+    grow().fill(20).fill(6, 1).settle()
+    switch_to(tiered, copy)
+    ran = remote("adopt")
+    assert "retention.bytes becomes 100000" in ran.out
+    assert "--partitions 2" in ran.err
+    assert_continues_at(tiered, 20)
+    assert grow().read(partition=1) == list(range(5))
+
+
+def test_stale_clone_does_not_stop_the_original(tiered, remote, start_broker, copy):
+    tiered.create().fill(8).settle().broker.stop()
+    shutil.copytree(tiered.directory, copy, ignore=shutil.ignore_patterns(".kafka_cleanshutdown"))
+    before = tiered.start().settle().fill(10).settle().manifest
+    clone = start_broker(copy, overrides=tiered.overrides)
+    clone.run(lambda app: app.tasks.do_all_that_is_due())
+    assert clone.connect().produce("t", batch(b"new")).error_code == KafkaStorageError.code
+    clone.stop()
+    assert tiered.manifest == before
+    assert tiered.fill(5).settle().local_start == 20
+    switch_to(tiered, copy)
+    remote("adopt")
+    assert_continues_at(tiered, 20)
+
+
+@pytest.mark.parametrize(("keep", "end_offset"), [("log", 13), ("archive", 10)])
+def test_diverged_log_needs_a_choice(tiered, remote, keep, end_offset):
+    tiered.create(local_retention_bytes="-1").fill(13).settle().broker.stop()
+    other = tiered.manifest._replace(last_batch=tiered.manifest.last_batch._replace(crc=1))
+    tiered.files.swap(other, tiered.files.read_version())
+    assert "--keep archive or --keep log" in remote("adopt", status=1).err
+    assert (".manifest" in remote("adopt", "--keep", keep).out) == (keep == "log")
+    assert tiered.start().settle().alter(local_retention_bytes="0") is None
+    assert_continues_at(tiered, end_offset)
+
+
+@pytest.mark.parametrize(
+    "step", [(LogManager, "get_or_create"), (ArchiveFiles, "swap"), (Adoption, "_finish")], ids=lambda step: step[1]
+)
+def test_interrupted_adoption_can_be_repeated(tiered, remote, monkeypatch, copy, step):
+    def interrupt(*_arguments, **_options):
+        raise KeyboardInterrupt
+
+    backup(tiered.create().fill(8).settle().directory, copy)
+    switch_to(tiered.fill(15).settle(), copy)
+    with monkeypatch.context() as patch:
+        patch.setattr(*step, interrupt)
+        remote("adopt", status=130)
+    assert (copy / ADOPT_FILE).exists()
+    remote("adopt")
+    assert_continues_at(tiered, 20)
+
+
+def test_wrong_store_or_directory_is_refused(tiered, remote, tmp_path, copy):
+    backup(tiered.create().fill(8).settle().directory, copy)
+    switch_to(tiered, tmp_path / "missing")
+    assert "has no metadata log" in remote("adopt", status=2).err
+    tiered.directory, tiered.overrides["rsm.config.url"] = copy, tmp_path.as_uri()
+    assert "store.json does not exist" in remote("adopt", status=1).err
+    assert (copy / ADOPT_FILE).exists()
