@@ -55,7 +55,7 @@
         /usr/bin/python3 -m venv --clear --without-pip {{ kstore_release }}
         cd {{ kstore_release }}
         tar --extract --no-same-owner --one-top-level=bundle --file /var/cache/{{ kstore_bundle_name }}.tar
-        bin/python "$(echo /usr/share/python-wheels/pip-*.whl)/pip" install --quiet --no-index --find-links bundle 'kstore[cli,console,oauth,sasl]'
+        bin/python "$(echo /usr/share/python-wheels/pip-*.whl)/pip" install --quiet --no-index --find-links bundle 'kstore[cli,console,oauth,s3,sasl]'
         rm -r bundle
         bin/python -I -c 'import kstore.server.app'
         sync --file-system .
