@@ -94,7 +94,8 @@ def _attempt(source: Source, target: Target, previous: Manifest | None, on_progr
             if log.name == METADATA_PARTITION:
                 cluster = read_image(f"{target.new}/{log.name}")
                 _check_complete(source, content, cluster)
-                if tiered_topics := tiered.tiered_topics(cluster):
+                # The original may turn tiering on again, and then the backup must not delete the new archive.
+                if (tiered_topics := tiered.tiered_topics(cluster)) or tiered.turned_off_topics(cluster):
                     content.small_files[ADOPT_FILE] = b""
     building.finish()
     forget_lost_records(content, target.new)

@@ -38,6 +38,10 @@ def tiered_topics(image: ClusterImage) -> list[str]:
     return sorted(name for kind, name in image.configs if kind == TOPIC_RESOURCE and is_tiered(image, name))
 
 
+def turned_off_topics(image: ClusterImage) -> list[str]:
+    return sorted(name for name in image.topics if is_turned_off(image.topic_config(name)))
+
+
 def for_tail(config: LogConfig, own_keys: Container[str]) -> LogConfig:
     """The configuration of a tiered log. The broker's defaults can neither raise its limits nor compact it."""
     if "segment.bytes" not in own_keys:

@@ -2,16 +2,18 @@ import shutil
 
 import pytest
 
-from kstore import backup
+from kstore import LogStore, backup
 from kstore.cli.commands.remote.adopt import Adoption
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.mark_files import read_marks
 from kstore.errors import KafkaStorageError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import ADOPT_FILE, BACKUP_FILE
+from tests.embedded.archives.histories import FEW_PARTITIONS
 from tests.fix_broker import batch
 from tests.fix_tiered import value_of
 from tests.judge.java import wait_until
+from tests.server.transactions.test_transactions import TransactionalProducer
 
 
 @pytest.fixture
@@ -78,9 +80,36 @@ def test_later_retention_and_partitions_are_kept(tiered, remote, kstore, copy):
     switch_to(tiered, copy)
     ran = remote("adopt")
     assert "retention.bytes becomes 100000" in ran.out
-    assert "--partitions 2" in ran.err
+    assert "it now has 2 partitions" in ran.out
     assert_continues_at(tiered, 20)
-    assert grow().read(partition=1) == list(range(5))
+    assert tiered.fill(1, 1).read(partition=1) == list(range(6))
+
+
+def test_backup_from_a_time_without_tiering_does_not_delete_the_later_archive(tiered, remote, copy):
+    assert tiered.create().settle().alter(remote_storage_enable="false", remote_log_delete_on_disable="true") is None
+    backup(tiered.settle().directory, copy)
+    assert tiered.alter(remote_storage_enable="true") is None
+    objects = tiered.settle().fill(13).settle().objects
+    switch_to(tiered, copy)
+    tiered.start().settle().broker.stop()
+    assert "would delete that archive" in remote("adopt").out
+    assert (tiered.start().settle().objects, len(objects)) == (objects, 2)
+
+
+def test_transaction_that_is_open_in_the_backup_is_uploaded_again_with_its_new_result(tiered, remote, copy):
+    tiered.overrides |= FEW_PARTITIONS
+    producer = TransactionalProducer(tiered.create().fill(3).client, "x", "t")
+    assert (producer.add(0), producer.produce(0, value_of(3))) == ({0: 0}, 0)
+    backup(tiered.fill(6).settle().directory, copy)
+    assert producer.end(commit=True) == 0
+    wait_until(lambda: tiered.settle().local_start > 4, timeout=60, what="the release")
+    switch_to(tiered, copy)
+    remote("adopt")
+    producer.client = tiered.start().settle().client
+    wait_until(lambda: producer.end(commit=False) == 0, timeout=60, what="the abort")
+    wait_until(lambda: tiered.settle().local_start > 4, timeout=60, what="the release")
+    with LogStore.open(tiered.store.address, readonly=True) as archive:
+        assert [record.offset for record in archive.log("t")][:4] == [0, 1, 2, 4]
 
 
 def test_stale_clone_does_not_stop_the_original(tiered, remote, start_broker, copy):

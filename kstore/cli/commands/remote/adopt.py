@@ -21,7 +21,7 @@ from kstore.client.stores.store import Store
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.standalone_election import LoadedLog, claim_leadership, raise_epoch_above
-from kstore.cluster.topic_changes import config_records
+from kstore.cluster.topic_changes import DIRECTORY_UNASSIGNED, Placement, config_records, grow_topic
 from kstore.embedded.reading.reader import content
 from kstore.errors import DirectoryInUseError
 from kstore.log.checks.epochs import epoch_at
@@ -92,8 +92,10 @@ class Adoption:
         names = [name for name in tiered.tiered_topics(image) if name in image.topics]
         topics = [ArchivedTopic(self._store, self._cluster_id, name, image.topics[name].id) for name in names]
         steps = _decide([step for topic in topics for step in self._compare(topic)], keep)
-        self._warn_of_other_archives(topics)
         replace_file(os.path.join(self._config.log_dirs[0], ADOPT_FILE), b"")
+        self._spare_other_archives(topics)
+        for topic in topics:
+            self._add_later_partitions(topic)
         self._write([record for topic in topics for record in self._retention_records(topic, steps)])
         self._write([record for step in steps for record in self._epoch_records(step)])
         for step in steps:
@@ -122,10 +124,7 @@ class Adoption:
 
     def _compare(self, topic: ArchivedTopic) -> Iterator[Step]:
         count = len(self._metadata.image.topics[topic.name].partitions)
-        if topic.partition_count > count:
-            command = f"kstore topics alter {topic.name} --partitions {topic.partition_count}"
-            warn(f"{topic.name} got more partitions after the backup; `{command}` brings their archives back")
-        for number in range(count):
+        for number in range(max(count, topic.partition_count)):
             key = TopicPartition(topic.name, number)
             manifest, version = topic.files(number).read_manifest() or (topic.manifest(number), None)
             tail = _tail_of(self._logs.get(key), manifest.end_offset)
@@ -134,12 +133,28 @@ class Adoption:
             elif tail.start_offset:
                 warn(f"{key} has no archive, so it begins at offset {tail.start_offset}")
 
-    def _warn_of_other_archives(self, topics: Sequence[ArchivedTopic]) -> None:
-        known = {topic.id for topic in topics}
+    def _add_later_partitions(self, topic: ArchivedTopic) -> None:
+        known, count = self._metadata.image.topics[topic.name], topic.partition_count
+        if added := range(len(known.partitions), count):
+            placement = Placement([self._logs.node_id], lambda _broker: DIRECTORY_UNASSIGNED)
+            self._write(grow_topic(known, count=count, assignments=None, placement=placement))
+            for number in added:
+                self._log_of(topic, TopicPartition(topic.name, number))
+            print(f"{topic.name}: it now has {count} partitions, as in the archive; the backup had {added.start}")
+
+    def _log_of(self, topic: ArchivedTopic, key: TopicPartition) -> PartitionLog:
+        return self._logs.get_or_create(key, topic_id=topic.id, config=self._log_config(key.topic), now_ms=self._now_ms)
+
+    def _spare_other_archives(self, topics: Sequence[ArchivedTopic]) -> None:
+        image, known = self._metadata.image, {topic.id for topic in topics}
+        turned_off = {image.topics[name].id for name in tiered.turned_off_topics(image)}
         for topic in topics_of(self._store, self._cluster_id):
             is_other = topic.id not in known and topic.deleted_ms is None
             if is_other and any(each.rows for each in topic.readable_manifests()):
                 warn(f"{topic.full_name} is not a tiered topic in this backup; use `kstore remote restore` for it")
+                if topic.id in turned_off:
+                    self._write(config_records(TOPIC_RESOURCE, topic.name, {tiered.DELETE_KEY: None}))
+                    print(f"{topic.name}: {tiered.DELETE_KEY} is removed, because it would delete that archive")
 
     def _retention_records(self, topic: ArchivedTopic, steps: Sequence[Step]) -> Sequence[Message]:
         """The backup may have an older and shorter retention, which would delete the archive."""
@@ -168,6 +183,10 @@ class Adoption:
             print(f"{key}: the archive is cut at offset {local_start}; {files.save(manifest)} lists its old records")
         elif step.fit is Fit.HOLE:
             warn(f"{key} lacks the offsets {manifest.end_offset} to {local_start - 1}; see `kstore remote rebuild`")
+        elif (log := self._logs.get(key)) and (open_transaction := log.producer_state.first_unstable_txn()):
+            # The original has ended this transaction, and the backup may end it in the other way.
+            offset = max(open_transaction.first_offset, local_start, manifest.start_offset)
+            manifest = manifest.cut(min(offset, manifest.end_offset))
         new = adopted(manifest, step.fit, local_start=local_start, leader_epoch=self._leader_epoch(key))
         files.swap(with_new_write_id(new), step.version)
 
@@ -175,8 +194,7 @@ class Adoption:
         key, now_ms = step.key, self._now_ms
         if step.tail.end_offset > step.tail.start_offset:
             self._logs.set_aside(key, "its archive replaces it", now_ms=now_ms)
-        log = self._logs.get_or_create(key, topic_id=step.topic.id, config=self._log_config(key.topic), now_ms=now_ms)
-        log.truncate_fully_and_start_at(step.manifest.end_offset, now_ms=now_ms)
+        self._log_of(step.topic, key).truncate_fully_and_start_at(step.manifest.end_offset, now_ms=now_ms)
 
     def _finish(self) -> None:
         self._metadata.close(now_ms=self._now_ms)
