@@ -4,8 +4,9 @@ A store also contains objects that were cut from the archive, whose records must
 end of the archive that it has claimed, so the objects of earlier claims count only below its first one.
 """
 
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import groupby
+from itertools import accumulate, groupby
 from typing import NamedTuple
 
 from kstore.log.checks.epochs import epoch_at
@@ -47,6 +48,20 @@ class Rebuilt(NamedTuple):
     lost: list[range]
 
 
+class Spares:
+    """The rows that can stand in for those without an intact object."""
+
+    def __init__(self, rows: Iterable[Row]) -> None:
+        self._rows = sorted(rows)
+        self._reached = list(accumulate((row.end_offset for row in self._rows), max))
+
+    def for_row(self, wanted: Row) -> Sequence[Row]:
+        if wanted.claim == RESTORED:  # A restore copies no duplicates, so any other records there were cut.
+            return ()
+        end = bisect_left(self._rows, wanted.end_offset, key=lambda row: row.first_offset)
+        return self._rows[bisect_right(self._reached, wanted.first_offset) : end]
+
+
 def in_place_of_lost(empty: Manifest, objects: Objects) -> Manifest:
     """A manifest with one hole for all offsets of the objects. It may begin earlier than the lost one did."""
     if not objects:
@@ -72,12 +87,12 @@ def in_place_of_lost(empty: Manifest, objects: Objects) -> Manifest:
 
 def rebuild(manifest: Manifest, objects: Objects, *, gives_up: bool) -> Rebuilt:
     """Keeps the bounds and the claim number, and the row of a missing object unless it `gives_up`."""
-    spares = sorted(_spare_rows(filter(None, objects.values()), manifest.epochs))
+    spares = Spares(_spare_rows(objects, manifest.epochs))
     rows, lost = [], []
     for old in manifest.rows:
         own = objects.get(old.name)
         for part, is_intact in _cover(old, own.intact_parts(old) if own else ()):
-            for row, is_found in [(part, True)] if is_intact else _cover(part, spares):
+            for row, is_found in [(part, True)] if is_intact else _cover(part, spares.for_row(part)):
                 if not is_found and row.claim != GIVEN_UP:
                     lost.append(range(row.first_offset, row.end_offset))
                 rows.append(Row(row.first_offset, row.end_offset, GIVEN_UP) if gives_up and not is_found else row)
@@ -90,13 +105,23 @@ def _part(row: Row, first_offset: int, end_offset: int) -> Row:
     return row._replace(first_offset=first_offset, end_offset=end_offset)
 
 
-def _spare_rows(objects: Iterable[FoundObject], history: Sequence[EpochEntry]) -> Iterator[Row]:
+def _age_of(found: FoundObject) -> tuple[int, int]:
+    """Restored objects have lost their claims. Where they overlap, the one that begins later has replaced the other."""
+    return found.row.claim, found.row.first_offset if found.row.claim == RESTORED else 0
+
+
+def _spare_rows(objects: Objects, history: Sequence[EpochEntry]) -> Iterator[Row]:
     """The parts of the objects that neither a later claim nor a later leader epoch has replaced."""
+    damaged = [name for name, found in objects.items() if found is None]
     replaced_from = LONG_MAX
-    for _, of_claim in groupby(sorted(objects, key=lambda each: -each.row.claim), lambda each: each.row.claim):
+    for (claim, _), of_claim in groupby(sorted(filter(None, objects.values()), key=_age_of, reverse=True), _age_of):
         end_offset = replaced_from
+        # It is unknown where a damaged object begins, so it may have replaced all of an object that reaches its end.
+        damaged_end = min((name.end_offset for name in damaged if name.claim > claim), default=LONG_MAX)
         for found in of_claim:
             replaced_from = min(replaced_from, found.row.first_offset)
+            if found.row.end_offset >= damaged_end:
+                continue
             for row in found.intact_parts(_part(found.row, found.row.first_offset, end_offset)):
                 if epoch_at(found.epochs, row.end_offset - 1) >= epoch_at(history, row.end_offset - 1):
                     yield row

@@ -29,6 +29,18 @@ def test_object_of_an_earlier_epoch_does_not_replace_a_missing_one():
     assert rebuilt_rows(stored(0, 10), manifest=manifest) == [(0, 10, 2)]
 
 
+def test_cut_records_of_a_restored_object_do_not_return():
+    cut, later = stored(0, 10, claim=0), stored(7, 12, claim=0)
+    assert rebuilt_rows(cut, later) == [(0, 7, 0), (7, 12, 0)]
+    manifest = Manifest("t").with_rows([cut.row._replace(end_offset=7), later.row], cut.epochs, BatchId(), b"")
+    assert rebuild(manifest, {cut.row.name: cut}, gives_up=False).lost == [range(7, 12)]
+
+
+def test_cut_object_does_not_stand_in_for_its_damaged_replacement():
+    rows = rebuilt_rows(stored(0, 10), stored(10, 30), stored(20, 30, claim=2), damaged=[stored(10, 20, claim=2)])
+    assert rows == [(0, 10, 1), (10, 20, HOLE), (20, 30, 2)]
+
+
 def test_overlapping_uploads_serve_each_offset_once():
     assert rebuilt_rows(stored(0, 5), stored(0, 10), stored(10, 15)) == [(0, 5, 1), (5, 10, 1), (10, 15, 1)]
 
