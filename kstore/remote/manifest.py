@@ -51,6 +51,11 @@ class Manifest(NamedTuple):
     producers: bytes = b""
     rows: Rows = Rows()
 
+    @property
+    def is_open(self) -> bool:
+        """False if it is closed, or only stands for a missing manifest."""
+        return bool(self.write_id) and not self.is_closed
+
     def encode(self) -> bytes:
         """Raises DamagedArchiveError for a manifest that could not be read again."""
         self._check_rows()

@@ -26,6 +26,7 @@ from kstore.remote.pieces import LoadedBlock, locate
 from kstore.remote.producers import ProducerTable
 from kstore.remote.rebuilding import FoundObject, in_place_of_lost, rebuild
 from kstore.remote.recovery import adopted, longest_retention, restored
+from kstore.remote.restore_notes import RestoreNote, decode_note
 from tests._native.test_decompression import seeds
 from tests.fix_broker import batch
 
@@ -159,6 +160,11 @@ def use_mark(random):
     judge_mark(mark, is_in_metadata=False, delay_ms=1, now_ms=2000)
 
 
+def use_note(random):
+    note = decode_note(mutated(RestoreNote("c/t.id", {"0": "saved"}, {"retention.ms": "-1"}).encode(), random))
+    assert note is None or decode_note(note.encode()) == note
+
+
 def use_name(random):
     intact = random.choice((str(ROW.name), f"{ROW.name}.manifest", f"t.{uuid_to_text(random.randbytes(16))}", "12"))
     at = random.randrange(len(intact))
@@ -177,7 +183,7 @@ def test_name_that_no_broker_writes_is_not_an_object(name):
 
 
 @pytest.mark.timeout(0)
-@pytest.mark.parametrize("use", [use_manifest, use_footer, use_block, use_producers, use_mark, use_name])
+@pytest.mark.parametrize("use", [use_manifest, use_footer, use_block, use_producers, use_mark, use_note, use_name])
 def test_mutated_input_is_refused_or_usable(use):
     accepted = 0
     for seed in seeds(500):

@@ -7,7 +7,8 @@ from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.verify import print_summary
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles
-from kstore.remote.envelope import DamagedArchiveError
+from kstore.client.stores.catalog import NO_MANIFEST
+from kstore.remote.envelope import DamagedArchiveError, require
 from kstore.remote.names import MANIFEST
 from kstore.remote.producers import ProducerTable
 from kstore.remote.rows import GIVEN_UP, Row
@@ -21,6 +22,7 @@ def verify_archives(archives: Archives, *, as_json: bool, quiet: bool) -> Findin
         findings.checked["partitions"] += 1
         try:
             manifest = topic.manifest(number)
+            require(bool(manifest.write_id), NO_MANIFEST)
             listed.append((topic.files(number), manifest.rows))
             ProducerTable(manifest.producers, now_ms=0, expiration_ms=0)
         except DamagedArchiveError as error:

@@ -13,9 +13,20 @@ from kstore.errors import ConfigError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition, uuid_to_text
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
-from kstore.remote.names import MANIFEST, MAX_TOPIC_LENGTH, STORE_FILE, parse_partition, parse_topic_id, topic_folder
+from kstore.remote.names import (
+    MANIFEST,
+    MAX_TOPIC_LENGTH,
+    RESTORE_NOTE,
+    STORE_FILE,
+    parse_partition,
+    parse_topic_id,
+    topic_folder,
+)
+from kstore.remote.restore_notes import MAX_NOTE_BYTES, RestoreNote, decode_note
 
 SHOWN_NAMES = 20
+# A leader writes a manifest even for an empty partition.
+NO_MANIFEST = "the partition has no files; they were lost, or its leader has not reached the store yet"
 
 
 @dataclass(frozen=True)
@@ -62,6 +73,15 @@ class ArchivedTopic:
         if next(files.list_objects(), None) is None:
             return Manifest(self.name)
         raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest is missing, but there are objects")
+
+    @cached_property
+    def restore_note(self) -> RestoreNote | None:
+        stored = self.store.read(f"{self.folder}/{RESTORE_NOTE}", MAX_NOTE_BYTES)
+        return None if stored is None else decode_note(stored.content)
+
+    @property
+    def is_unfinished_copy(self) -> bool:
+        return self.restore_note is not None and not self.restore_note.is_copied
 
     def check_partition(self, partition: int) -> None:
         if type(partition) is not int or not 0 <= partition < self.partition_count:

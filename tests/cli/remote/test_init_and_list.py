@@ -1,5 +1,6 @@
 import shutil
 
+from kstore import LogStore
 from tests.embedded.archives.histories import flip_byte, make_hole, manifest_file
 from tests.judge.java import wait_until
 
@@ -36,3 +37,13 @@ def test_list_shows_holes_saved_manifests_and_damage(tiered, remote):
     flip_byte(manifest_file(tiered), 30)
     for words in ([], ["t"]):
         assert "does not match its checksum" in remote("list", *words, status=1).err
+
+
+def test_lost_folder_of_a_partition_is_reported(tiered, remote, kstore, caplog):
+    tiered.create(2).fill(6).settle().broker.stop()
+    shutil.rmtree(manifest_file(tiered).parent)
+    assert "has no files" in remote("list", status=1).err
+    assert "has no files" in remote("rebuild", "t", status=1).out
+    assert "has no files" in kstore("log", "verify", tiered.store.address).out
+    assert not list(LogStore.open(tiered.store.address, readonly=True).log("t"))
+    assert "t-0 reads as empty" in caplog.text

@@ -40,6 +40,13 @@ def test_manifest_is_replaced_while_the_leader_runs(tiered, remote, damage):
     assert tiered.read() == list(range(28))
 
 
+def test_objects_after_an_outdated_manifest_are_named(tiered, remote):
+    older = manifest_file(tiered.create().fill(6).settle()).read_bytes()
+    tiered.fill(10).settle().broker.stop()
+    manifest_file(tiered).write_bytes(older)
+    assert "later objects, up to offset 15" in remote("rebuild", "t").err
+
+
 def test_manifest_of_a_later_release_is_not_replaced(tiered, remote):
     flip_byte(manifest_file(tiered.create().fill(6).settle()), 5)
     assert "has version 257" in remote("rebuild", "t", status=1).err

@@ -1,3 +1,4 @@
+import shutil
 from contextlib import ExitStack
 from itertools import count
 
@@ -5,7 +6,7 @@ import pytest
 
 from kstore import LogStore
 from kstore._native.batches.batch import iter_batches
-from kstore.cli.commands.remote import restore
+from kstore.cli.commands.remote import copying, restore
 from kstore.client.stores.catalog import find_topic
 from kstore.client.stores.directory import DirectoryStore
 from kstore.errors import MessageTooLargeError
@@ -118,6 +119,46 @@ def test_deleted_topic_is_restored_but_an_existing_one_is_not_touched(tiered, re
     wait_until(lambda: "deleted" in remote("list").out, timeout=60, what="the mark")
     remote("restore", "t")
     assert tiered.read() == list(range(10))
+
+
+def interrupt_at(owner, name, remote, *options):
+    def interrupt(*_arguments):
+        raise KeyboardInterrupt
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(owner, name, interrupt)
+        remote("restore", "t", *options, status=130)
+
+
+def test_partial_copy_is_neither_rebuilt_nor_a_source_and_keeps_its_settings(tiered, remote, kstore):
+    replace_cluster(tiered.create().fill(13).settle(), remote)
+    interrupt_at(copying, "restored", remote, "-c", "retention.bytes=77777")
+    (row,) = (each for each in remote("list", "--json").rows if each["state"] == "unfinished")
+    assert "partial copy" in remote("rebuild", f"t.{row['topic_id']}", status=1).err
+    remote("restore", "t", "--as", "u")
+    remote("restore", "t")
+    assert described(kstore, tiered, "t")["configs"]["retention.bytes"] == "77777"
+    assert tiered.read() == list(range(10))
+
+
+def test_whole_copy_is_finished_without_its_source(tiered, remote):
+    replace_cluster(tiered.create().fill(13).settle(), remote)
+    interrupt_at(restore, "alter_topics", remote)
+    shutil.rmtree(manifest_file(tiered).parents[1])
+    remote("restore", "t")
+    assert "already restored" in remote("restore", "t").out
+    assert tiered.fill(1).read() == list(range(11))
+
+
+def test_records_that_the_source_deletes_meanwhile_are_left_out(tiered, remote, monkeypatch):
+    def delete(*_arguments):
+        tiered.delete_records(5)
+        wait_until(lambda: len(tiered.settle().objects) == 1, timeout=60, what="the deletion")
+
+    tiered.create().fill(13).settle()
+    monkeypatch.setattr(restore, "_warn_of_missing_records", delete)
+    assert "below offset 5 were deleted" in remote("restore", "t", "--as", "u").err
+    assert [record.offset for record in LogStore.open(tiered.store.address, readonly=True).log("u")] == [5, 6, 7, 8, 9]
 
 
 def test_saved_manifest_is_restored(tiered, remote):

@@ -128,7 +128,7 @@ def add_rebuild(group: Commands) -> None:
         run_rebuild,
         summary="fill the holes of a manifest, or replace a lost one",
         description="Rebuilds manifests from the objects in the store. It deletes no object, and brokers can keep"
-        " running.\nExit status: 0 no damage is left; 1 damage remains, or the store has failed.",
+        " running.\nExit status: 0 all damage that it found is repaired; 1 damage remains, or the store has failed.",
         examples=REBUILD_EXAMPLES,
     )
     add_store(parser)

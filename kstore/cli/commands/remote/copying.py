@@ -5,9 +5,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 from kstore.cli.clients.survey import MAX_THREADS
 from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic
+from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import SAVED_SUFFIX, parse_object_name, parse_partition
 from kstore.remote.recovery import restored, restored_row
@@ -35,10 +37,27 @@ def copy_archives(source: ArchivedTopic, manifests: Sequence[Manifest], target: 
     progress = Progress("copying", sum(each.rows.size_in_bytes for each in left.values()), has_bar=True)
     try:
         for number, manifest in left.items():
-            _copy_objects(source.files(number), manifest, target.files(number), progress)
-            target.files(number).swap(with_new_write_id(restored(manifest, target.name, len(manifests))), None)
+            copied = _copy_unexpired(source.files(number), manifest, target.files(number), progress)
+            target.files(number).swap(with_new_write_id(restored(copied, target.name, len(manifests))), None)
     finally:
         progress.clear()
+
+
+def _copy_unexpired(source: ArchiveFiles, manifest: Manifest, target: ArchiveFiles, progress: Progress) -> Manifest:
+    """Returns what it has copied. The retention of a running source may delete objects before their turn."""
+    while True:
+        try:
+            _copy_objects(source, manifest, target, progress)
+        except DamagedArchiveError:
+            current = source.require_manifest()
+            start_offset = min(current.start_offset, manifest.end_offset)
+            if current.is_closed or start_offset <= manifest.start_offset:
+                raise
+            progress.clear()
+            warn(f"{source.folder}: the records below offset {start_offset} were deleted before they were copied")
+            manifest = manifest.with_start(start_offset, manifest.last_batch)
+        else:
+            return manifest
 
 
 def _copy_objects(source: ArchiveFiles, manifest: Manifest, target: ArchiveFiles, progress: Progress) -> None:

@@ -7,7 +7,7 @@ from functools import partial
 from kstore.cli.clients.survey import MAX_THREADS, Survey
 from kstore.cli.terminal.output import Column, Row, print_table, size_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
-from kstore.client.stores.catalog import ArchivedTopic, find_topic
+from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic, find_topic
 from kstore.client.stores.store import Store
 from kstore.model import uuid_to_text
 from kstore.remote.envelope import DamagedArchiveError
@@ -76,8 +76,11 @@ def _saved_manifests(topic: ArchivedTopic, partition: int) -> list[str]:
 
 
 def _partition_rows(topic: ArchivedTopic) -> list[Row]:
+    if topic.is_unfinished_copy:
+        warn(f"{topic.full_name} is only a partial copy, until `kstore remote restore` has finished")
+        return []
     with ThreadPoolExecutor(MAX_THREADS) as threads:
-        return list(threads.map(partial(_partition_row, topic), topic.stored_partitions))
+        return list(threads.map(partial(_partition_row, topic), range(topic.partition_count)))
 
 
 def _partition_row(topic: ArchivedTopic, partition: int) -> Row:
@@ -85,6 +88,8 @@ def _partition_row(topic: ArchivedTopic, partition: int) -> Row:
         manifest = topic.manifest(partition)
     except DamagedArchiveError as error:
         return {"partition": partition, "problem": str(error)}
+    if not manifest.write_id:
+        return {"partition": partition, "problem": f"{topic.files(partition).folder}: {NO_MANIFEST}"}
     rows, holes = manifest.rows, offsets_texts(manifest.rows.holes())
     return {
         "partition": partition,
@@ -121,6 +126,8 @@ def _state_of(topic: ArchivedTopic, partitions: list[Row], survey: Survey | None
             return "deleted"
         if survey is not None:
             return "leaked" if topic.cluster_id == survey.cluster_id else "other cluster"
+    if topic.is_unfinished_copy:
+        return "unfinished"
     if any(row["problem"] for row in partitions):
         return "damaged"
     return "turned off" if partitions and all(row["is_closed"] for row in partitions) else "archived"

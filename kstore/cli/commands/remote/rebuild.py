@@ -11,7 +11,7 @@ from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import with_new_write_id
-from kstore.client.stores.catalog import ArchivedTopic
+from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
 from kstore.client.stores.store import SwapConflictError
 from kstore.remote import rebuilding
 from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
@@ -27,10 +27,14 @@ SWAP_ATTEMPTS = 5
 
 def rebuild(topic: ArchivedTopic, partitions: Sequence[int], *, gives_up: bool, is_dry_run: bool) -> bool:
     """False if damage remains. Raises CommandError, KstoreError."""
+    if topic.is_unfinished_copy:
+        raise CommandError(f"{topic.full_name} is only a partial copy; repeat `kstore remote restore` to finish it")
     for number in partitions:
         topic.check_partition(number)
-    numbers = sorted(set(partitions)) or topic.stored_partitions
+    numbers = sorted(set(partitions)) or range(topic.partition_count)
     results = [PartitionRebuild(topic, each, gives_up=gives_up, is_dry_run=is_dry_run).run() for each in numbers]
+    if not gives_up:
+        print("the records within the objects were not checked; --give-up --dry-run does that")
     return all(results)
 
 
@@ -52,8 +56,8 @@ class PartitionRebuild:
         old, version = self._read_manifest()
         objects = self._inspect_all(old.rows if old else Rows())
         if version is None and not objects:
-            print(f"{self._name}: nothing is archived")
-            return True
+            print(f"{self._name}: {NO_MANIFEST}")
+            return False
         base = old or rebuilding.in_place_of_lost(self._empty_manifest(), objects)
         new, lost = rebuilding.rebuild(base, objects, gives_up=self._gives_up)
         if new is not old and not self._is_dry_run:
@@ -63,7 +67,14 @@ class PartitionRebuild:
         elif lost and self._files.read_version() != version:
             raise SwapConflictError("retention may have deleted the missing objects")
         self._report(old, new, lost)
-        return not lost if new is old else not self._is_dry_run and (self._gives_up or not lost)
+        if later := [name for name in objects if name.end_offset > new.end_offset and name.claim >= new.claim]:
+            warn(
+                f"{self._name}: there are later objects, up to offset {max(later).end_offset}. If no broker leads the"
+                " partition any more, move its manifest away and repeat the command to include them"
+            )
+        if self._is_dry_run:
+            return new is old and not lost
+        return self._gives_up or not lost
 
     def _read_manifest(self) -> tuple[Manifest | None, str | None]:
         version = self._files.read_version()
@@ -100,8 +111,9 @@ class PartitionRebuild:
 
     def _inspect(self, name: ObjectName, size: int, rows: Rows) -> FoundObject | None:
         """Reads the records only if they may be given up, or were given up before."""
+        row = rows.find(name.end_offset - 1)
         try:
-            footer = self._files.find_footer(name, size)
+            footer = self._files.read_footer(row) if row and row.name == name else self._files.find_footer(name, size)
         except UnknownVersionError:
             raise
         except DamagedArchiveError:

@@ -8,7 +8,6 @@
 The note and the topic's settings show how far an interrupted run has come, so the next one continues there.
 """
 
-import json
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
@@ -31,11 +30,11 @@ from kstore.client.stores.store import Store
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORE_NOTE, RESTORED
 from kstore.remote.recovery import longest_retention
+from kstore.remote.restore_notes import RestoreNote
 from kstore.server.metadata import tiered
 
 SIZE_KEY = "max.message.bytes"
 CLOSED_TO_PRODUCERS = {SIZE_KEY: "0"}
-MAX_NOTE_BYTES = 1 << 20
 
 Result = TypeVar("Result")
 
@@ -58,36 +57,47 @@ class Restore:
         self._survey = Survey(client)
         namesakes = topics_named(store, list_topics(store), wanted.topic)
         self._name = namesakes[0].name if wanted.new_name is None else wanted.new_name
-        own_id = self._survey.topic_ids.get(self._name)
-        self._source = only_one([each for each in namesakes if each.id != own_id] or namesakes)
+        self._source = _choose_source(namesakes, self._survey.topic_ids.get(self._name))
         self._saved = choose_saved(self._source, wanted.saved_manifests)
-        self._note = json.dumps({"source": self._source.folder, "manifests": self._saved}, sort_keys=True).encode()
 
     def run(self) -> None:
         self._check_cluster()
         manifests = list(map(self._manifest_of, range(self._source.partition_count)))
-        if all(each.is_closed or not each.write_id for each in manifests):
+        if not any(each.is_open for each in manifests):
             raise CommandError(f"{self._source.full_name} has no archive, as after tiering was turned off")
-        settings = _settings_of(manifests) | dict(self._wanted.settings)
+        archived = _settings_of(manifests)
         if self._name not in self._survey.topics:
             size = len(manifests), self._wanted.replicas or -1
-            create_topic(self._client, self._name, *size, settings, validate_only=True)
+            create_topic(self._client, self._name, *size, {**archived, **self._wanted.settings}, validate_only=True)
             create_topic(self._client, self._name, *size, CLOSED_TO_PRODUCERS)
         target, own = self._retry(self._find_target)
-        if self._is_complete(target, own):
-            print(f"{self._name} was already restored from {self._source.full_name}, so nothing was changed")
+        note, is_tiered = self._note_for(target, own), tiered.is_true(own, tiered.KEY)
+        if note.is_copied and is_tiered and not _refuses_producers(own):
+            print(f"{self._name} was already restored from {note.source}, so nothing was changed")
             return
+        self._check_unused(own)
+        settings = {**archived, **note.settings}
         _warn_of_missing_records(self._source.name, manifests, settings)
-        if not tiered.is_true(own, tiered.KEY):
-            copy_archives(self._source, manifests, target)
+        self._copy(manifests, target, note)
+        if not is_tiered:
             first = (tiered.KEY, "cleanup.policy", "retention.", "local.retention.")
             self._alter({key: value for key, value in settings.items() if key.startswith(first)})
-        ends = [self._retry(_claimed_end, target, number) for number in range(len(manifests))]
-        self._retry(self._check_replicas, ends)
+        claimed = [self._retry(_claimed_size, target, number) for number in range(len(manifests))]
+        self._retry(self._check_replicas, [end_offset for end_offset, _ in claimed])
         self._alter({SIZE_KEY: None, **settings})
         self._retry(self._check_open)
-        total = size_text(sum(each.rows.size_in_bytes for each in manifests))
-        print(f"restored {self._name} from {self._source.full_name}: {count_text(len(ends), 'partition')}, {total}")
+        total = size_text(sum(size for _, size in claimed))
+        print(f"restored {self._name} from {note.source}: {count_text(len(claimed), 'partition')}, {total}")
+
+    def _copy(self, manifests: Sequence[Manifest], target: ArchivedTopic, note: RestoreNote) -> None:
+        key = f"{target.folder}/{RESTORE_NOTE}"
+        if target.restore_note is None:
+            self._store.swap(key, note.encode(), None)
+        elif note != target.restore_note:
+            self._store.write(key, note.encode())
+        if not note.is_copied:
+            copy_archives(self._source, manifests, target)
+            self._store.write(key, note._replace(is_copied=True).encode())
 
     def _check_cluster(self) -> None:
         address, cluster_id = self._store.address, self._survey.cluster_id
@@ -112,22 +122,29 @@ class Restore:
         own = {row["key"]: row["value"] for row in rows if row["source"] == "topic"}
         return ArchivedTopic(self._store, survey.cluster_id, self._name, survey.topic_ids[self._name]), own
 
-    def _is_complete(self, target: ArchivedTopic, own: Mapping[str, str]) -> bool:
-        """Refuses a topic that this restore has not created, and writes the note of a new one."""
-        key, is_tiered = f"{target.folder}/{RESTORE_NOTE}", tiered.is_true(own, tiered.KEY)
-        note = self._store.read(key, MAX_NOTE_BYTES)
-        is_ours = own == CLOSED_TO_PRODUCERS if note is None else note.content == self._note
-        if is_ours and is_tiered and not _refuses_producers(own):
-            return True
+    def _note_for(self, target: ArchivedTopic, own: Mapping[str, str]) -> RestoreNote:
+        """It keeps the settings of earlier runs. Refuses a topic that this restore has not created."""
+        saved = {str(partition): name for partition, name in self._saved.items()}
+        note, is_own_source = target.restore_note, target.id == self._source.id
+        if note is None and own == CLOSED_TO_PRODUCERS:
+            return RestoreNote(self._source.folder, saved, self._wanted.settings)
+        if is_own_source and (note is None or saved):
+            raise CommandError(f"the topic {self._name} already exists, with this archive; use --as to make a copy")
+        if note is None or not (is_own_source or (note.source, note.manifests) == (self._source.folder, saved)):
+            raise self._name_is_taken()
+        return note._replace(settings={**note.settings, **self._wanted.settings})
+
+    def _check_unused(self, own: Mapping[str, str]) -> None:
         partitions = self._survey.topics[self._name]
-        fits = _refuses_producers(own) and len(partitions) == self._source.partition_count
-        if not (is_ours and fits) or (not is_tiered and any(self._retry(self._log_ends).values())):
-            raise CommandError(f"the topic {self._name} already exists; delete it, or choose another name with --as")
+        if not _refuses_producers(own) or len(partitions) != self._source.partition_count:
+            raise self._name_is_taken()
+        if not tiered.is_true(own, tiered.KEY) and any(self._retry(self._log_ends).values()):
+            raise self._name_is_taken()
         if self._wanted.replicas not in (None, count := len(partitions[0].replicas)):
             raise CommandError(f"the restore of {self._name} has begun with --replicas {count}; continue with that")
-        if note is None:
-            self._store.swap(key, self._note, None)
-        return False
+
+    def _name_is_taken(self) -> CommandError:
+        return CommandError(f"the topic {self._name} already exists; choose another name with --as")
 
     def _log_ends(self) -> dict[tuple[int, int], int]:
         """The end offset of each replica, by broker and partition."""
@@ -163,28 +180,36 @@ class Restore:
             time.sleep(RETRY_S)
 
 
+def _choose_source(namesakes: Sequence[ArchivedTopic], target_id: bytes | None) -> ArchivedTopic:
+    """Once its source is gone, a whole copy finishes its restore from its own manifests."""
+    if not (whole := [each for each in namesakes if not each.is_unfinished_copy]):
+        raise CommandError(f"{namesakes[0].full_name} is only a partial copy, from a restore that has not finished")
+    return only_one([each for each in whole if each.id != target_id] or whole)
+
+
 def _refuses_producers(settings: Mapping[str, str]) -> bool:
     return CLOSED_TO_PRODUCERS.items() <= settings.items()
 
 
 def _settings_of(manifests: Sequence[Manifest]) -> dict[str, str]:
-    configs = [each.config for each in manifests if each.write_id and not each.is_closed]
+    configs = [each.config for each in manifests if each.is_open]
     own = {key: value for config in configs for key, value in config.items() if not _refuses_producers({key: value})}
     return {"cleanup.policy": "delete", **own, **longest_retention(configs), tiered.KEY: "true"}
 
 
-def _claimed_end(target: ArchivedTopic, partition: int) -> int:
+def _claimed_size(target: ArchivedTopic, partition: int) -> tuple[int, int]:
+    """The end offset and the bytes of the copy."""
     if (manifest := target.manifest(partition)).claim == RESTORED:
         raise CommandError(
             f"the leader of {target.name}-{partition} has not taken over its archive. Check that it has"
             f" rsm.config.url={target.store.address}, and look for errors in its output"
         )
-    return manifest.end_offset
+    return manifest.end_offset, manifest.rows.size_in_bytes
 
 
 def _warn_of_missing_records(name: str, manifests: Sequence[Manifest], settings: Mapping[str, str]) -> None:
     for number, manifest in enumerate(manifests):
-        if manifest.is_closed or not manifest.write_id:
+        if not manifest.is_open:
             warn(f"{name}-{number} has no archive, so it will be empty")
         if holes := offsets_texts(manifest.rows.holes()):
             warn(
