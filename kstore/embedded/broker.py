@@ -21,7 +21,9 @@ from kstore.embedded.process.closing import Closable, close_all, open_or_undo, t
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic
+from kstore.errors import ConfigError
 from kstore.protocol.schema import Message
+from kstore.replica.partition import Partition
 from kstore.server.app import App
 from kstore.times import Time
 
@@ -130,15 +132,25 @@ class Broker(Closable):
         """Returns the log of one partition. Clients can immediately read the records that you append to it.
 
         If the topic does not exist, the broker creates it, unless `auto.create.topics.enable` is false. Raises
-        UnknownTopicOrPartitionError if there is no such partition, and KafkaStorageError if its disk has failed.
+        UnknownTopicOrPartitionError if there is no such partition, KafkaStorageError if its disk has failed, and
+        ConfigError if the topic is tiered.
         """
         own_codec = codec(compression)
         context = self._host.app.context
         known = self._host.call_locked(lambda: topic in context.topics.image.topics)
         if not known and context.config.auto_create_topics_enable:
             self._host.run(context.topics.auto_create([topic]))
-        found = self._host.call_locked(lambda: context.replicas.get(topic, partition))
+        found = self._partition(topic, partition)
         return Log(self._host, found, compression=own_codec, level=compression_level, siblings=self._logs)
+
+    def _partition(self, topic: str, number: int) -> Partition:
+        found = self._host.call_locked(lambda: self._host.app.context.replicas.get(topic, number))
+        if found.log.config.remote_storage_enable:
+            raise ConfigError(
+                f"{topic} is a tiered topic, whose log has only the latest records; use a Kafka client, or open the"
+                " address in rsm.config.url for the archived records"
+            )
+        return found
 
     def scan(
         self,
@@ -156,7 +168,7 @@ class Broker(Closable):
         known = range(len(self._host.call_locked(lambda: find_topic(context.topics.image, topic)).partitions))
 
         def log_of(number: int) -> Log:
-            return Log(self._host, self._host.call_locked(lambda: context.replicas.get(topic, number)), compression=0)
+            return Log(self._host, self._partition(topic, number), compression=0)
 
         return Scan(topic_ranges(log_of, known, partitions, offset, until), since, before, isolation)
 

@@ -17,7 +17,8 @@ from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.reading.views.scan import Scan
-from kstore.embedded.readonly.log import ReadonlyLog, TailWarnings, open_readonly, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
+from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import KstoreError
 
 if TYPE_CHECKING:

@@ -5,13 +5,12 @@ end. So segments may be created, deleted and compacted during a read. A compacte
 renamed is read as `.swap`. Records above the high watermark are read, too, because the files do not show it.
 """
 
-import logging
 import os
 import time
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import cached_property, lru_cache, partial
+from functools import lru_cache, partial
 from typing import NamedTuple, TypeVar
 
 from kstore._native.batches.record import Record
@@ -28,14 +27,13 @@ from kstore.embedded.reading.places import last_recovery_id, recoveries_of
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
 from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
+from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
-from kstore.late_imports import load
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
-    PARTIAL_FILE,
     PARTITION_METADATA,
 )
 from kstore.log.recoveries import losses_since
@@ -370,50 +368,6 @@ class ReadonlyLog(LogInFiles):
             f"a read-only log cannot write into {self._path}: name the {kind}'s file, as in"
             f' log.{kind}(path="mailer.{kind}")'
         )
-
-
-class TailWarnings:
-    """Warns once for each tiered topic of a log directory whose older records may be only in its archive."""
-
-    def __init__(self, root: str) -> None:
-        self._metadata = os.path.join(root, partition_dir_name(TopicPartition(METADATA_TOPIC, 0)))
-        self._warned: set[str] = set()
-
-    def check(self, log: ReadonlyLog) -> None:
-        is_partial = os.path.exists(os.path.join(log.path, PARTIAL_FILE))
-        if log.topic in self._warned or not (is_partial or os.path.isdir(self._metadata)):
-            return
-        with suppress(KstoreError, OSError):  # A read reports the errors that concern it.
-            if (start := log._start(log._names())) and (is_partial or log.topic in self._tiered_topics):
-                self._warned.add(log.topic)
-                logging.getLogger(__name__).warning(
-                    "%s contains only the tail of a tiered topic, from offset %d on; to read the older records, open"
-                    " the address in the broker's rsm.config.url",
-                    log.path,
-                    start,
-                )
-
-    @cached_property
-    def _tiered_topics(self) -> list[str]:
-        paths = [entry.path for entry in os.scandir(self._metadata) if entry.name.endswith((LOG_SUFFIX, ".checkpoint"))]
-        if not any(_contains(path, b"remote.storage.enable") for path in paths):
-            return []
-        load("kstore.cluster.metadata_log.metadata_load", "kstore.server.metadata.tiered")
-        from kstore.cluster.metadata_log.metadata_load import read_image
-        from kstore.server.metadata.tiered import tiered_topics
-
-        return tiered_topics(read_image(self._metadata))
-
-
-def _contains(path: str, text: bytes) -> bool:
-    """It does not map the file, because the process would get SIGBUS if the writer shortened it."""
-    with open(path, "rb") as file:
-        before = b""
-        while chunk := file.read(1 << 20):
-            if text in before + chunk:
-                return True
-            before = chunk[-len(text) :]
-    return False
 
 
 def _list_segments(directory: str) -> Names:

@@ -9,7 +9,8 @@ from kstore.embedded.paths.directories import refuse_partition
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
-from kstore.embedded.readonly.log import ReadonlyLog, TailWarnings, has_partition, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in
+from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
 from kstore.times import Time

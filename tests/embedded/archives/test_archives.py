@@ -16,6 +16,7 @@ from kstore.remote import objects
 from tests.embedded.archives.histories import flip_byte, make_hole, write_transactions
 from tests.fix_broker import batch, records_in
 from tests.fix_tiered import value_of
+from tests.judge.java import wait_until
 
 
 def archive_of(tiered):
@@ -209,3 +210,24 @@ def test_directory_of_the_broker_is_read_with_a_warning_and_not_written(tiered, 
     assert caplog.text.count("only the tail of a tiered topic, from offset 10") == 2
     with pytest.raises(kstore.ConfigError, match="only a broker"):
         kstore.LogStore.open(tiered.directory)
+
+
+def test_event_loop_learns_that_the_archive_is_gone(tiered, always_fresh):
+    tiered.create().fill(6).settle().broker.stop()
+
+    async def ask():
+        wait_until(lambda: log.end_offset != 5, timeout=60, what="the error")
+
+    with kstore.LogStore.open(tiered.store.address, readonly=True) as archive:
+        log = archive.log("t")
+        tiered.store.inner.delete_folder(tiered.files.folder)
+        with pytest.raises(kstore.errors.UnknownTopicOrPartitionError, match="was deleted"):
+            asyncio.run(ask())
+
+
+def test_embedded_broker_does_not_pass_the_tail_off_as_the_topic(tiered):
+    tiered.create().fill(6).settle().broker.stop()
+    with kstore.Broker(tiered.directory, config=tiered.overrides) as broker:
+        for read in (broker.log, broker.scan):
+            with pytest.raises(kstore.errors.ConfigError, match="t is a tiered topic"):
+                read("t")

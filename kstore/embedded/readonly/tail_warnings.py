@@ -1,0 +1,60 @@
+"""Tells the reader of a broker's directory that a tiered topic has more records than the directory."""
+
+import logging
+import os
+from contextlib import suppress
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from kstore.errors import KstoreError
+from kstore.late_imports import load
+from kstore.log.file_table import PARTIAL_FILE
+from kstore.log.storage.directory import LOG_SUFFIX, partition_dir_name
+from kstore.model import METADATA_TOPIC, TopicPartition
+
+if TYPE_CHECKING:
+    from kstore.embedded.readonly.log import ReadonlyLog
+
+
+class TailWarnings:
+    """Warns once for each tiered topic of a log directory whose older records may be only in its archive."""
+
+    def __init__(self, root: str) -> None:
+        self._metadata = os.path.join(root, partition_dir_name(TopicPartition(METADATA_TOPIC, 0)))
+        self._warned: set[str] = set()
+
+    def check(self, log: "ReadonlyLog") -> None:
+        is_partial = os.path.exists(os.path.join(log.path, PARTIAL_FILE))
+        if log.topic in self._warned or not (is_partial or os.path.isdir(self._metadata)):
+            return
+        with suppress(KstoreError, OSError):  # A read reports the errors that concern it.
+            if (start := log._start(log._names())) and (is_partial or log.topic in self._tiered_topics):
+                self._warned.add(log.topic)
+                logging.getLogger(__name__).warning(
+                    "%s contains only the tail of a tiered topic, from offset %d on; to read the older records, open"
+                    " the address in the broker's rsm.config.url",
+                    log.path,
+                    start,
+                )
+
+    @cached_property
+    def _tiered_topics(self) -> list[str]:
+        paths = [entry.path for entry in os.scandir(self._metadata) if entry.name.endswith((LOG_SUFFIX, ".checkpoint"))]
+        if not any(_contains(path, b"remote.storage.enable") for path in paths):
+            return []
+        load("kstore.cluster.metadata_log.metadata_load", "kstore.server.metadata.tiered")
+        from kstore.cluster.metadata_log.metadata_load import read_image
+        from kstore.server.metadata.tiered import tiered_topics
+
+        return tiered_topics(read_image(self._metadata))
+
+
+def _contains(path: str, text: bytes) -> bool:
+    """It does not map the file, because the process would get SIGBUS if the writer shortened it."""
+    with open(path, "rb") as file:
+        before = b""
+        while chunk := file.read(1 << 20):
+            if text in before + chunk:
+                return True
+            before = chunk[-len(text) :]
+    return False
