@@ -83,7 +83,7 @@ TIERED_MUTANTS = (
     Mutant(
         "release-last/2",
         "a segment is released before its upload",
-        "server.remote.releasing:_release_up_to",
+        "server.remote.releasing:release_up_to",
         "rows[-1].end_offset",
         "archive.log.high_watermark",
         OUTAGES,
