@@ -21,8 +21,10 @@ ALARMS = ("underreplicatedpartitions", "underminisrpartitioncount", "preferredre
 class Cluster(World):
     """Four brokers, of which the first is the controller. The judge watches the story."""
 
+    log_dirs = 1
+
     def __init__(self, story: Callable[["Cluster"], None], overrides: dict[str, str]) -> None:
-        super().__init__(Plan(1, 4, 1, 0, (), 0, ()), overrides=overrides)
+        super().__init__(Plan(1, 4, self.log_dirs, 0, (), 0, ()), overrides=overrides)
         self._story = story
 
     def _run(self) -> None:

@@ -106,12 +106,13 @@ class LogState(LogCore):
         # Set while a follower lacks a part of the old records (rule one-source).
         self.copy_mark = loaded.copy_mark
         self._durability.has_copy_mark = loaded.copy_mark is not None
-        # When this tiered log last lost its records or its producers, or None (rule wait-briefly).
+        # When this log last lost its records or its producers, or None (rule wait-briefly).
         self.partial_ms = loaded.partial_ms
         # How often the log began again in this process. A future replica has the number of the records that it copies.
         self.generation = 0
 
         # Sets `config`, and `_rules`, which are derived from it.
+        self.config = options.config
         self.update_config(options.config)
         self._update_first_unstable_offset()
 

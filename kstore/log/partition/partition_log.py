@@ -252,19 +252,32 @@ class PartitionLog(LogState):
     # --- tiered logs that lack records or producers (rule wait-briefly) ---
 
     def mark_partial(self, now_ms: int) -> None:
-        """The next append or truncation waits until the mark is durable. Raises KafkaStorageError."""
-        try:
-            with self.log_dir.space.loan():
-                write_partial(self.directory, now_ms)
-        except OSError as error:
-            raise self.log_dir.io_error(f"marking the log of {self.topic_partition} as partial", error) from error
-        if self.partial_ms is None:
-            self.sync_before_append(Change.NAMES)
+        """The next append or truncation waits until the mark is durable. Raises KafkaStorageError.
+
+        Other logs only remember the time, because their broker may not have learned yet that they are tiered.
+        """
+        if self.config.remote_storage_enable:
+            self._store_partial(now_ms, is_new=self.partial_ms is None)
         self.partial_ms = now_ms
 
+    def update_config(self, config: LogConfig) -> None:
+        if self.partial_ms is not None and config.remote_storage_enable and not self.config.remote_storage_enable:
+            with suppress(KafkaStorageError):  # logged by the log directory
+                self._store_partial(self.partial_ms, is_new=True)
+        super().update_config(config)
+
+    def _store_partial(self, partial_ms: int, *, is_new: bool) -> None:
+        try:
+            with self.log_dir.space.loan():
+                write_partial(self.directory, partial_ms)
+        except OSError as error:
+            raise self.log_dir.io_error(f"marking the log of {self.topic_partition} as partial", error) from error
+        if is_new:
+            self.sync_before_append(Change.NAMES)
+
     def end_partial(self) -> None:
-        if self.partial_ms is not None:
-            self.partial_ms = None
+        was_partial, self.partial_ms = self.partial_ms is not None, None
+        if was_partial and self.config.remote_storage_enable:
             self.on_names_changed()
             with suppress(OSError):  # A mark that stays only makes the next leader wait for its store.
                 self.directory.delete(PARTIAL_FILE)
@@ -591,8 +604,7 @@ class PartitionLog(LogState):
         """
         self.log_dir.check()
         log_start_offset = offset if log_start_offset is None else log_start_offset
-        if self.config.remote_storage_enable:
-            self.mark_partial(now_ms)
+        self.mark_partial(now_ms)
         self._prepare_truncation(offset, log_start_offset, wait)
         logger.info("%s: deleting all records and starting at offset %d", self.topic_partition, offset)
         with self.log_dir.space.loan():

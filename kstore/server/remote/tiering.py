@@ -137,8 +137,9 @@ class Tiering:
         if mode is not None:
             archive = Archive(self.shared, partition, mode)
             partition.archive = None if mode is Mode.TURNED_OFF else archive
+            archive.checks_appends = mode in (Mode.TIERED, Mode.UNCONFIRMED)
             if mode is Mode.TIERED:
-                archive.checks_appends, archive.refuses_appends = True, self.shared.awaits_adoption
+                archive.refuses_appends = self.shared.awaits_adoption
                 if is_new_leader:
                     claiming.hold_clients(archive)
             follows_claim = ended is not None and ended.claim.number > 0

@@ -6,14 +6,18 @@ from typing import Any
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.builder import BatchBuilder
+from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.cluster.zk import znodes
 from kstore.errors import KafkaStorageError
 from kstore.model import READ_COMMITTED, TopicPartition
+from kstore.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest
 from kstore.protocol.messages.fetch import FetchRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
 from kstore.protocol.messages.offset_for_leader_epoch import OffsetForLeaderEpochRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.remote.manifest import Manifest
 from kstore.replica.partition import Partition
+from kstore.testing.znodes.tree import Operation
 from tests.sim import transactional_producer as transactional
 from tests.sim.admin import ALTER_VERSION, alter_request
 from tests.sim.clients import FETCH_VERSION, LIST_VERSION, PRODUCE_VERSION
@@ -27,7 +31,7 @@ from tests.sim.tiered.store import Fault, Trouble
 from tests.sim.tiered.world import TieredWorld
 from tests.sim.transactions import aborted_offsets
 
-EPOCH_VERSION = 4
+EPOCH_VERSION, LOG_DIRS_VERSION = 4, 2
 TRANSACTIONAL_ID = "story"
 # Seven batches with one such value fill a segment.
 VALUE_BYTES = 200
@@ -35,6 +39,7 @@ VALUE_BYTES = 200
 
 class TieredCluster(Cluster, TieredWorld):
     key = KEY
+    log_dirs = 2
 
     def begin(self, replicas: list[int], settings: dict[str, str] | None = None, key: TopicPartition = KEY) -> None:
         self.key = key
@@ -73,6 +78,20 @@ class TieredCluster(Cluster, TieredWorld):
         self.move(self.key, sorted(self.judge.assignments[self.key], key=lambda each: each != number))
         self.admin.elect_preferred(self.key)
         self.await_leader(number)
+
+    def move_leader_to_second_disk(self) -> None:
+        request, path = AlterReplicaLogDirsRequest, self.disks.directory_of(f"b{self.leader.leader_id}", 1)
+        topics = [request.AlterReplicaLogDirTopic(name=self.key.topic, partitions=[0])]
+        assert self.leader.log.log_dir.path != path
+        self.ask_leader(request(dirs=[request.AlterReplicaLogDir(path=path, topics=topics)]), LOG_DIRS_VERSION)
+        self.until(lambda: self.leader.log.log_dir.path == path)
+
+    def turn_on_unnoticed(self) -> None:
+        """No notification follows this change, and only broker 2 reads it."""
+        zookeeper, path, first = self.zookeeper, f"{znodes.CONFIG_TOPICS}/{self.key.topic}", self.broker("b2")
+        changed = zookeeper.nodes[path].data.replace(b'enable":"false', b'enable":"true')
+        zookeeper.do(zookeeper.sessions[zookeeper.nodes["/controller"].owner], Operation("set", path, changed))
+        self.finish(first.process, first.app.context.topics.refresh_configs([(TOPIC_RESOURCE, self.key.topic)]))
 
     def restart(self, *numbers: int) -> None:
         for number in numbers:

@@ -1,10 +1,7 @@
 """Records and topics are deleted, and tiering is turned on and off."""
 
-from kstore.cluster.image import TOPIC_RESOURCE
-from kstore.cluster.zk import znodes
 from kstore.errors import InvalidConfigError, OffsetOutOfRangeError
 from kstore.model import EARLIEST_TIMESTAMP
-from kstore.testing.znodes.tree import Operation
 from tests.sim.scripted import KEY, OLD
 from tests.sim.tiered.faults import UNCLEAN, UNCLEAN_SETTINGS
 from tests.sim.tiered.plan import NOT_YET, OFF, ON
@@ -87,11 +84,7 @@ def test_first_archive_begins_where_every_replica_can_continue_it(cluster: Tiere
 def test_follower_that_has_missed_the_setting_serves_the_archive_when_elected(cluster: TieredCluster) -> None:
     cluster.begin([2, 3, 4], NOT_YET)
     cluster.fill(30)
-    # No notification follows this change, and only the leader reads it.
-    zookeeper, path, first = cluster.zookeeper, f"{znodes.CONFIG_TOPICS}/{KEY.topic}", cluster.broker("b2")
-    changed = zookeeper.nodes[path].data.replace(b'enable":"false', b'enable":"true')
-    zookeeper.do(zookeeper.sessions[zookeeper.nodes["/controller"].owner], Operation("set", path, changed))
-    cluster.finish(first.process, first.app.context.topics.refresh_configs([(TOPIC_RESOURCE, KEY.topic)]))
+    cluster.turn_on_unnoticed()
     log = cluster.broker("b3").partition(KEY).log
     cluster.until(lambda: log.log_start_offset > 0)
     assert not log.config.remote_storage_enable
