@@ -13,6 +13,7 @@ from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
 from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX
+from kstore.log.storage.files import Directory
 
 
 def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
@@ -90,13 +91,18 @@ def sync_records(log: LogState) -> None:
     """Makes the records durable without their indexes, which needs no free space. Raises KafkaStorageError."""
     log.log_dir.check()
     try:
-        for name in log.directory.names():
-            if name.removesuffix(SWAP_SUFFIX).endswith(LOG_SUFFIX) or name == PARTITION_METADATA:
-                log.directory.sync_file(name)
-        log.directory.sync()
-        log.directory.sync_parent()
+        sync_record_files(log.directory)
     except OSError as error:
         raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error
+
+
+def sync_record_files(directory: Directory) -> None:
+    """Any thread may call it. Raises OSError."""
+    for name in directory.names():
+        if name.removesuffix(SWAP_SUFFIX).endswith(LOG_SUFFIX) or name == PARTITION_METADATA:
+            directory.sync_file(name)
+    directory.sync()
+    directory.sync_parent()
 
 
 def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | None:

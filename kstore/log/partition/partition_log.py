@@ -211,10 +211,11 @@ class PartitionLog(LogState):
         self.store_cleaner_notes(other.cleaner_notes)
         if removed_tombstone := other.directory.read_file(REMOVED_TOMBSTONE_FILE):
             self.directory.write_file(REMOVED_TOMBSTONE_FILE, removed_tombstone)
-        if other.partial_ms is None:
+        # A copy that began above offset 0 keeps its own mark, because its older snapshots lack the released producers.
+        if other.partial_ms is not None:
+            self.mark_partial(max(other.partial_ms, self.partial_ms or 0))
+        elif self.log_start_offset == 0:
             self.end_partial()
-        else:
-            self.mark_partial(other.partial_ms)
         self.set_copy_mark(other.copy_mark)
         if self.copy_mark is not None:
             wait_for_disk(self, wait=True)
@@ -393,7 +394,7 @@ class PartitionLog(LogState):
             retention_ms=config.retention_ms,
             delete_policy=has_limits,
             now_ms=now_ms,
-            needs_space=self.log_dir.space.is_full or config.remote_storage_enable,
+            includes_active=self.log_dir.space.is_full or config.remote_storage_enable,
         )
         doubtful = [each for each in segments if each.is_time_confirmed is False and each.health.checked_ms is None]
         for segment in doubtful:

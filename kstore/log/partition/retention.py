@@ -56,9 +56,9 @@ def deletable_segments(
     retention_ms: int,
     delete_policy: bool,
     now_ms: int,
-    needs_space: bool = False,
+    includes_active: bool = False,
 ) -> Verdict:
-    """With `needs_space` the active segment is deleted too if all its records are below the log start."""
+    """With `includes_active` the active segment is deleted too if all its records are below the log start."""
     last = len(segments) - 1
 
     def is_deletable(index: int) -> bool:
@@ -66,7 +66,7 @@ def deletable_segments(
         return high_watermark >= segment.end_offset and not (index == last and segment.size == 0)
 
     by_log_start = 0
-    end = last + 1 if needs_space else last
+    end = last + 1 if includes_active else last
     while by_log_start < end and is_deletable(by_log_start) and segments[by_log_start].end_offset <= log_start_offset:
         by_log_start += 1
     count = by_log_start

@@ -1,0 +1,46 @@
+"""A tiered log keeps the producers of released records, or marks that it may lack them (rule keep-producers)."""
+
+from pathlib import Path
+
+import pytest
+
+from kstore.log.config import LogConfig
+from kstore.log.file_table import PARTIAL_FILE
+from kstore.log.partition.partition_log import PartitionLog
+from tests.log.build import NOW, append, batch, crash, fill, open_log
+
+TIERED = LogConfig(remote_storage_enable=True)
+
+
+def released_log(path: Path) -> PartitionLog:
+    log = open_log(path, TIERED)
+    log.end_partial()
+    append(log, batch(producer_id=7, producer_epoch=0, base_sequence=0))
+    fill(log, 1)
+    log.maybe_increment_log_start_offset(2)
+    assert log.delete_old_segments(NOW) == 1
+    return log
+
+
+@pytest.mark.parametrize("loses_snapshot", [False, True])
+def test_log_loads_the_snapshot_at_its_start_or_becomes_partial(tmp_path: Path, loses_snapshot: bool) -> None:
+    crash(released_log(tmp_path))
+    if loses_snapshot:
+        (tmp_path / f"{2:020d}.snapshot").unlink()
+    log = open_log(tmp_path, TIERED)
+    assert (7 not in log.producer_state.producers) == (tmp_path / PARTIAL_FILE).exists() == loses_snapshot
+
+
+def test_emptied_log_gets_the_file_only_when_it_becomes_tiered(tmp_path: Path) -> None:
+    log = open_log(tmp_path)
+    log.truncate_fully_and_start_at(5, now_ms=NOW + 1000)
+    assert not (tmp_path / PARTIAL_FILE).exists()
+    log.update_config(TIERED)
+    assert log.directory.modified_ms(PARTIAL_FILE) == NOW + 1000
+
+
+def test_copy_of_a_tail_stays_partial(tmp_path: Path) -> None:
+    copy = open_log(tmp_path / "copy", TIERED)
+    copy.truncate_fully_and_start_at(2, now_ms=NOW)
+    copy.copy_state_from(released_log(tmp_path / "original"))
+    assert (tmp_path / "copy" / PARTIAL_FILE).exists()
