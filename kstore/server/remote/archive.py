@@ -15,7 +15,7 @@ from kstore.client.stores.store import SwapConflictError
 from kstore.errors import KafkaStorageError, NotLeaderOrFollowerError, OffsetOutOfRangeError
 from kstore.log.checks.epochs import epoch_at
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import ZERO_UUID
+from kstore.model import LONG_MAX, ZERO_UUID
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.remote.claims import Claim, Standing
 from kstore.remote.manifest import Manifest
@@ -26,6 +26,7 @@ from kstore.replica.effects import LogStartAdvanced
 from kstore.replica.partition import Partition
 from kstore.server.remote.reader import Failure, Reader
 from kstore.server.remote.shared import PartitionCalls, Shared
+from kstore.server.remote.stuck_followers import StuckFollowers
 
 rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 
@@ -34,6 +35,8 @@ EVENT_ALARM_MS = 3_600_000
 # A leader that was replaced usually learns it within this time, so it raises no alarm before.
 REPLACED_ALARM_MS = 60_000
 SWAP_ATTEMPTS = 3
+# Two of the times at which a step of the background work may want to run again.
+AT_ONCE, NEVER = 0, LONG_MAX
 
 
 class Mode(Enum):
@@ -70,6 +73,9 @@ class Archive(ArchiveCore):
 
         self.claim = Claim()
         self.outline: Outline | None = None
+        # The write id and the local start from which the outline was made.
+        self._outlined: tuple[str, int] | None = None
+        self.stuck_followers = StuckFollowers()
         self.reader = Reader(self.files, self.wake_readers, self._on_damage)
         self.swapping = asyncio.Lock()
         # The leader epoch in which this broker must not change the archive, and why.
@@ -94,6 +100,10 @@ class Archive(ArchiveCore):
     @property
     def is_stopped(self) -> bool:
         return self.stopped_epoch == self.partition.leader_epoch
+
+    @property
+    def may_have_full_disk(self) -> bool:
+        return self.log.log_dir.space.is_full or self.stuck_followers.exist
 
     def end(self) -> None:
         self.has_ended = True
@@ -183,7 +193,7 @@ class Archive(ArchiveCore):
 
         Afterwards no earlier swap of this leader can succeed any more, even if `decide` has changed nothing.
         """
-        async with self.swapping:
+        async with self.swapping, self.shared.manifest_turns.take(self.log.segments.size_in_bytes):
             attempts = SWAP_ATTEMPTS
             while True:
                 manifest, version = await self._read_own()
@@ -227,7 +237,8 @@ class Archive(ArchiveCore):
         self._serve(manifest, min(manifest.start_offset, self.log.log_start_offset))
 
     def _serve(self, manifest: Manifest, start_offset: int) -> None:
-        self.outline = Outline.of(manifest, self.log.log_start_offset)
+        if (source := (manifest.write_id, self.log.log_start_offset)) != self._outlined:
+            self.outline, self._outlined = Outline.of(manifest, self.log.log_start_offset), source
         self.start_epoch = epoch_at(manifest.epochs, start_offset)
         if start_offset != self.start_offset:
             self.start_offset = start_offset
@@ -245,6 +256,7 @@ class Archive(ArchiveCore):
 
     def forget_cached(self) -> None:
         """To be called when rows may have been replaced."""
+        self._outlined = None
         self.reader.close()
         self.reader = Reader(self.files, self.wake_readers, self._on_damage)
         self.context.loop.call_soon(self.wake_readers)

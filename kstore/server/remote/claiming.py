@@ -7,6 +7,7 @@ from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.cluster.standalone_election import raise_epoch_above
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError
 from kstore.log.checks.epochs import epoch_at
+from kstore.model import LONG_MAX
 from kstore.remote.claims import Fit, Tail, compare, fitted, is_probably_copy
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
@@ -37,19 +38,27 @@ async def claim(archive: Archive) -> None:
     """Makes one attempt. Afterwards the claim is held, or the archive is stopped. Raises KafkaError."""
     await archive.shared.initialize_if_new()
     async with archive.swapping:
-        stored = await archive.files.run(ArchiveFiles.read_manifest)
-        if stored is None or stored.manifest.is_closed:
-            manifest = await _first_manifest(archive, None if stored is None else stored.manifest)
-        else:
-            manifest = stored.manifest
-        tail = await _tail_of(archive, manifest)
-        fit = compare(manifest, tail)
-        if not _may_claim(archive, manifest, fit, tail):
-            return
-        producers = _producers_of(archive, manifest, fit)
-        claimed = await _make_fit(archive, manifest, fit, tail)
-        claimed = claimed._replace(claim=archive.claim.next_number(manifest.claim))
-        _on_claimed(archive, await archive.swap(claimed, None if stored is None else stored.version), producers)
+        async with archive.shared.manifest_turns.take(LONG_MAX if archive.holds_clients else 0):
+            manifest, version = await archive.files.run(ArchiveFiles.read_manifest) or (None, None)
+            if manifest is not None and not manifest.is_closed:
+                await _compare_and_claim(archive, manifest, version)
+                return
+        # A first manifest needs no turn, because it is small. It may have to wait for ZooKeeper.
+        await _compare_and_claim(archive, await _first_manifest(archive, manifest), version)
+        if archive.claim.is_held and archive.start_offset > 0:
+            line = "%s: the store had no archive, so the partition has no records before start_offset=%d"
+            logger.warning(line, archive.topic_partition, archive.start_offset)
+
+
+async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str | None) -> None:
+    tail = await _tail_of(archive, manifest)
+    fit = compare(manifest, tail)
+    if not _may_claim(archive, manifest, fit, tail):
+        return
+    producers = _producers_of(archive, manifest, fit)
+    claimed = await _make_fit(archive, manifest, fit, tail)
+    claimed = claimed._replace(claim=archive.claim.next_number(manifest.claim))
+    _on_claimed(archive, await archive.swap(claimed, version), producers)
 
 
 async def _first_manifest(archive: Archive, closed: Manifest | None) -> Manifest:
@@ -59,7 +68,9 @@ async def _first_manifest(archive: Archive, closed: Manifest | None) -> Manifest
     await archive.shared.settings.confirm(topic)
     if not is_tiered(archive.context.topics.image, topic):
         raise KafkaStorageError(f"topic {topic} is no longer tiered")
-    start_offset = _highest_local_start(archive)
+    # If the archive has vanished under this leader, its released records become a hole, which no consumer skips.
+    has_vanished = closed is None and archive.start_offset >= 0
+    start_offset = archive.start_offset if has_vanished else _highest_local_start(archive)
     if start_offset > archive.log.recovery_point:
         await local_log.flush(archive)
     first = Manifest(topic, start_offset=start_offset, end_offset=start_offset)
@@ -113,7 +124,8 @@ def _may_claim(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> bo
         # The new epoch may end this archive and cancel its task, which must not interrupt a change of the metadata.
         context.start_task(_raise_epoch(archive, manifest.leader_epoch))
         raise KafkaStorageError(facts)
-    archive.stop_changing(facts, REPLACED_ALARM_MS)
+    advice = "they resume when elections have raised the epoch that far, and each restart of the leader causes one"
+    archive.stop_changing(f"{facts}; {advice}", REPLACED_ALARM_MS)
     archive.serve_unclaimed(manifest)
     return False
 

@@ -67,6 +67,9 @@ async def look_for_archive(archive: Archive) -> None:
     """Missing settings never mean "off". If there is an archive, consumers can read it, and the archive is stopped."""
     stored = await archive.files.run(ArchiveFiles.read_manifest)
     if stored is not None and stored.manifest.is_closed:
+        # Clients need not wait for the deletion.
+        archive.partition.archive = None
+        archive.context.effects.fetches.on_leader_change(archive.topic_partition)
         await _delete_earlier_claims(archive, stored.manifest.claim)
     elif stored is not None:
         archive.serve_unclaimed(stored.manifest)

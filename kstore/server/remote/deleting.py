@@ -7,13 +7,12 @@ from collections.abc import Callable
 from functools import partial
 
 from kstore.log.partition.retention import SegmentFacts
-from kstore.model import LONG_MAX
 from kstore.remote.claims import may_delete
 from kstore.remote.expiry import total_limits, unarchived
 from kstore.remote.manifest import Manifest
 from kstore.remote.outline import spans_of
 from kstore.server.remote import local_log
-from kstore.server.remote.archive import Archive
+from kstore.server.remote.archive import AT_ONCE, NEVER, Archive
 
 logger = logging.getLogger(__name__)
 
@@ -36,10 +35,10 @@ async def move_start(archive: Archive, offset: int, is_allowed: Callable[[], boo
 
 
 async def expire(archive: Archive) -> int:
-    """Applies retention to both tiers. Returns the time of the next expiry, or 0 if it has done something."""
+    """Applies retention to both tiers. Returns the time of the next expiry, or AT_ONCE if it has done something."""
     context, limits = archive.context, total_limits(archive.log.config)
     if max(limits) < 0:
-        return LONG_MAX
+        return NEVER
     now_ms = context.clock.now_ms()
 
     def is_allowed() -> bool:
@@ -61,9 +60,11 @@ async def expire(archive: Archive) -> int:
     manifest = await archive.confirm()
     if manifest.end_offset == outline.end_offset:
         spans = spans_of(manifest.rows, ROWS_PER_STEP) + local
-        await move_start(archive, limits.first_kept_offset(spans, archive.log.high_watermark, now_ms), is_allowed)
+        offset = limits.first_kept_offset(spans, archive.log.high_watermark, now_ms)
+        del manifest, spans  # Thousands of partitions may wait here.
+        await move_start(archive, offset, is_allowed)
         logger.info("%s: retention applied, start_offset=%d", archive.topic_partition, archive.start_offset)
-    return 0 if archive.start_offset > outline.start_offset else now_ms
+    return AT_ONCE if archive.start_offset > outline.start_offset else now_ms
 
 
 async def delete_objects(archive: Archive) -> None:
@@ -71,4 +72,3 @@ async def delete_objects(archive: Archive) -> None:
     start_offset = archive.start_offset
     is_unwanted = partial(may_delete, start_offset=start_offset, claim=archive.claim.number)
     await archive.files.run(lambda files: files.delete_objects(is_unwanted, start_offset), archive.shared.calls.deleter)
-    archive.has_objects_to_delete = archive.start_offset > start_offset

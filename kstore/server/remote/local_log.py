@@ -10,7 +10,7 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptRecordError, KafkaStorageError, NotCachedError, UnsupportedForMessageFormatError
 from kstore.log.checks.epochs import epoch_at
-from kstore.log.partition.flush import sync_records
+from kstore.log.partition.flush import sync_record_files
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.partition.retention import SegmentFacts
 from kstore.log.segment.damaged_range import AwaitsRepairError
@@ -105,4 +105,15 @@ async def flush(archive: Archive) -> None:
         if not archive.log.log_dir.space.is_short:
             raise
         # A full disk refuses the indexes, and only an upload can free it.
-        sync_records(archive.log)
+        await _sync_records(archive)
+
+
+async def _sync_records(archive: Archive) -> None:
+    log, context = archive.log, archive.context
+    log.log_dir.check()
+    try:
+        await context.loop.run_in_executor(context.cold_reads, sync_record_files, log.directory)
+    except FileNotFoundError as error:  # The next round tries again.
+        raise KafkaStorageError(f"a file of {log.topic_partition} was renamed during its flush: {error}") from None
+    except OSError as error:
+        raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error

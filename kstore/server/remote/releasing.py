@@ -7,14 +7,12 @@ import logging
 from functools import partial
 
 from kstore.client.stores.archive_files import ArchiveFiles
-from kstore.log.partition.partition_log import PartitionLog
-from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.expiry import local_limits
 from kstore.remote.manifest import Manifest
 from kstore.remote.rows import Row
 from kstore.server.remote import local_log
-from kstore.server.remote.archive import Alarm, Archive
+from kstore.server.remote.archive import AT_ONCE, NEVER, Alarm, Archive
 
 logger = logging.getLogger(__name__)
 
@@ -22,30 +20,33 @@ logger = logging.getLogger(__name__)
 OBJECTS_PER_STEP = 32
 
 
-def needs_space(log: PartitionLog, archived_offset: int) -> bool:
+def needs_space(archive: Archive, archived_offset: int) -> bool:
     """A quick look for archived records that the size of the log does not allow."""
+    log = archive.log
     bound_offset = min(archived_offset, log.high_watermark)
-    if bound_offset <= log.log_start_offset or log.log_dir.space.is_full:
-        return bound_offset > log.log_start_offset
+    if bound_offset <= max(log.log_start_offset, archive.start_offset):
+        return False
+    if archive.may_have_full_disk:
+        return True
     max_bytes = local_limits(log.config).max_bytes
     first, *later = log.segments.starting_from(log.log_start_offset)
     return log.end_of(first) <= bound_offset and 0 <= max_bytes <= sum(segment.size for segment in later)
 
 
 async def release(archive: Archive) -> int:
-    """Takes one step. Returns the time of the next one, or 0 if it has done something. Raises KafkaError."""
+    """Takes one step. Returns the time of the next one, or AT_ONCE if it has done something. Raises KafkaError."""
     bound_offset = min(archive.require_outline().end_offset, archive.log.high_watermark)
-    if bound_offset <= archive.log.log_start_offset:
-        return LONG_MAX
+    if bound_offset <= max(archive.log.log_start_offset, archive.start_offset):
+        return NEVER
     limits = local_limits(archive.log.config)
     segments = await local_log.segments_by_local_age(archive, with_times=limits.max_age_ms >= 0)
     segments = [each for each in segments if each.end_offset > archive.log.log_start_offset]
-    now_ms, is_full = archive.context.clock.now_ms(), archive.log.log_dir.space.is_full
+    now_ms, is_full = archive.context.clock.now_ms(), archive.may_have_full_disk
     offset = bound_offset if is_full else limits.first_kept_offset(segments, bound_offset, now_ms)
-    if offset <= archive.log.log_start_offset:
+    if offset <= max(archive.log.log_start_offset, archive.start_offset):
         return limits.next_expiry_ms(segments, now_ms)
     await release_up_to(archive, offset)
-    return 0
+    return AT_ONCE
 
 
 async def release_up_to(archive: Archive, offset: int) -> None:
@@ -56,6 +57,8 @@ async def release_up_to(archive: Archive, offset: int) -> None:
         try:
             await archive.files.run(partial(_verify, row), archive.shared.calls.uploader)
         except DamagedArchiveError as error:
+            if row.end_offset <= archive.start_offset:  # Its records were deleted meanwhile.
+                continue
             await archive.change(partial(_cut_before, row))
             archive.forget_cached()
             archive.raise_alarm(Alarm.CUT, f"{error}; its local records are uploaded again")

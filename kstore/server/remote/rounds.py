@@ -6,10 +6,9 @@ from collections.abc import Awaitable, Callable
 
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.isolation import log_failure
-from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
 from kstore.server.remote import claiming, closing, deleting, releasing, uploading
-from kstore.server.remote.archive import Archive, Mode, rarely
+from kstore.server.remote.archive import AT_ONCE, NEVER, Archive, Mode, rarely
 from kstore.server.remote.reader import Failure
 
 FIRST_RETRY_MS = 250
@@ -17,7 +16,6 @@ LONGEST_RETRY_MS = 5000
 
 # A step returns the wall-clock time at which it has to run again even if the log does not change.
 Step = Callable[[Archive], Awaitable[int]]
-AT_ONCE, NEVER = 0, LONG_MAX
 
 
 class Rounds:
@@ -25,6 +23,9 @@ class Rounds:
         """`on_finished` is called when a partition that is not tiered has no more work."""
         self.archive = archive
         self.task: asyncio.Task[None] | None = None
+        # It runs alongside the rounds, because it may wait for minutes behind the deletions of other partitions.
+        self.deletion: asyncio.Task[None] | None = None
+        self._deletion_failure: Failure | None = None
         self.due_ms = AT_ONCE
         self._on_finished = on_finished
         self._follows_claim = follows_claim
@@ -65,16 +66,20 @@ class Rounds:
         if archive.outline is None or not archive.claim.is_held or archive.claim.has_open_swap:
             return True
         return (
-            archive.has_objects_to_delete
+            (archive.has_objects_to_delete and self.deletion is None)
             or archive.should_reread
             or log.log_start_offset < archive.start_offset <= log.high_watermark
-            or uploading.upload_bound(log) > archive.outline.end_offset
-            or releasing.needs_space(log, archive.outline.end_offset)
+            or uploading.upload_bound(archive) > archive.outline.end_offset
+            or releasing.needs_space(archive, archive.outline.end_offset)
         )
 
     def start(self) -> None:
         if self.task is None:
             self.task = self.archive.context.start_task(self._run())
+
+    def cancel(self) -> None:
+        for task in filter(None, (self.task, self.deletion)):
+            task.cancel()
 
     async def _run(self) -> None:
         archive = self.archive
@@ -95,7 +100,7 @@ class Rounds:
             return [self._end_tiering]
         if not self.archive.claim.is_held:
             return [_claim]
-        return [_check_manifest, deleting.expire, releasing.release, _delete_objects, _upload]
+        return [_check_manifest, deleting.expire, releasing.release, self._start_deletion, _upload]
 
     async def _run_round(self) -> None:
         """A failed step does not keep the others from running. For example, retention may remove a damaged segment."""
@@ -119,6 +124,25 @@ class Rounds:
         longest_ms = min(LONGEST_RETRY_MS, archive.shared.interval_ms)
         has_progress = due_ms == AT_ONCE and not archive.failure.is_damage
         self._retry_ms = 0 if has_progress else min(longest_ms, max(FIRST_RETRY_MS, 2 * self._retry_ms))
+
+    async def _start_deletion(self, archive: Archive) -> int:
+        """Raises the error of the last deletion, so that it is reported and the next attempt waits."""
+        if archive.has_objects_to_delete and self.deletion is None:
+            archive.has_objects_to_delete = False
+            self.deletion = archive.context.start_task(self._delete_objects())
+        if self._deletion_failure is not None:
+            raise self._deletion_failure.error()
+        return NEVER
+
+    async def _delete_objects(self) -> None:
+        try:
+            await deleting.delete_objects(self.archive)
+            self._deletion_failure = None
+        except KafkaError as error:
+            self.archive.has_objects_to_delete, self._deletion_failure = True, Failure.of(error)
+        finally:
+            self.deletion = None
+            self.archive.log.note_change()
 
     async def _end_tiering(self, archive: Archive) -> int:
         if archive.mode is Mode.UNCONFIRMED:
@@ -153,12 +177,6 @@ async def _check_manifest(archive: Archive) -> int:
     if outline.holes or archive.should_reread or archive.claim.has_open_swap or outline.config != archive.settings():
         await archive.confirm()
     return archive.context.clock.now_ms() if outline.holes else NEVER
-
-
-async def _delete_objects(archive: Archive) -> int:
-    if archive.has_objects_to_delete:
-        await deleting.delete_objects(archive)
-    return NEVER
 
 
 async def _upload(archive: Archive) -> int:

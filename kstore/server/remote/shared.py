@@ -19,7 +19,8 @@ from kstore.server.lazy_threads import LazyThreads
 from kstore.server.metadata.tiered import tiered_topics
 from kstore.server.remote.cache import Cache
 from kstore.server.remote.settings_check import SettingsCheck
-from kstore.server.remote.store_calls import Result, StoreCalls
+from kstore.server.remote.store_calls import MANIFEST_THREADS, Result, StoreCalls
+from kstore.server.remote.turns import Turns
 
 logger = logging.getLogger(__name__)
 
@@ -44,7 +45,9 @@ class Shared:
         # The loop's time of the last read of each partition. The oldest one comes first.
         self.recent_readers: dict[TopicPartition, float] = {}
         self.settings = SettingsCheck(context)
-        self.upload_turn = asyncio.Lock()
+        self.upload_turns = Turns(1)
+        # A manifest stays in memory from its read until its swap.
+        self.manifest_turns = Turns(2 * MANIFEST_THREADS)
         self.traffic = Traffic()
         # True for a restored backup, whose original may still use the archives.
         self.awaits_adoption = any(os.path.exists(os.path.join(each, ADOPT_FILE)) for each in context.config.log_dirs)

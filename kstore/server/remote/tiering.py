@@ -1,4 +1,15 @@
-"""The archives of the partitions that this broker leads. The rest of the broker reaches tiered storage through it."""
+"""The archives of the partitions that this broker leads. The rest of the broker reaches tiered storage through it.
+
+The topic's settings give each such partition a `Mode`, or none if it is an ordinary one. A new mode gets a new archive.
+
+    event                                                   next mode
+    election, or new settings                               that of the settings (`_mode_of`), except for:
+    election under ZooKeeper, and the topic is not tiered   UNCONFIRMED
+    new settings in UNCONFIRMED that are not tiered         UNCONFIRMED
+    new settings without either key, in any other mode      UNEXPLAINED
+    the work of UNCONFIRMED has ended                       that of the settings
+    the work of TURNED_OFF or UNEXPLAINED has ended         none
+"""
 
 import asyncio
 from collections.abc import Coroutine, Iterator, Mapping
@@ -27,6 +38,8 @@ from kstore.server.remote.archive import Archive, Mode
 from kstore.server.remote.rounds import Rounds
 from kstore.server.remote.shared import Shared
 
+FOLLOWER_CHECK_MS = 5000
+
 
 class Tiering:
     # Request handlers must not import this package, so they find its functions here.
@@ -45,6 +58,7 @@ class Tiering:
         # The tasks that belong to no archive, each with the id of the topic that it marks as deleted, if it does.
         self._tasks: dict[asyncio.Task[None], bytes | None] = {}
         self._is_stopped = False
+        self._disks_due_ms = 0
 
     @property
     def archives(self) -> Iterator[Archive]:
@@ -152,8 +166,7 @@ class Tiering:
         if (rounds := self._rounds.pop(key, None)) is None:
             return None
         rounds.archive.end()
-        if rounds.task is not None:
-            rounds.task.cancel()
+        rounds.cancel()
         return rounds.archive
 
     # --- background work ---
@@ -168,8 +181,16 @@ class Tiering:
             rounds = self._rounds.get(log.topic_partition)
             if not (rounds is not None and rounds.tend()) and not _has_released_segment(log):
                 self._agenda.postpone(log, LONG_MAX if rounds is None else rounds.due_ms)
-        if any(log_dir.space.is_full for log_dir in logs.dirs):
-            for rounds in self._rounds.values():
+        if clock.monotonic_ms() >= self._disks_due_ms or any(log_dir.space.is_full for log_dir in logs.dirs):
+            self._tend_full_disks(clock.monotonic_ms())
+
+    def _tend_full_disks(self, monotonic_ms: int) -> None:
+        """The logs of such partitions may not change any more, so the agenda does not list them."""
+        self._disks_due_ms = monotonic_ms + FOLLOWER_CHECK_MS
+        for rounds in self._rounds.values():
+            if (leader := rounds.archive.partition.leader) is not None:
+                rounds.archive.stuck_followers.update(leader, monotonic_ms)
+            if rounds.archive.may_have_full_disk:
                 rounds.tend()
 
     async def run_all_rounds(self) -> None:
@@ -178,6 +199,8 @@ class Tiering:
             for rounds in self._rounds.values():
                 rounds.start()
             if tasks := [rounds.task for rounds in self._rounds.values() if rounds.task is not None]:
+                await asyncio.wait(tasks)
+            if tasks := [rounds.deletion for rounds in self._rounds.values() if rounds.deletion is not None]:
                 await asyncio.wait(tasks)
         with suppress(KafkaError):
             await deleted_topics.sweep(self.shared)

@@ -10,7 +10,7 @@ from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.store import StoreError
 from kstore.errors import CorruptRecordError, KafkaError, KafkaStorageError
 from kstore.log.partition.leader_epoch import EpochEntry
-from kstore.log.partition.partition_log import TXN_COMMITTED, PartitionLog
+from kstore.log.partition.partition_log import TXN_COMMITTED
 from kstore.model import LONG_MAX
 from kstore.remote.manifest import Manifest
 from kstore.remote.objects import OBJECT_BYTES, Aborted, BatchId, describe_batches, encode_object
@@ -25,11 +25,13 @@ TURN_OBJECTS = 64
 RATE_KEY = "remote.log.manager.copy.max.bytes.per.second"
 
 
-def upload_bound(log: PartitionLog) -> int:
+def upload_bound(archive: Archive) -> int:
     """The end of the closed segments that are stable. On a full disk no segment would close, so all records count."""
+    log = archive.log
     stable_offset = log.last_stable_offset
     segment = log.segments.floor(stable_offset)
-    return stable_offset if log.log_dir.space.is_full or segment is None else segment.base_offset
+    is_blocked = log.log_dir.space.is_full or archive.stuck_followers.block_commits
+    return stable_offset if is_blocked or segment is None else segment.base_offset
 
 
 class Source(NamedTuple):
@@ -44,15 +46,18 @@ class Upload:
     """The objects for one swap. The uploader's thread runs `write`."""
 
     def __init__(self, archive: Archive, manifest: Manifest) -> None:
-        self.first_offset = self.end_offset = manifest.end_offset
-        self.bound_offset = upload_bound(archive.log)
+        self.first_offset = self.end_offset = self.bound_offset = manifest.end_offset
         self.rows: list[Row] = []
         self._claim, self._start_offset = manifest.claim, manifest.start_offset
         self._now_ms = archive.context.clock.now_ms()
-        self._epochs: list[EpochEntry] = archive.log.leader_epoch_cache.entries
+        self._epochs: list[EpochEntry] = []
         self._last_batch = BatchId()
         expiration_ms = archive.log.producer_state.expiration_ms
         self._producers = ProducerTable(manifest.producers, now_ms=self._now_ms, expiration_ms=expiration_ms)
+
+    def begin(self, archive: Archive) -> None:
+        """More segments may have closed during the wait for the turn."""
+        self.bound_offset, self._epochs = upload_bound(archive), archive.log.leader_epoch_cache.entries
 
     @property
     def is_complete(self) -> bool:
@@ -92,11 +97,13 @@ class Upload:
 
 async def upload(archive: Archive) -> bool:
     """Takes one turn. True if the archive has grown. Raises KafkaError."""
-    if await _next_source(archive, archive.require_outline().end_offset, upload_bound(archive.log)) is None:
+    if await _next_source(archive, archive.require_outline().end_offset, upload_bound(archive)) is None:
         return False
     work = Upload(archive, await archive.confirm())
+    backlog_bytes = sum(segment.size for segment in archive.log.segments.starting_from(work.first_offset))
     try:
-        async with archive.shared.upload_turn:
+        async with archive.shared.upload_turns.take(backlog_bytes):
+            work.begin(archive)
             await _write_objects(archive, work)
     except KafkaError:
         if not work.rows:

@@ -19,9 +19,9 @@ TIERED_MUTANTS = (
     Mutant(
         "claim-first/2",
         "a new leader takes the manifest over without a swap",
-        "server.remote.claiming:claim",
-        "await archive.swap(claimed, None if stored is None else stored.version)",
-        "(archive.claim.on_swap_confirmed(claimed) or claimed) if stored else await archive.swap(claimed, None)",
+        "server.remote.claiming:_compare_and_claim",
+        "await archive.swap(claimed, version)",
+        "(archive.claim.on_swap_confirmed(claimed) or claimed) if version else await archive.swap(claimed, None)",
         ELECTIONS,
     ),
     Mutant(

@@ -130,3 +130,42 @@ def test_late_claim_does_not_open_the_archive_of_a_topic_that_is_turned_off(clus
     cluster.begin([2, 3], NOT_YET)
     for closer in (3, 3, 2):
         turn_on_and_off_during_a_claim(cluster, closer)
+
+
+@story
+def test_uploads_do_not_wait_for_a_deletion(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3])
+    cluster.fill(30)
+    with cluster.trouble(Trouble.SLOW, method="list", delay_s=20):
+        assert cluster.delete_below(10) == 0
+        cluster.wait(2)
+        cluster.fill(30)
+        cluster.wait(5)
+        assert cluster.leader.log.log_start_offset > 50
+
+
+@story
+def test_object_that_is_deleted_during_its_check_raises_no_alarm(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], {"local.retention.bytes": "-1"})
+    cluster.fill(30)
+    cluster.settle()
+    with cluster.trouble(Trouble.SLOW, method="read_range", delay_s=5):
+        assert cluster.alter({"local.retention.bytes": "0"}) == 0
+        cluster.wait(1)
+        assert cluster.delete_below(20) == 0
+        archive = cluster.archive_of(KEY)
+        cluster.bucket.remove([f"{archive.folder}/{archive.objects[0]}"])
+    cluster.settle()
+
+
+@story
+def test_clients_do_not_wait_for_the_objects_of_a_closed_archive(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3])
+    cluster.fill(30)
+    cluster.settle()
+    with cluster.trouble(method="delete"):
+        assert cluster.alter(OFF) == 0
+        cluster.until(lambda: cluster.manifest.is_closed)
+        assert cluster.alter({"remote.log.delete.on.disable": "false"}) == 0
+        cluster.wait(1)
+        assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 28)

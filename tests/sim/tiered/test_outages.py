@@ -1,10 +1,12 @@
 """A cluster whose store is down, slow or faulty."""
 
 from pathlib import Path
+from unittest.mock import patch
 
-from kstore.errors import KafkaStorageError, OffsetNotAvailableError
+from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetNotAvailableError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from kstore.server.remote.claiming import HOLD_S
+from tests.sim.scripted import OLD
 from tests.sim.tiered.faults import UNCLEAN, UNCLEAN_SETTINGS
 from tests.sim.tiered.scripted import TieredCluster, story
 from tests.sim.tiered.store import Trouble
@@ -57,12 +59,12 @@ def test_leader_that_has_lost_its_disk_holds_consumers_and_producers(cluster: Ti
     assert cluster.read() == [b"old"] * end_offset + [b"new"]
 
 
-def limit_disks(cluster: TieredCluster, max_bytes: int) -> None:
+def limit_disks(cluster: TieredCluster, max_bytes: int, names: tuple[str, ...] = ("b2", "b3", "b4")) -> None:
     """From now on a disk is full while its segments, including deleted ones, exceed the limit."""
-    for path in map(cluster.disks.directory_of, cluster.broker_names):
+    for path in map(cluster.disks.directory_of, names):
         is_full = sum(each.stat().st_size for each in Path(path).glob("*/*.log*")) > max_bytes
         (cluster.disks.full.add if is_full else cluster.disks.full.discard)(path)
-    cluster.later(0.25, limit_disks, cluster, max_bytes)
+    cluster.later(0.25, limit_disks, cluster, max_bytes, names)
 
 
 @story
@@ -101,3 +103,53 @@ def test_damaged_object_is_uploaded_again_before_its_release(cluster: TieredClus
         assert cluster.leader.log.log_start_offset == 0
     cluster.settle()
     assert cluster.read() == [b"old"] * 30
+
+
+@story
+def test_leader_with_room_releases_for_full_followers(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3, 4], {"local.retention.bytes": "-2", "segment.bytes": "1000000"})
+    cluster.fill(30)
+    limit_disks(cluster, 8000, ("b3", "b4"))
+    cluster.until(lambda: cluster.isr == {2})
+    cluster.until(lambda: not cluster.disks.full and cluster.isr == {2, 3, 4})
+    assert cluster.read() == [b"old"] * 30
+
+
+@story
+def test_only_a_live_follower_outside_the_isr_causes_an_early_release(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3, 4], {"local.retention.bytes": "-2"})
+    cluster.fill(30)
+    cluster.kill(4)
+    cluster.wait(30)
+    cluster.start(4)
+    cluster.wait(30)
+    assert cluster.leader.log.log_start_offset == 0
+    limit_disks(cluster, 8000, ("b4",))
+    cluster.until(lambda: not cluster.disks.full and cluster.isr == {2, 3, 4})
+
+
+@story
+def test_full_disk_that_refuses_a_flush_is_freed_all_the_same(cluster: TieredCluster) -> None:
+    cluster.begin([2], key=OLD)
+    cluster.fill(5)
+    flusher = cluster.broker("b2").app.context.flusher
+    with patch.object(type(flusher), "flush", side_effect=KafkaStorageError("no space for an index")):
+        limit_disks(cluster, 1000)
+        records = cluster.leader.log.segments.active.records
+        cluster.until(lambda: cluster.manifest.end_offset == 5)
+        assert cluster.disks.synced[str(records.path)] == records.size_in_bytes
+    cluster.until(lambda: not cluster.disks.full)
+
+
+@story
+def test_archive_that_vanishes_under_its_leader_becomes_a_hole(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], key=OLD)
+    cluster.fill(30)
+    cluster.settle()
+    folder = cluster.archive_of(OLD).folder
+    for name in cluster.bucket.names_in(folder):
+        del cluster.bucket.files[f"{folder}/{name}"]
+    cluster.fill(10)
+    cluster.settle()
+    assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 0)
+    assert cluster.fetch(0).error_code == CorruptRecordError.code
