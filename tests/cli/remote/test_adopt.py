@@ -109,7 +109,7 @@ def test_transaction_that_is_open_in_the_backup_is_uploaded_again_with_its_new_r
     wait_until(lambda: producer.end(commit=False) == 0, timeout=60, what="the abort")
     wait_until(lambda: tiered.settle().local_start > 4, timeout=60, what="the release")
     with LogStore.open(tiered.store.address, readonly=True) as archive:
-        assert [record.offset for record in archive.log("t")][:4] == [0, 1, 2, 4]
+        assert [record.offset for record in archive.log("t").read(0, isolation="read_committed")][:4] == [0, 1, 2, 4]
 
 
 def test_stale_clone_does_not_stop_the_original(tiered, remote, start_broker, copy):
