@@ -65,3 +65,17 @@ def test_outage_that_only_a_consumer_meets_is_reported(status, tiered, monkeypat
     tiered.store.go_down()
     tiered.fetch(0)
     assert "Remote storage fails: t-0" in status().out
+
+
+def test_topic_is_described_while_its_new_leader_lacks_the_store(kstore, tiered):
+    tiered.create().fill(13).settle().store.go_down()
+    ran = kstore("topics", "describe", "t", "-b", f"127.0.0.1:{tiered.start().broker.port}")
+    assert (ran.status, "remote.storage.enable=true" in ran.out, "needs the remote storage" in ran.err) == (
+        1,
+        True,
+        True,
+    )
+
+
+def test_backup_says_that_it_lacks_the_archives(kstore, tiered, tmp_path):
+    assert "not their archives" in kstore("log", "backup", tiered.create().settle().directory, tmp_path / "copy").out

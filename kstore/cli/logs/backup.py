@@ -7,6 +7,7 @@ from kstore.cli.terminal.output import count_text, print_json, size_text
 from kstore.cli.terminal.progress import Progress
 from kstore.embedded.backups.backup import backup
 from kstore.errors import KstoreError
+from kstore.log.file_table import ADOPT_FILE
 from kstore.server.descriptors import raise_descriptor_limit
 
 
@@ -34,3 +35,5 @@ def back_up(sources: list[str], target: str, *, as_json: bool, quiet: bool) -> N
     elif not quiet:
         sizes = f"{size_text(result.copied_bytes)} copied, {size_text(result.unchanged_bytes)} unchanged"
         print(f"{target}: {count_text(result.partitions, 'partition')}, {sizes}")
+        if os.path.exists(os.path.join(target, ADOPT_FILE)):
+            print("of tiered topics, the backup has only the records on the broker's disk, and not their archives")

@@ -181,11 +181,17 @@ def run_describe(options: argparse.Namespace) -> int:
     from kstore.cli.figures.topics import is_internal, partition_row
 
     connection = Connection(options)
-    admin = connection.admin()
+    admin, status = connection.admin(), 0
     for number, name in enumerate(options.topics):
         found = partitions_of(connection.metadata(admin, name).topics[name])
         configs = own_configs(connection, admin, name)
-        offsets = bounds(connection, admin, [(name, each.number) for each in found if each.leader is not None])
+        try:
+            offsets = bounds(connection, admin, [(name, each.number) for each in found if each.leader is not None])
+        except CommandError as error:
+            if configs.get("remote.storage.enable") != "true":
+                raise
+            warn(f"{name}: {error}. A new leader needs the remote storage for the offsets; see `kstore cluster status`")
+            offsets, status = {}, FAILED
         partitions = [partition_row(each, offsets) for each in found]
         if options.json:
             row = {"topic": name, "internal": is_internal(name), "configs": configs, "partitions": partitions}
@@ -197,7 +203,7 @@ def run_describe(options: argparse.Namespace) -> int:
         for key, value in configs.items():
             print(one_line(f"{key}={value}"))
         print_table(PARTITION_COLUMNS, partitions)
-    return 0
+    return status
 
 
 def own_configs(connection: Connection, admin: "AdminClient", topic: str) -> dict[str, str]:
