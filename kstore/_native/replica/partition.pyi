@@ -17,6 +17,7 @@ class ArchiveCore:
     holds_clients: bool
     checks_appends: bool
 
+    # The steps that `Archive` adds:
     @abstractmethod
     def check_append(self, producer_id: int) -> None:
         """Raises KafkaStorageError if the batch has to wait for the manifest. -1 stands for any producer."""

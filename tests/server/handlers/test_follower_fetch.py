@@ -98,6 +98,7 @@ class Leader:
             node_id=1,
             quotas=ClientQuotas(self.clock, windows=11, window_ms=1000),
             replicas=self.replicas,
+            tiering=None,
             traffic=Traffic(),
             topics=SimpleNamespace(name_of={ID: "orders"}.get, image=ClusterImage()),
         )
