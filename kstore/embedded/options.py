@@ -8,7 +8,6 @@
 import logging
 import os
 from collections.abc import Mapping, Sequence
-from datetime import timedelta
 from typing import TypeAlias, TypedDict
 
 from kstore._native.compression_types import COMPRESSION_NAMES
@@ -16,7 +15,7 @@ from kstore.errors import InvalidConfigError
 from kstore.late_imports import load
 from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, validate
-from kstore.times import MILLISECOND
+from kstore.times import MILLISECOND, timedelta
 
 # Default retention.ms of a log without a broker: records are never deleted. Kafka's default is seven days.
 KEEP = "-1"

@@ -17,10 +17,9 @@ from kstore._native.system_clock cimport milliseconds
 import sys
 import warnings
 from collections.abc import Iterable, Mapping
-from datetime import timedelta
 
 from kstore._native.system_clock import SystemClock
-from kstore.times import MILLISECOND, timestamp_ms_of
+from kstore.times import MILLISECOND, timedelta, timestamp_ms_of
 
 # The header with the time from which a queue hands a record out, as decimal milliseconds since 1970.
 NOT_BEFORE = "kstore.not_before"
