@@ -17,7 +17,7 @@ from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.reading.views.scan import Scan
-from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in, warn_if_tail
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import KstoreError
 
@@ -124,7 +124,7 @@ def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[R
     if not has_segments(path):
         tails = TailWarnings(path)
         for log in chosen:
-            tails.check(log)
+            warn_if_tail(log, tails)
     return chosen
 
 

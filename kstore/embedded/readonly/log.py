@@ -370,6 +370,10 @@ class ReadonlyLog(LogInFiles):
         )
 
 
+def warn_if_tail(log: ReadonlyLog, warnings: TailWarnings) -> None:
+    warnings.check(log.path, log.topic, lambda: log._start(log._names()))
+
+
 def _list_segments(directory: str) -> Names:
     try:
         with os.scandir(directory) as entries:
@@ -404,7 +408,7 @@ def open_readonly(path: str) -> ReadonlyLog:
         log = ReadonlyLog(os.path.realpath(path), partitions[0])
     else:
         raise ConfigError(f"{path} holds {len(partitions)} logs: LogStore.open({path!r}, readonly=True) opens it")
-    TailWarnings(log._root).check(log)
+    warn_if_tail(log, TailWarnings(log._root))
     return log
 
 

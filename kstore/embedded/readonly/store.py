@@ -9,7 +9,7 @@ from kstore.embedded.paths.directories import refuse_partition
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
-from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in, warn_if_tail
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.model import TopicPartition
@@ -63,7 +63,7 @@ class ReadonlyStore(Closable):
         if topic_partition != METADATA_PARTITION and not has_partition(self._root, topic_partition):
             raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}")
         log = ReadonlyLog(self._root, topic_partition)
-        self._tails.check(log)
+        warn_if_tail(log, self._tails)
         self._logs.add(log)
         return log
 

@@ -2,18 +2,15 @@
 
 import logging
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
-from typing import TYPE_CHECKING
 
 from kstore.errors import KstoreError
 from kstore.late_imports import load
 from kstore.log.file_table import PARTIAL_FILE
 from kstore.log.storage.directory import LOG_SUFFIX, partition_dir_name
 from kstore.model import METADATA_TOPIC, TopicPartition
-
-if TYPE_CHECKING:
-    from kstore.embedded.readonly.log import ReadonlyLog
 
 
 class TailWarnings:
@@ -23,17 +20,17 @@ class TailWarnings:
         self._metadata = os.path.join(root, partition_dir_name(TopicPartition(METADATA_TOPIC, 0)))
         self._warned: set[str] = set()
 
-    def check(self, log: "ReadonlyLog") -> None:
-        is_partial = os.path.exists(os.path.join(log.path, PARTIAL_FILE))
-        if log.topic in self._warned or not (is_partial or os.path.isdir(self._metadata)):
+    def check(self, path: str, topic: str, read_start: Callable[[], int]) -> None:
+        is_partial = os.path.exists(os.path.join(path, PARTIAL_FILE))
+        if topic in self._warned or not (is_partial or os.path.isdir(self._metadata)):
             return
         with suppress(KstoreError, OSError):  # A read reports the errors that concern it.
-            if (start := log._start(log._names())) and (is_partial or log.topic in self._tiered_topics):
-                self._warned.add(log.topic)
+            if (start := read_start()) and (is_partial or topic in self._tiered_topics):
+                self._warned.add(topic)
                 logging.getLogger(__name__).warning(
                     "%s contains only the tail of a tiered topic, from offset %d on; to read the older records, open"
                     " the address in the broker's rsm.config.url",
-                    log.path,
+                    path,
                     start,
                 )
 
