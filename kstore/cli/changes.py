@@ -117,6 +117,8 @@ def empty(survey: Survey, keys: Collection[Key]) -> int:
     if code == ERROR_CODES["POLICY_VIOLATION"]:
         raise CommandError(f"{topic} cannot be emptied while its cleanup.policy is only compact; set compact,delete")
     cause = "its leader has not responded" if code is None else reason(code, None)
+    if code == ERROR_CODES["KAFKA_STORAGE_ERROR"]:
+        cause += " (its disk or remote storage has failed, and the deletion may still take effect)"
     raise CommandError(f"{topic}-{number}: {cause}; {len(keys) - len(failed)} of {len(keys)} partitions were emptied")
 
 

@@ -79,3 +79,8 @@ def test_topic_is_described_while_its_new_leader_lacks_the_store(kstore, tiered)
 
 def test_backup_says_that_it_lacks_the_archives(kstore, tiered, tmp_path):
     assert "not their archives" in kstore("log", "backup", tiered.create().settle().directory, tmp_path / "copy").out
+
+
+def test_emptying_during_an_outage_names_the_store(kstore, tiered):
+    tiered.create().fill(13).settle().store.go_down()
+    assert "remote storage has failed" in kstore("topics", "empty", "t", "-b", f"127.0.0.1:{tiered.broker.port}").err
