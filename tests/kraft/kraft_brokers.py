@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
@@ -50,6 +50,12 @@ def running(*members: Member) -> Iterator[list[Member]]:
 
 def admin_of(*members: Member, **config: Any) -> AdminClient:
     return AdminClient({"bootstrap.servers": bootstrap(members), **config})
+
+
+def set_topic_config(member: Member, topic: str, key: str, value: str) -> None:
+    entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
+    admin, resource = admin_of(member), ConfigResource("topic", topic, incremental_configs=[entry])
+    admin.incremental_alter_configs([resource])[resource].result(30)
 
 
 def unique_name() -> str:

@@ -1,0 +1,57 @@
+"""The life of a tiered topic under a controller of Kafka, which the simulator does not have."""
+
+from pathlib import Path
+
+import pytest
+from confluent_kafka import KafkaException
+
+from kstore.client.stores.directory import DirectoryStore
+from kstore.client.stores.initializing import initialize
+from tests.fix_tiered import TIERED
+from tests.judge.java import wait_until
+from tests.kraft.kraft_brokers import StartQuorum, admin_of, errors_of, kstore_member, running, set_topic_config
+from tests.zk.zk_brokers import Ledger, Member, consumed, create_topic, wait_for_isr, wait_for_leader
+
+pytestmark = [pytest.mark.kafka, pytest.mark.extended]
+
+ENABLED = {"remote.log.storage.system.enable": "true"}
+QUICK = {"remote.log.manager.task.interval.ms": "200", "rsm.config.delete.delay.ms": "0"}
+
+
+def write_until_released(ledger: Ledger, *replicas: Member) -> None:
+    """Fills more than two segments, and waits until the first of these records is only in the archive."""
+    offset = len(ledger.acknowledged)
+    ledger.produce(30, size=100_000)
+    ledger.flush()
+
+    def is_released() -> bool:
+        return all(int(path.stem) > offset for each in replicas for path in each.partition_directory("t").glob("*.log"))
+
+    wait_until(is_released, timeout=60, what=f"the release of offset {offset}")
+
+
+def test_archive_outlasts_its_leader_and_ends_with_its_topic(start_quorum: StartQuorum, tmp_path: Path) -> None:
+    quorum, store = start_quorum(overrides=ENABLED), DirectoryStore(str(tmp_path / "store"))
+    initialize(store, quorum.cluster_id)
+    settings = ENABLED | QUICK | {"rsm.config.url": store.address}
+    with running(*(kstore_member(tmp_path, number, quorum, settings) for number in (1, 2, 3))) as members:
+        first, second, third = members
+        create_topic(members, "t", [[1, 2]], **TIERED | {"segment_bytes": str(1 << 20)})
+        wait_for_isr(members, "t", {1, 2})
+        ledger = Ledger(members, "t", **{"enable.idempotence": True})
+        write_until_released(ledger, first, second)
+
+        first.kill()
+        wait_for_leader([third], "t", 2)
+        write_until_released(ledger, second)
+        assert not ledger.failed
+        assert consumed([third], "t", len(ledger.acknowledged)) == ledger.acknowledged
+
+        with pytest.raises(KafkaException, match="turning it off deletes the archived records"):
+            set_topic_config(third, "t", "remote.storage.enable", "false")
+
+        (archive,) = (tmp_path / "store" / quorum.cluster_id).glob("t.*")
+        admin = admin_of(third)
+        admin.delete_topics(["t"])["t"].result(30)
+        wait_until(lambda: not archive.exists(), timeout=60, what="the removal of the archive")
+        assert errors_of(*members) == []
