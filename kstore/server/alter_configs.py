@@ -30,6 +30,7 @@ from kstore.server.config.dynamic_config import (
 from kstore.server.config.stored_passwords import from_stored, to_stored
 from kstore.server.context import Context
 from kstore.server.groups.group_configs import GROUP_KEYS, check_group
+from kstore.server.metadata.tiered import check_turning_off
 
 FindKey = Callable[[str], ConfigKey | None]
 
@@ -135,6 +136,7 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
             )
         validate_topic_name(wish.name)
         check_topic(touched_or(TOPIC_KEYS, after, stored), context.config)
+        check_turning_off(wish.name, stored, after)
         if wish.name not in image.topics:
             raise UnknownTopicOrPartitionError(f"there is no topic {wish.name!r}")
     elif wish.resource_type == BROKER_RESOURCE:

@@ -3,6 +3,7 @@
 import json
 
 import pytest
+from confluent_kafka import KafkaException
 from kazoo.client import KazooClient
 
 import kstore
@@ -15,7 +16,7 @@ from kstore.log.dirs.meta_properties import read_meta_properties
 from tests.judge.home import KAFKA_4
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import config_command
-from tests.kraft.kraft_brokers import refusal
+from tests.kraft.kraft_brokers import refusal, set_topic_config
 from tests.slips.cases import CLUSTERS, cases
 from tests.slips.site import KRAFT
 from tests.zk.zk_brokers import wait_for_leader
@@ -67,6 +68,8 @@ def test_replica_goes_offline_and_the_next_start_is_refused(site, name, request)
     site.write(20)
     make_tiered(site, request)
     wait_for_leader(site.brokers, site.topic, -1)
+    with pytest.raises(KafkaException, match=r"remote\.log\.delete\.on\.disable=true"):
+        set_topic_config(site.victim, site.topic, "remote.storage.enable", "false")
     site.victim.stop()
     before = files_in(*site.victim.disks)
     assert f"topic {site.topic} has remote.storage.enable=true" in refusal(site.victim)

@@ -7,7 +7,7 @@ hide the others, and cut the leader epochs that Kafka needs to find them. So it 
 from collections.abc import Container, Mapping
 
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
-from kstore.errors import ConfigError
+from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.server.config.server_config import ServerConfig
 
@@ -25,9 +25,21 @@ def is_true(configs: Mapping[str, str], key: str) -> bool:
     return configs.get(key, "").strip().lower() == "true"
 
 
+def may_have_archive(configs: Mapping[str, str]) -> bool:
+    return is_true(configs, KEY) or is_true(configs, DELETE_KEY)
+
+
 def is_turned_off(configs: Mapping[str, str]) -> bool:
     """True if the archives are to be deleted (rule explicit-off)."""
     return is_true(configs, DELETE_KEY) and not is_true(configs, KEY)
+
+
+def check_turning_off(topic: str, before: Mapping[str, str], after: Mapping[str, str]) -> None:
+    """Raises InvalidConfigError. A broker without a store checks this too, because other brokers may have one."""
+    if is_true(before, KEY) and not may_have_archive(after):
+        raise InvalidConfigError(
+            f"{KEY}: turning it off deletes the archived records of {topic!r}; confirm that with {DELETE_KEY}=true"
+        )
 
 
 def is_tiered(image: ClusterImage, topic: str) -> bool:

@@ -12,7 +12,7 @@ from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.model import TopicPartition
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.server.core_context import CoreContext
-from kstore.server.metadata.tiered import DELETE_KEY, KEY, is_true, is_turned_off, obstacle
+from kstore.server.metadata.tiered import DELETE_KEY, KEY, check_turning_off, is_true, is_turned_off, obstacle
 from kstore.server.remote.closing import has_open_manifest
 from kstore.server.remote.shared import PartitionCalls, Shared
 
@@ -25,11 +25,8 @@ Change = Callable[[Mapping[str, str]], Mapping[str, str]]
 
 def check_settings(name: str, before: Mapping[str, str], after: Mapping[str, str], context: CoreContext) -> None:
     """Raises InvalidConfigError."""
+    check_turning_off(name, before, after)
     if not is_true(after, KEY):
-        if is_true(before, KEY) and not is_true(after, DELETE_KEY):
-            raise InvalidConfigError(
-                f"{KEY}: turning it off deletes the archived records of {name!r}; confirm that with {DELETE_KEY}=true"
-            )
         return
     own = {key: TOPIC_KEYS[key].parse(text) for key, text in after.items() if key in TOPIC_KEYS}
     values = context.config.default_log_config.with_values(own)
