@@ -24,6 +24,7 @@ APPENDS_FILE = ".kstore_appends"
 SNAPSHOT_OFFSETS_FILE = ".kstore_cut"
 BACKUP_FILE = ".kstore_backup"
 ADOPT_FILE = ".kstore_adopt"
+DELETED_TOPICS_FILE = ".kstore_deleted_topics"
 FAILED_FILE = ".kstore_failed"
 PULSE_FILE = ".kstore_pulse"
 SCRUB_FILE = ".kstore_scrub"
@@ -143,6 +144,11 @@ FILES = {
             ADOPT_FILE,
             "empty; in a backup with tiered topics, until `kstore remote adopt` has run",
             "a broker on the backup may take the archives from the original broker",
+        ),
+        KnownFile(
+            DELETED_TOPICS_FILE,
+            "the deleted tiered topics, until their deletion is noted in the store",
+            "their archives may stay in the store",
         ),
         KnownFile(
             FAILED_FILE,

@@ -51,6 +51,7 @@ def test_archive_outlasts_its_leader_and_ends_with_its_topic(start_quorum: Start
             set_topic_config(third, "t", "remote.storage.enable", "false")
 
         (archive,) = (tmp_path / "store" / quorum.cluster_id).glob("t.*")
+        second.stop()  # No replica is left to learn of the deletion.
         admin = admin_of(third)
         admin.delete_topics(["t"])["t"].result(30)
         wait_until(lambda: not archive.exists(), timeout=60, what="the removal of the archive")

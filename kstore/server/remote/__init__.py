@@ -5,5 +5,6 @@ claim the archive, upload closed segments, apply retention and release segments.
 `kstore/remote` has the formats and the decisions, and `docs/internals/tiered-storage.md` the rules.
 
 In dependency order: store_calls, turns, stuck_followers, cache, settings_check, shared, reader, archive, local_log,
-claiming, uploading, releasing, deleting, closing, rounds, serving, topic_rules, deleted_topics, figures, tiering.
+claiming, uploading, releasing, deleting, closing, rounds, serving, topic_rules, deleted_topics,
+unmarked_topics, figures, tiering.
 """

@@ -37,6 +37,7 @@ from kstore.server.remote import claiming, deleted_topics, serving, topic_rules
 from kstore.server.remote.archive import Archive, Mode
 from kstore.server.remote.rounds import Rounds
 from kstore.server.remote.shared import Shared
+from kstore.server.remote.unmarked_topics import UnmarkedTopics
 
 FOLLOWER_CHECK_MS = 5000
 
@@ -55,8 +56,10 @@ class Tiering:
         self._context = context
         self._rounds: dict[TopicPartition, Rounds] = {}
         self._agenda = Agenda(context.replicas.logs.logs, context.replicas.logs.dirs)
-        # The tasks that belong to no archive, each with the id of the topic that it marks as deleted, if it does.
-        self._tasks: dict[asyncio.Task[None], bytes | None] = {}
+        # The tasks that belong to no archive.
+        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._unmarked = UnmarkedTopics(context)
+        self._left_unmarked = {} if self.shared.awaits_adoption else dict(self._unmarked.names)
         self._is_stopped = False
         self._disks_due_ms = 0
 
@@ -66,15 +69,17 @@ class Tiering:
 
     def start(self) -> None:
         self._start_task(self._look_after_store())
+        for topic_id, topic in self._left_unmarked.items():
+            self._start_task(self._mark(topic, topic_id))
 
     async def _look_after_store(self) -> None:
         with suppress(KafkaError):  # It is logged, so a wrong address shows at startup.
             await self.shared.check_store()
         await deleted_topics.sweep_regularly(self.shared)
 
-    def _start_task(self, work: Coroutine[object, None, None], topic_id: bytes | None = None) -> None:
+    def _start_task(self, work: Coroutine[object, None, None]) -> None:
         task = self._context.start_task(work)
-        self._tasks[task] = topic_id
+        self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
 
     def stop(self) -> None:
@@ -86,6 +91,17 @@ class Tiering:
             task.cancel()
         self.shared.calls.close()
 
+    # --- deleted topics ---
+
+    def on_topic_deleted(self, topic: str, topic_id: bytes) -> None:
+        if not (self._is_stopped or self.shared.awaits_adoption or topic_id in self._unmarked.names):
+            self._unmarked.add(topic, topic_id)
+            self._start_task(self._mark(topic, topic_id))
+
+    async def _mark(self, topic: str, topic_id: bytes) -> None:
+        await deleted_topics.write_mark(self.shared, topic, topic_id)
+        self._unmarked.remove(topic_id)
+
     # --- changes of roles and settings ---
 
     def on_effect(self, effect: Effect) -> None:
@@ -94,8 +110,7 @@ class Tiering:
         if self._is_stopped or key.topic in INTERNAL_TOPICS:
             return
         if type(effect) is TieredTopicDeleted:
-            if not self.shared.awaits_adoption and effect.topic_id not in self._tasks.values():
-                self._start_task(deleted_topics.write_mark(self.shared, key.topic, effect.topic_id), effect.topic_id)
+            self.on_topic_deleted(key.topic, effect.topic_id)
         elif type(effect) is LeadershipEnded:
             if (ended := self._end(key)) is not None:
                 # After a missed epoch this broker leads already, and waiting requests must not see a bare tail.

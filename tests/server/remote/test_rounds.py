@@ -7,6 +7,7 @@ import pytest
 
 from kstore.clock import ManualClock
 from kstore.errors import CorruptRecordError, KafkaStorageError
+from kstore.log.file_table import DELETED_TOPICS_FILE
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.server.transactions.marker_repair import StoredMarkers
 from tests.fix_broker import batch, records_in
@@ -194,6 +195,25 @@ def test_new_topic_never_reads_its_namesake_whose_archive_stays_for_a_day(tiered
     assert old.exists()
     tiered.clock.advance(hours=1)
     assert (tiered.settle().manifest.start_offset, old.exists(), list(marks.iterdir())) == (0, False, [])
+
+
+def test_deletion_during_an_outage_outlasts_a_restart(tiered):
+    tiered.overrides["rsm.config.delete.delay.ms"] = "0"
+    folder = tiered.create().fill(23).settle().objects[0].parents[1]
+    tiered.store.go_down()
+    tiered.client.ask(DeleteTopicsRequest(topic_names=["t"], timeout_ms=30_000), 5)
+    tiered.start().broker.stop()
+    tiered.store.heal()
+    tiered.start()
+    wait_until(lambda: not (tiered.directory / DELETED_TOPICS_FILE).exists(), timeout=30, what="the mark")
+    tiered.settle()
+    assert not folder.exists()
+
+
+def test_damaged_list_of_deleted_topics_is_only_a_warning(tiered, caplog):
+    (tiered.start().directory / DELETED_TOPICS_FILE).write_text("0\n1\nnonsense\n")
+    tiered.start()
+    assert f"{DELETED_TOPICS_FILE} has an invalid line: 'nonsense'" in caplog.text
 
 
 def test_uploads_keep_to_the_configured_rate(tiered):

@@ -44,6 +44,7 @@ from kstore.server.metadata.backend import Features, Reconfigure, Results, Statu
 from kstore.server.metadata.catalog import apply_configs
 from kstore.server.metadata.dialect import KRAFT
 from kstore.server.metadata.producer_ids import ProducerIds
+from kstore.server.metadata.tiered import may_have_archive
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
 from kstore.server.replication.full_disks import FullDisks
@@ -162,12 +163,19 @@ class KraftBackend(ClusterBackend):
             self._report_offline()
         keys = set(all_partitions(context, image)) if changed is None else changed
         await apply_partitions(context, before, image, keys, self._directories.check)
-        if image.topic_names is not before.topic_names and (
-            deleted := [name for topic_id, name in before.topic_names.items() if topic_id not in image.topic_names]
-        ):
-            context.groups.on_topics_deleted(deleted)
+        if image.topic_names is not before.topic_names:
+            self._apply_deletions(before, image)
         self._applied = image
         context.effects.end_turn()
+
+    def _apply_deletions(self, before: ClusterImage, image: ClusterImage) -> None:
+        """Each broker marks the archives, because the controller deletes a topic even if all its replicas are down."""
+        deleted = {topic_id: name for topic_id, name in before.topic_names.items() if topic_id not in image.topic_names}
+        if deleted:
+            self._context.groups.on_topics_deleted(list(deleted.values()))
+        for topic_id, name in deleted.items():
+            if self._context.tiering is not None and may_have_archive(before.topic_config(name)):
+                self._context.tiering.on_topic_deleted(name, topic_id)
 
     def _apply_kept(self, image: ClusterImage) -> None:
         """Registrations, ACLs and quotas."""
