@@ -7,10 +7,11 @@ import pytest
 from kstore.cli.clients.pool import Pool
 from kstore.cli.figures.monitor import Monitor
 from kstore.clock import ManualClock
-from kstore.server.remote import figures, reader
+from kstore.server.remote import figures, reader, store_calls
 from tests.fix_broker import batch
 from tests.fix_metrics import collect
 from tests.fix_tiered import value_of
+from tests.judge.java import wait_until
 
 SIZE = len(batch(value_of(0)))
 
@@ -84,3 +85,15 @@ def test_backup_says_that_it_lacks_the_archives(kstore, tiered, tmp_path):
 def test_emptying_during_an_outage_names_the_store(kstore, tiered):
     tiered.create().fill(13).settle().store.go_down()
     assert "remote storage has failed" in kstore("topics", "empty", "t", "-b", f"127.0.0.1:{tiered.broker.port}").err
+
+
+def test_store_that_hangs_without_an_error_is_reported(status, tiered, monkeypatch, caplog):
+    monkeypatch.setattr(figures, "FAILING_AFTER_MS", 0)
+    tiered.store.holds = lambda method, key: True
+    tiered.client.fetch("t", 0)
+    wait_until(lambda: tiered.store.calls["held"], timeout=30, what="a download")
+    monkeypatch.setattr(store_calls, "HUNG_AFTER_S", 0)
+    wait_until(lambda: "has not responded" in caplog.text, timeout=30, what="the warning")
+    assert re.search(r"Remote storage fails: t-0 .* has not responded for \d+ s", status().out)
+    tiered.store.resume.set()
+    wait_until(lambda: not metric(tiered, "remote_failing_partitions"), timeout=30, what="the end of the hang")

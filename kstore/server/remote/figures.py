@@ -51,7 +51,8 @@ def figures_of(archive: Archive) -> Figures | None:
 
 def outage_of(archive: Archive) -> tuple[int, str] | None:
     """For how many milliseconds the rounds or a read have failed, and the error. None if that is still short."""
-    found = archive.reader.oldest_outage()
+    # All partitions share the threads, so any of them may be waiting behind a call that hangs.
+    found = archive.reader.oldest_outage() or (archive.shared.calls.hang() if archive.mode is Mode.TIERED else None)
     if archive.failure is not None and not archive.failure.is_damage and archive.failing_since_ms is not None:
         found = archive.context.clock.monotonic_ms() - archive.failing_since_ms, archive.failure.message
     return found if found is not None and found[0] >= FAILING_AFTER_MS else None

@@ -14,6 +14,8 @@ from kstore.server.lazy_threads import LazyThreads
 
 READERS = 8
 MANIFEST_THREADS = 4
+# A network file system may block a call forever, without an error.
+HUNG_AFTER_S = 30
 
 Result = TypeVar("Result")
 
@@ -34,10 +36,13 @@ class StoreCalls:
         self._store: Store | None = None
         self._opening = threading.Lock()
         self._running: dict[asyncio.Future[Any], None] = {}
+        # The loop's time at which threads began calls that should be quick.
+        self._began_s: dict[object, float] = {}
 
     async def run(self, threads: LazyThreads, call: Callable[[Store], Result]) -> Result:
         """Runs `call` in one of these threads. An address that cannot be used raises StoreError, like an outage."""
-        future = self._loop.run_in_executor(threads, lambda: call(self._open()))
+        should_be_quick = threads in (self.readers, self.manifests)
+        future = self._loop.run_in_executor(threads, lambda: self._call(call, should_be_quick))
         self._running[future] = None
         try:
             return await future
@@ -50,6 +55,28 @@ class StoreCalls:
             del self._running[future]
             # The future holds its error, whose traceback holds this frame and the records of the call.
             del future
+
+    def _call(self, call: Callable[[Store], Result], should_be_quick: bool) -> Result:
+        """Runs in a thread, which goes on even if its caller is cancelled."""
+        ticket = object()
+        if should_be_quick:
+            self._began_s[ticket] = self._loop.time()
+        try:
+            return call(self._open())
+        finally:
+            self._began_s.pop(ticket, None)
+
+    def hang(self) -> tuple[int, str] | None:
+        """For how many milliseconds a call has blocked its thread, and a message. None if that is still short."""
+        now_s = self._loop.time()
+        waited_s = now_s - min(self._began_s.copy().values(), default=now_s)
+        if waited_s <= HUNG_AFTER_S:
+            return None
+        return round(1000 * waited_s), f"{self.address} has not responded for {waited_s:.0f} s"
+
+    def warn_of_hang(self) -> None:
+        if (hang := self.hang()) is not None:
+            self._rarely.log("hang", logging.WARNING, "remote storage: %s", hang[1])
 
     def _open(self) -> Store:
         """Runs in a thread, because importing the S3 client takes a tenth of a second."""

@@ -189,6 +189,7 @@ class Tiering:
     async def tend(self) -> None:
         """Starts the rounds that are due, and lets each replica delete its segments below the local start."""
         logs, clock = self._context.replicas.logs, self._context.clock
+        self.shared.calls.warn_of_hang()
         due = self._agenda.due_logs(clock.now_ms(), clock.monotonic_ms())
         if released := list(filter(_has_released_segment, due)):
             logs.begin_retention(released)
