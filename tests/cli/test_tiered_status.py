@@ -97,3 +97,13 @@ def test_store_that_hangs_without_an_error_is_reported(status, tiered, monkeypat
     assert re.search(r"Remote storage fails: t-0 .* has not responded for \d+ s", status().out)
     tiered.store.resume.set()
     wait_until(lambda: not metric(tiered, "remote_failing_partitions"), timeout=30, what="the end of the hang")
+
+
+def test_released_timestamp_from_the_future_is_reported(tiered, caplog):
+    tiered.clock = ManualClock(1000)
+    tiered.create(retention_ms="5000").client.produce("t", batch(value_of(0), timestamp=1_000_000))
+    assert tiered.fill(10).settle().local_start == 10
+    assert metric(tiered, "future_timestamp_segments") == 1
+    assert caplog.text.count("from the future in the archive, timestamp=1000000") == 1
+    tiered.delete_records(5)
+    assert metric(tiered, "future_timestamp_segments") == 0

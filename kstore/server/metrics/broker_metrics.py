@@ -149,6 +149,8 @@ def logs(context: Context) -> Metrics:
     full = sum(log_dir.space.is_full for log_dir in manager.live_dirs)
     yield gauge("kstore_full_log_directories", "Log directories whose disk is full", full)
     future = sum(len(log.future_segments) for log in manager.logs.values())
+    if context.tiering is not None:
+        future += sum(archive.has_future_timestamp for archive in context.tiering.archives)
     yield gauge("kstore_future_timestamp_segments", "Segments with a timestamp from the future", future)
 
 

@@ -15,9 +15,11 @@ from kstore.client.stores.store import SwapConflictError
 from kstore.errors import KafkaStorageError, NotLeaderOrFollowerError, OffsetOutOfRangeError
 from kstore.log.checks.epochs import epoch_at
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.partition.retention import CLOCK_SKEW_MS
 from kstore.model import LONG_MAX, ZERO_UUID
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.remote.claims import Claim, Standing
+from kstore.remote.expiry import total_limits
 from kstore.remote.manifest import Manifest
 from kstore.remote.outline import Outline
 from kstore.remote.pieces import Piece
@@ -90,6 +92,7 @@ class Archive(ArchiveCore):
         # The error of the last round, and the monotonic time since which all rounds have failed.
         self.failure: Failure | None = None
         self.failing_since_ms: int | None = None
+        self.has_warned_of_future = False
         self._events: dict[Alarm, tuple[int, str]] = {}
 
     @property
@@ -104,6 +107,13 @@ class Archive(ArchiveCore):
     @property
     def may_have_full_disk(self) -> bool:
         return self.log.log_dir.space.is_full or self.stuck_followers.exist
+
+    @property
+    def has_future_timestamp(self) -> bool:
+        """True if a released record holds back retention by time. The log itself reports those of the tail."""
+        if self.outline is None or total_limits(self.log.config).max_age_ms < 0:
+            return False
+        return self.outline.released_timestamp > self.context.clock.now_ms() + CLOCK_SKEW_MS
 
     def end(self) -> None:
         self.has_ended = True

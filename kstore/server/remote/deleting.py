@@ -39,6 +39,7 @@ async def expire(archive: Archive) -> int:
     context, limits = archive.context, total_limits(archive.log.config)
     if max(limits) < 0:
         return NEVER
+    _warn_of_future(archive)
     now_ms = context.clock.now_ms()
 
     def is_allowed() -> bool:
@@ -65,6 +66,17 @@ async def expire(archive: Archive) -> int:
         await move_start(archive, offset, is_allowed)
         logger.info("%s: retention applied, start_offset=%d", archive.topic_partition, archive.start_offset)
     return AT_ONCE if archive.start_offset > outline.start_offset else now_ms
+
+
+def _warn_of_future(archive: Archive) -> None:
+    had_warned, archive.has_warned_of_future = archive.has_warned_of_future, archive.has_future_timestamp
+    if archive.has_warned_of_future and not had_warned:
+        logger.warning(
+            "%s: timestamp from the future in the archive, timestamp=%d. Until then retention.ms keeps this record and"
+            " all later ones. DeleteRecords and retention.bytes remove them",
+            archive.topic_partition,
+            archive.require_outline().released_timestamp,
+        )
 
 
 async def delete_objects(archive: Archive) -> None:
