@@ -55,7 +55,7 @@ def admin_of(*members: Member, **config: Any) -> AdminClient:
 def set_topic_config(member: Member, topic: str, key: str, value: str) -> None:
     entry = ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
     admin, resource = admin_of(member), ConfigResource("topic", topic, incremental_configs=[entry])
-    admin.incremental_alter_configs([resource])[resource].result(30)
+    admin.incremental_alter_configs([resource])[resource].result(90)
 
 
 def unique_name() -> str:

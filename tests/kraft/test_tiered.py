@@ -1,5 +1,6 @@
 """The life of a tiered topic under a controller of Kafka, which the simulator does not have."""
 
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -47,8 +48,12 @@ def test_archive_outlasts_its_leader_and_ends_with_its_topic(start_quorum: Start
         assert not ledger.failed
         assert consumed([third], "t", len(ledger.acknowledged)) == ledger.acknowledged
 
+        quorum.kill()  # The check of a change has to wait for the next controller.
+        with ThreadPoolExecutor() as pool:
+            change = pool.submit(set_topic_config, third, "t", "remote.storage.enable", "false")
+            quorum.start()
         with pytest.raises(KafkaException, match="turning it off deletes the archived records"):
-            set_topic_config(third, "t", "remote.storage.enable", "false")
+            change.result()
 
         (archive,) = (tmp_path / "store" / quorum.cluster_id).glob("t.*")
         second.stop()  # No replica is left to learn of the deletion.

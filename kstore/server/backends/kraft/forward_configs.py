@@ -4,18 +4,21 @@ The controller stores any value for a broker, so this broker checks those resour
 does not refuse. It also applies the rules of tiered storage, because the controller does not know the store.
 """
 
+from asyncio.tasks import sleep
 from collections.abc import Sequence
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
-from kstore.errors import KafkaError
+from kstore.errors import KafkaError, RequestTimedOutError
 from kstore.protocol.api_keys import Api
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_TOPIC_CONFIGS
 from kstore.server.alter_configs import Wish, decide_one, with_tiering_checks
-from kstore.server.backends.kraft.forwarding import forward, refuse
+from kstore.server.backends.kraft.backend import member_of
+from kstore.server.backends.kraft.forwarding import TIMEOUT_S, forward, refuse
+from kstore.server.backends.kraft.quorum import RETRY_S
 from kstore.server.config.dynamic_config import find_topic_key
 from kstore.server.context import Context
 from kstore.server.handlers import alter_configs, incremental_alter_configs
@@ -43,7 +46,7 @@ async def alter(context: Context, request: Request, asked: MessageStruct) -> Mes
     wishes: Sequence[Wish] = [handler.wish_for(each) for each in asked.resources]
     topics = [wish.name for wish in wishes if wish.resource_type == TOPIC_RESOURCE and context.tiering is not None]
     if any(context.authorizer.allows(request, ALTER_TOPIC_CONFIGS, name) for name in topics):
-        wishes = await with_tiering_checks(context, wishes)
+        wishes = await with_current_checks(context, wishes)
     refusals = [(each, refusal_of(context, request, wish)) for each, wish in zip(asked.resources, wishes, strict=True)]
     asked.resources = [resource for resource, refusal in refusals if refusal is None]
     response = kind()
@@ -62,6 +65,18 @@ async def alter(context: Context, request: Request, asked: MessageStruct) -> Mes
         if refusal is not None
     ]
     return response
+
+
+async def with_current_checks(context: Context, wishes: Sequence[Wish]) -> Sequence[Wish]:
+    """The checks need the latest metadata, so they wait for a new controller as a forwarded request does."""
+    deadline_s = context.loop.time() + TIMEOUT_S
+    while True:
+        try:
+            return await with_tiering_checks(context, wishes)
+        except RequestTimedOutError:
+            if member_of(context).is_stopping or context.loop.time() >= deadline_s:
+                raise
+        await sleep(RETRY_S)
 
 
 def refusal_of_topic(context: Context, request: Request, wish: Wish) -> KafkaError | None:
