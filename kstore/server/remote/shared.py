@@ -16,11 +16,12 @@ from kstore.model import TopicPartition
 from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.core_context import CoreContext
 from kstore.server.lazy_threads import LazyThreads
-from kstore.server.metadata.tiered import tiered_topics
+from kstore.server.metadata.tiered import may_have_archive
 from kstore.server.remote.cache import Cache
 from kstore.server.remote.settings_check import SettingsCheck
 from kstore.server.remote.store_calls import MANIFEST_THREADS, Result, StoreCalls
 from kstore.server.remote.turns import Turns
+from kstore.server.remote.unmarked_topics import UnmarkedTopics
 
 logger = logging.getLogger(__name__)
 
@@ -51,11 +52,13 @@ class Shared:
         self.traffic = Traffic()
         # True for a restored backup, whose original may still use the archives.
         self.awaits_adoption = any(os.path.exists(os.path.join(each, ADOPT_FILE)) for each in context.config.log_dirs)
-        self._may_initialize = not (context.backend.has_other_brokers or self.awaits_adoption or tiered_topics(image))
+        self.unmarked = UnmarkedTopics(context)
+        has_archives = self.unmarked.names or any(may_have_archive(image.topic_config(name)) for name in image.topics)
+        self._may_initialize = not (context.backend.has_other_brokers or self.awaits_adoption or has_archives)
         self._initializing = asyncio.Lock()
 
     async def initialize_if_new(self) -> None:
-        """A standalone broker that started without tiered topics cannot have the wrong store. Raises StoreError."""
+        """A standalone broker that started without any archive cannot have the wrong store. Raises StoreError."""
 
         def create(store: Store) -> None:
             if not is_initialized(store, self.context.cluster_id):

@@ -37,7 +37,6 @@ from kstore.server.remote import claiming, deleted_topics, serving, topic_rules
 from kstore.server.remote.archive import Archive, Mode
 from kstore.server.remote.rounds import Rounds
 from kstore.server.remote.shared import Shared
-from kstore.server.remote.unmarked_topics import UnmarkedTopics
 
 FOLLOWER_CHECK_MS = 5000
 
@@ -58,8 +57,7 @@ class Tiering:
         self._agenda = Agenda(context.replicas.logs.logs, context.replicas.logs.dirs)
         # The tasks that belong to no archive.
         self._tasks: dict[asyncio.Task[None], None] = {}
-        self._unmarked = UnmarkedTopics(context)
-        self._left_unmarked = {} if self.shared.awaits_adoption else dict(self._unmarked.names)
+        self._left_unmarked = {} if self.shared.awaits_adoption else dict(self.shared.unmarked.names)
         self._is_stopped = False
         self._disks_due_ms = 0
 
@@ -94,13 +92,13 @@ class Tiering:
     # --- deleted topics ---
 
     def on_topic_deleted(self, topic: str, topic_id: bytes) -> None:
-        if not (self._is_stopped or self.shared.awaits_adoption or topic_id in self._unmarked.names):
-            self._unmarked.add(topic, topic_id)
+        if not (self._is_stopped or self.shared.awaits_adoption or topic_id in self.shared.unmarked.names):
+            self.shared.unmarked.add(topic, topic_id)
             self._start_task(self._mark(topic, topic_id))
 
     async def _mark(self, topic: str, topic_id: bytes) -> None:
         await deleted_topics.write_mark(self.shared, topic, topic_id)
-        self._unmarked.remove(topic_id)
+        self.shared.unmarked.remove(topic_id)
 
     # --- changes of roles and settings ---
 

@@ -5,7 +5,9 @@ import sys
 
 import pytest
 
+from kstore.client.stores.store import StoreError
 from kstore.errors import ConfigError, OffsetOutOfRangeError
+from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.server.config.server_config import ServerConfig
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
@@ -53,6 +55,23 @@ def test_topic_stays_turned_off_until_its_archive_is_deleted(tiered):
     assert (tiered.settle().objects, tiered.alter(remote_storage_enable="true")) == ([], None)
     assert tiered.fill(10).settle().read(22) == list(range(22, 33))
     assert tiered.fetch(21).error_code == OffsetOutOfRangeError.code
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_unmounted_store_is_not_taken_for_a_new_one_while_an_archive_awaits_removal(tiered, tmp_path, is_deleted):
+    tiered.overrides["rsm.config.delete.delay.ms"] = "0"
+    first_object = tiered.create().fill(23).settle().objects[0]
+    unmounted = (mount_point := tmp_path / "store").rename(tmp_path / "unmounted")
+    mount_point.mkdir()
+    if is_deleted:
+        tiered.client.ask(DeleteTopicsRequest(topic_names=["t"], timeout_ms=30_000), 5)
+    else:
+        assert tiered.alter(**OFF) is None
+    with pytest.raises(StoreError, match=r"store\.json does not exist"):
+        tiered.start().broker.run(lambda app: app.context.tiering.shared.check_store())
+    unmounted.rename(mount_point)
+    tiered.start()
+    wait_until(lambda: tiered.settle() and not first_object.exists(), timeout=30, what="the removal")
 
 
 @pytest.mark.parametrize("change", [{"rsm.config.url": ""}, {"remote.log.storage.manager.class.name": "a.Plugin"}])
