@@ -142,6 +142,8 @@ class Chaos:
         self.say(f"history {number}{java}")
         is_tiered = self.options.tiered
         configs = tiered.TOPIC_CONFIGS if is_tiered else {}
+        if is_tiered and self.options.kraft:
+            configs = configs | {"segment.bytes": str(1 << 20)}  # Kafka 4 refuses smaller segments.
         new_story = partial(Story, cluster, partitions=PARTITIONS, configs=configs)
         story = new_story(topic, load=load)
         seed = f"{self.seed} history {number}"
