@@ -74,7 +74,8 @@ def test_initializing_names_a_missing_permission(minio, monkeypatch, missing):
     policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
     command = ["curl", "-fsS", "--cacert", minio.pki.trust, "--aws-sigv4", f"aws:amz:{REGION}:sts", f"-u{KEY}:{SECRET}"]
     command += ["-d", "Action=AssumeRole&Version=2011-06-15", "--data-urlencode", f"Policy={policy}", minio.endpoint]
-    role = dict(re.findall(r"<(\w+)>([^<]+)<", subprocess.check_output(command, text=True)))
+    monkeypatch.delenv("LD_PRELOAD", raising=False)  # curl hangs at its start under the sanitizer.
+    role = dict(re.findall(r"<(\w+)>([^<]+)<", subprocess.check_output(command, text=True, timeout=60)))
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", role["AccessKeyId"])
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", role["SecretAccessKey"])
     monkeypatch.setenv("AWS_SESSION_TOKEN", role["SessionToken"])
