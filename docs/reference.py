@@ -56,7 +56,7 @@ CREATED = {"Broker", "EphemeralBroker", "EphemeralCluster", "ManualClock", "Toke
 HIDDEN = {
     "RecordBatch": {"buffer", "position", "check_records", "find_timestamp", "set_timestamps", "stamp"},
     "Fault": {"action", "selector", "matches_api", "matches_header"},
-    "Snapshot": {"directories", "znodes"},
+    "Snapshot": {"directories", "store", "znodes"},
     "Opening": {"close", "send", "throw"},
 }
 # These members come first in their class. The others follow in alphabetical order.
