@@ -7,6 +7,7 @@ from contextlib import redirect_stdout, suppress
 from pathlib import Path
 
 from kstore.cli.logs.repair.command import repair
+from kstore.cli.logs.repair.plan import Action
 from kstore.cli.terminal.errors import UsageError
 from kstore.errors import KafkaError
 from tests.chaos.cluster import Cluster, UnknownError, eventually
@@ -17,7 +18,7 @@ from tests.judge.kstore import KstoreServer
 SCRUB = ("--scrub-rate", "30MiB", "--scrub-interval", "5s")
 FOUND = re.compile(r"healing\.case (\S+): (offsets .* are damaged|damaged .* rebuilt)")
 # No replica serves records below the log start, so their damage stays until retention removes it.
-ONLY_DELETED = re.compile(r"(.*which have no retained record\n)+nothing was changed.*\n")
+ONLY_DELETED = re.compile(rf"(.*{re.escape(Action.DROP.value)}\n)+nothing was changed.*\n")
 
 
 class BitRot(OnBroker):
