@@ -113,7 +113,7 @@ QUICK_OF_UPPER_LAYERS := tests/server/config tests/server/test_dispatch.py tests
 test-fast: $(VENV)/.test ## quick tests of each package, in under a minute
 	$(BIN)/pytest -q -n 2 --dist worksteal -m "not (full or extended or slow or kafka or kcat or fuse)" \
 	    tests/_native tests/client tests/cluster tests/coordinator tests/golden tests/log/*/ tests/protocol \
-	    tests/replica tests/test_*.py $(QUICK_OF_UPPER_LAYERS)
+	    tests/remote tests/replica tests/test_*.py $(QUICK_OF_UPPER_LAYERS)
 
 # The tracked files and Cython's translations, in another directory.
 copy_to = mkdir -p $(1) && git ls-files -z | xargs -0 cp -pRu --parents -t $(1) $(wildcard build/cython)
