@@ -74,7 +74,7 @@ async def sweep(shared: Shared) -> bool:
 def _carry_out(action: MarkAction, cluster_id: str, topic: str, topic_id: bytes, store: Store) -> None:
     if action is MarkAction.DELETE:
         folder = topic_folder(cluster_id, topic, topic_id)
-        # The manifests go first, so that nobody takes a half-deleted archive for a whole one.
+        # Delete the manifests first. Otherwise they would still list objects that are already deleted.
         store.delete([f"{folder}/{partition}/{MANIFEST}" for partition in store.list_folders(folder)])
         store.delete_folder(folder)
         logger.info("topic %s: archive deleted, topic_id=%s", topic, uuid_to_text(topic_id))
