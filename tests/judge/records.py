@@ -17,11 +17,13 @@ def write(bootstrap: str, topic: str, values: Sequence[bytes], partition: int = 
     assert errors == [None] * len(values)
 
 
-def values_in(bootstrap: str, topic: str, partition: int = 0, *, isolation: str = "read_committed") -> list[bytes]:
-    """All values up to the present end."""
+def values_in(
+    bootstrap: str, topic: str, partition: int = 0, *, offset: int = 0, isolation: str = "read_committed"
+) -> list[bytes]:
+    """All values from `offset` up to the present end."""
     config = {"group.id": "none", "enable.auto.commit": False, "enable.partition.eof": True, "fetch.wait.max.ms": 20}
     consumer = Consumer({"bootstrap.servers": bootstrap, "isolation.level": isolation, "log_level": 0, **config})
-    consumer.assign([TopicPartition(topic, partition, 0)])
+    consumer.assign([TopicPartition(topic, partition, offset)])
     values: list[bytes] = []
     deadline = time.monotonic() + TIMEOUT_S
     try:
