@@ -14,7 +14,7 @@ from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.mapped_tail import PIECE_BYTES
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.dirs.dir_lock import is_locked
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERY_POINT_CHECKPOINT
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, LOCK_FILE, META_PROPERTIES, RECOVERY_POINT_CHECKPOINT
 from kstore.log.segment.end_verdict import EndState, EndVerdict, Writer, flushed_offset_of, judge_end
 from kstore.log.segment.segment_reader import BatchPosition
 from kstore.log.segment.torn_writes import Rest, start_of_zeros
@@ -61,7 +61,13 @@ def writer_of(root: str) -> Writer:
     with suppress(OSError):
         if is_locked(root):
             return Writer.LIVE
-    return Writer.CLOSED if os.path.exists(f"{root}/{CLEAN_SHUTDOWN_FILE}") else Writer.CRASHED
+    if os.path.exists(f"{root}/{CLEAN_SHUTDOWN_FILE}"):
+        return Writer.CLOSED
+    return Writer.CRASHED if has_log_dir_files(root) else Writer.UNKNOWN
+
+
+def has_log_dir_files(path: str) -> bool:
+    return any(os.path.exists(f"{path}/{name}") for name in (META_PROPERTIES, LOCK_FILE, RECOVERY_POINT_CHECKPOINT))
 
 
 def stored_flushed_offset(directory: str, writer: Writer) -> int:

@@ -135,6 +135,14 @@ def test_every_reader_follows_the_verdict_on_the_end(tmp_path, caplog, name, end
         assert writable.sign in ("", "WARNING")
 
 
+def test_missing_page_in_a_partition_without_its_log_directory_is_damage(tmp_path, caplog):
+    (segment,) = write(tmp_path / "data")
+    segment.write_bytes(CHANGES["inner page missing"].apply(segment.read_bytes()))
+    copy = shutil.copytree(segment.parent, tmp_path / "copy/log-0", ignore=shutil.ignore_patterns(RECOVERIES_FILE))
+    assert read(copy, caplog, readonly=True) == Seen(11, "CorruptRecordError")
+    assert command("verify", copy) == command("dump", copy) == 1
+
+
 def test_zeros_in_a_closed_log_without_its_checkpoint_are_damage(tmp_path, caplog):
     (segment,) = write(path := tmp_path / "data")
     segment.write_bytes(CHANGES["zeros for batches"].apply(segment.read_bytes()))

@@ -31,20 +31,18 @@ from kstore.cli.terminal.output import encode_json, heading, size_text, timestam
 from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
-from kstore.log.file_table import LOCK_FILE, META_PROPERTIES, RECOVERY_POINT_CHECKPOINT
 from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
-from kstore.log.stored_end import End, find_end, hide_unused_bytes, writer_of
+from kstore.log.stored_end import End, find_end, hide_unused_bytes, has_log_dir_files, writer_of
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
-LOG_DIR_FILES = (META_PROPERTIES, LOCK_FILE, RECOVERY_POINT_CHECKPOINT)
 
 
 def end_offsets_in(directory: str) -> dict[int, int]:
     """The base offset after each base offset, and LONG_MAX after the last one. Empty outside of a log directory."""
-    if not any(os.path.exists(f"{directory}/../{name}") for name in LOG_DIR_FILES):
+    if not has_log_dir_files(f"{directory}/.."):
         return {}
     bases = sorted(offset_of(name) for name in os.listdir(directory) if name.endswith(LOG_SUFFIX))
     return dict(pairwise([*bases, LONG_MAX]))

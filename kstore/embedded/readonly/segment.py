@@ -89,7 +89,8 @@ class OpenSegment:
         elif end != known and (doubt := end.doubt(writer)):
             logger.warning("%s: %s", paths.directory, doubt)
         # A mapped append does not change the time of its file.
-        paths.known_end = end, status.st_ctime_ns if was_settled and writer is not Writer.LIVE else None
+        has_stopped = writer in (Writer.CRASHED, Writer.CLOSED)
+        paths.known_end = end, status.st_ctime_ns if was_settled and has_stopped else None
         return end
 
     def _ends_at(self, position: int) -> bool:

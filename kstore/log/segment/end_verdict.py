@@ -16,6 +16,8 @@ class Writer(Enum):
     LIVE = auto()
     CRASHED = auto()
     CLOSED = auto()
+    # The partition was copied or mounted without its log directory, so nothing shows that a power cut is likely.
+    UNKNOWN = auto()
 
 
 class Reach(Enum):
