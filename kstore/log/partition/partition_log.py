@@ -265,6 +265,8 @@ class PartitionLog(LogState):
         if self.partial_ms is not None and config.remote_storage_enable and not self.config.remote_storage_enable:
             with suppress(KafkaStorageError):  # logged by the log directory
                 self._store_partial(self.partial_ms, is_new=True)
+        elif self.partial_ms is not None and config.remote_log_delete_on_disable and not config.remote_storage_enable:
+            self._delete_partial()
         super().update_config(config)
 
     def _store_partial(self, partial_ms: int, *, is_new: bool) -> None:
@@ -279,9 +281,12 @@ class PartitionLog(LogState):
     def end_partial(self) -> None:
         was_partial, self.partial_ms = self.partial_ms is not None, None
         if was_partial and self.config.remote_storage_enable:
-            self.on_names_changed()
-            with suppress(OSError):  # A mark that stays only makes the next leader wait for its store.
-                self.directory.delete(PARTIAL_FILE)
+            self._delete_partial()
+
+    def _delete_partial(self) -> None:
+        self.on_names_changed()
+        with suppress(OSError):  # A mark that stays only makes the next leader wait for its store.
+            self.directory.delete(PARTIAL_FILE)
 
     # --- compaction ---
 

@@ -39,6 +39,13 @@ def test_emptied_log_gets_the_file_only_when_it_becomes_tiered(tmp_path: Path) -
     assert log.directory.modified_ms(PARTIAL_FILE) == NOW + 1000
 
 
+def test_file_is_removed_only_while_tiering_is_explicitly_off(tmp_path: Path) -> None:
+    log = open_log(tmp_path, TIERED)
+    for config, exists in ((LogConfig(), True), (LogConfig(remote_log_delete_on_disable=True), False), (TIERED, True)):
+        log.update_config(config)
+        assert (tmp_path / PARTIAL_FILE).exists() == exists
+
+
 def test_copy_of_a_tail_stays_partial(tmp_path: Path) -> None:
     copy = open_log(tmp_path / "copy", TIERED)
     copy.truncate_fully_and_start_at(2, now_ms=NOW)
