@@ -176,12 +176,13 @@ class LogInFiles(QueueSource, Closable):
         return max(self._start_offsets.get().get(self._topic_partition, 0), names.bases[0] if names.bases else 0)
 
     def _bounds(self) -> tuple[int, int]:
-        def look(names: Names) -> tuple[int, int]:
-            start = self._start(names)
-            last = next(self._segments_from(names, LONG_MAX), None)
-            return start, start if last is None else max(start, last.end_offset())
+        return self._look(self._bounds_of, lambda names: names.between(LONG_MAX, LONG_MAX))
 
-        return self._look(look, lambda names: names.between(LONG_MAX, LONG_MAX))
+    def _bounds_of(self, names: Names) -> tuple[int, int]:
+        start = self._start(names)
+        if not names.bases:
+            return start, start
+        return start, max(start, OpenSegment(self._paths_of(names, names.bases[-1]), is_last=True).end_offset())
 
     def _version(self) -> object:
         times, version = self._known_version
