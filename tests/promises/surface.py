@@ -19,9 +19,12 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 from kafka.protocol.metadata import ApiVersionsRequest
 
-from tests.judge.java import free_port
+from tests.judge.java import free_port, wait_until
 from tests.judge.kstore import KstoreServer
 from tests.judge.wire_client import WireClient, message
+
+# They get their labels only after the first scrub, and after the claim of an archive.
+LATE_METRICS = ("kstore_scrub_age_seconds", "kstore_remote_local_bytes")
 
 # Runs in the other checkout: name -> parameters of functions, or of a class's methods.
 LIBRARY = """
@@ -100,6 +103,8 @@ def describe_server(checkout: Path, directory: Path) -> dict[str, Any]:
     metrics_port = free_port()
     port = free_port()
     arguments = ["--data-dir", str(directory / "data"), "--port", str(port), "--metrics-port", str(metrics_port)]
+    for setting in ("remote.log.storage.system.enable=true", f"rsm.config.url={directory.as_uri()}/store"):
+        arguments += ["--override", setting]
     server = KstoreServer(
         directory / "data",
         port=port,
@@ -118,19 +123,19 @@ def describe_server(checkout: Path, directory: Path) -> dict[str, Any]:
             ConfigResource(ConfigResource.Type.TOPIC, "t"),
         ]
         keys = [sorted(future.result(10)) for future in admin.describe_configs(resources).values()]
-        with urllib.request.urlopen(f"http://127.0.0.1:{metrics_port}/metrics") as answer:
-            metrics = answer.read().decode()
+        wait_until(lambda: all(map(read_metrics(metrics_port).get, LATE_METRICS)), timeout=60, what="all metrics")
+        metrics = read_metrics(metrics_port)
     return {
         "api_versions": {str(each["api_key"]): [each["min_version"], each["max_version"]] for each in versions},
         "broker_keys": keys[0],
         "topic_keys": keys[1],
-        "metrics": metrics_in(metrics),
+        "metrics": metrics,
     }
 
 
 def use(bootstrap: str, admin: AdminClient) -> None:
     """Enough for every metric to have a value."""
-    admin.create_topics([NewTopic("t", 1)])["t"].result(30)
+    admin.create_topics([NewTopic("t", 1, config={"remote.storage.enable": "true"})])["t"].result(30)
     producer = Producer({"bootstrap.servers": bootstrap})
     producer.produce("t", b"x")
     assert not producer.flush(30)
@@ -147,8 +152,10 @@ def use(bootstrap: str, admin: AdminClient) -> None:
     producer.commit_transaction(30)
 
 
-def metrics_in(text: str) -> dict[str, list[str]]:
+def read_metrics(port: int) -> dict[str, list[str]]:
     """Name -> labels."""
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as answer:
+        text = answer.read().decode()
     found: dict[str, list[str]] = {}
     for name, labels in re.findall(r"(?m)^([a-zA-Z_:][\w:]*)(?:\{(.*)\})? ", text):
         found[name] = sorted(re.findall(r'(\w+)="', labels))
