@@ -91,7 +91,7 @@ class Cluster(Lab):
         """The host's path of a file that the machine has written."""
         return self[name].directory / f"upper{path}"
 
-    def set_in_inventory(self, variable: str, value: int) -> None:
+    def set_in_inventory(self, variable: str, value: int | str) -> None:
         script = f"/{variable}:/d; /ansible_user/a\\    {variable}: {value}"
         self["ansible"].run(f"sed -i '{script}' {PLAYBOOKS}/inventory.yml")
 

@@ -308,6 +308,21 @@ def test_broker_continues_after_a_full_disk(lab: Cluster) -> None:
     assert lab.start_times("kstore", ("kafka4",)) == before
 
 
+def test_site_turns_on_tiered_storage(lab: Cluster) -> None:
+    """The machines share no file system, so only kafka1 has the directory, and it holds the only replica."""
+    lab["kafka1"].run("sudo install -d -o kstore /srv/archive")
+    lab.set_in_inventory("kstore_remote_url", "file:///srv/archive")
+    lab.play("site.yml")
+    lab.kstore("topics create history --partitions 1 -c min.insync.replicas=1 -c segment.ms=1s")
+    lab.kstore("topics reassign history --replicas 1 --execute --wait 60")
+    lab.kstore("topics alter history -c remote.storage.enable=true -c local.retention.bytes=0")
+    lab.kstore("produce history <<< archived")
+    first_segment = lab["kafka1"].data / f"kafka-logs/history-0/{0:020d}.log"
+    assert first_segment.parent.exists()
+    wait_until(lambda: not first_segment.exists(), "the record leaves the broker's disk")
+    assert lab.kstore("consume history --exit-at-end") == "archived\n"
+
+
 def test_site_changes_nothing_at_the_end(lab: Cluster) -> None:
     assert count_changes(lab.play("site.yml")) == 0
 
