@@ -31,6 +31,7 @@ def test_truncation_lowers_the_flushed_offset(tmp_path, kind):
 
 
 @pytest.mark.full
+@pytest.mark.linux
 @pytest.mark.parametrize("file_system", REAL_FILE_SYSTEMS)
 def test_full_disk_keeps_the_flushed_offset_and_the_newest_lines(tmp_path, file_system):
     with small_disk(tmp_path / "disk", 2, file_system) as disk:

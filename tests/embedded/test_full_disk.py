@@ -45,6 +45,7 @@ def opened(path, kind):
             yield log, log
 
 
+@pytest.mark.linux
 @pytest.mark.parametrize("file_system", REAL_FILE_SYSTEMS)
 @pytest.mark.parametrize("end", ["close", pytest.param("kill", marks=pytest.mark.extended)])
 @pytest.mark.parametrize("kind", ["single", "shared", "store", "broker"])
