@@ -63,6 +63,10 @@ def has_open_manifest(files: ArchiveFiles) -> bool:
     return stored is not None and not stored.manifest.is_closed
 
 
+def awaits_deletion(files: ArchiveFiles) -> bool:
+    return has_open_manifest(files) or next(files.list_objects(), None) is not None
+
+
 async def look_for_archive(archive: Archive) -> None:
     """Missing settings never mean "off". If there is an archive, consumers can read it, and the archive is stopped."""
     stored = await archive.files.run(ArchiveFiles.read_manifest)

@@ -13,7 +13,7 @@ from kstore.model import TopicPartition
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.server.core_context import CoreContext
 from kstore.server.metadata.tiered import DELETE_KEY, KEY, check_turning_off, is_true, is_turned_off, obstacle
-from kstore.server.remote.closing import has_open_manifest
+from kstore.server.remote.closing import awaits_deletion, has_open_manifest
 from kstore.server.remote.shared import PartitionCalls, Shared
 
 CHECK_TIMEOUT_S = 20
@@ -62,8 +62,8 @@ class ChangeCheck:
         image = await topics.image_with_configs(resources)
         for name in sorted(changes.keys() & image.topics.keys()):
             with suppress(KafkaError):  # The change is refused for that reason later.
-                if _ends_turned_off(image.topic_config(name), changes[name](image.topic_config(name))):
-                    self._obstacles[name] = await self._find_obstacle(image.topics[name])
+                if _ends_turned_off(image.topic_config(name), after := changes[name](image.topic_config(name))):
+                    self._obstacles[name] = await self._find_obstacle(image.topics[name], after)
 
     def check(self, name: str, before: Mapping[str, str], after: Mapping[str, str]) -> None:
         """Raises InvalidConfigError."""
@@ -73,9 +73,11 @@ class ChangeCheck:
                 f"{KEY} and {DELETE_KEY} of {name!r} cannot change until its archive is deleted, and {found}; try again"
             )
 
-    async def _find_obstacle(self, topic: TopicImage) -> str | None:
+    async def _find_obstacle(self, topic: TopicImage, after: Mapping[str, str]) -> str | None:
+        # The next leader of a tiered topic deletes the remaining objects, but that of an ordinary one would not.
+        is_unfinished = has_open_manifest if is_true(after, KEY) else awaits_deletion
         keys = [TopicPartition(topic.name, index) for index in topic.partitions]
-        reads = [PartitionCalls(self._shared, key, topic.id).run(has_open_manifest) for key in keys]
+        reads = [PartitionCalls(self._shared, key, topic.id).run(is_unfinished) for key in keys]
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
                 results = await asyncio.gather(*reads, return_exceptions=True)

@@ -159,13 +159,14 @@ def test_object_that_is_deleted_during_its_check_raises_no_alarm(cluster: Tiered
 
 
 @story
-def test_clients_do_not_wait_for_the_objects_of_a_closed_archive(cluster: TieredCluster) -> None:
+def test_only_the_settings_wait_for_the_objects_of_a_closed_archive(cluster: TieredCluster) -> None:
     cluster.begin([2, 3])
     cluster.fill(30)
     cluster.settle()
     with cluster.trouble(method="delete"):
         assert cluster.alter(OFF) == 0
         cluster.until(lambda: cluster.manifest.is_closed)
-        assert cluster.alter({"remote.log.delete.on.disable": "false"}) == 0
-        cluster.wait(1)
+        assert cluster.alter({"remote.log.delete.on.disable": "false"}) == InvalidConfigError.code
         assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 28)
+    cluster.wait(10)
+    assert cluster.alter({"remote.log.delete.on.disable": "false"}) == 0
