@@ -20,6 +20,7 @@ from kstore.model import (
     LATEST_TIERED_TIMESTAMP,
     LONG_MAX,
     MAX_TIMESTAMP,
+    NO_PARTITION_LEADER_EPOCH,
     NO_TIMESTAMP,
 )
 from kstore.remote.outline import Outline
@@ -103,8 +104,12 @@ async def search(archive: Archive, timestamp: int, search_tail: LocalSearch) -> 
     except (TimeoutError, KafkaStorageError):
         raise OffsetNotAvailableError(f"the remote storage of {archive.topic_partition} does not respond") from None
     archive.check_current()
-    if found is None or archive.outline is None:
+    if archive.outline is None:
         return found
+    if found is None:
+        offset = archive.outline.before_holes(end_offset := archive.log.high_watermark)
+        hole = TimestampAndOffset(max(timestamp, NO_TIMESTAMP), offset, NO_PARTITION_LEADER_EPOCH)
+        return hole if offset < end_offset else None
     if found.offset < archive.start_offset and timestamp != MAX_TIMESTAMP:
         raise OffsetNotAvailableError(f"offset {found.offset} of {archive.topic_partition} is being deleted")
     return found._replace(offset=archive.outline.before_holes(max(found.offset, archive.start_offset)))
