@@ -102,6 +102,7 @@ class ArchiveFiles:
     def delete_objects(self, is_unwanted: Callable[[ObjectName], bool], max_end_offset: int = LONG_MAX) -> None:
         listed = takewhile(lambda each: each[0].end_offset <= max_end_offset, self.list_objects())
         self.store.delete([key for name, key in listed if is_unwanted(name)])
+        require_initialized(self.store, self.cluster_id)  # An unmounted directory lists no objects either.
 
     def _read_part(self, name: ObjectName, position: int, size: int) -> bytes:
         content = self.store.read_range(self.key_of(name), position, size)

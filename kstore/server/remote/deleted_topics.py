@@ -53,10 +53,11 @@ def _is_sweeper(shared: Shared) -> bool:
 
 
 async def sweep(shared: Shared) -> bool:
-    """False if it is another broker's task, or if this one may have outdated metadata. Raises KafkaError."""
+    """False if a deletion has failed, it is another broker's task, or the metadata may be old. Raises KafkaError."""
     context, calls = shared.context, shared.calls
     if shared.awaits_adoption or not _is_sweeper(shared):
         return False
+    is_complete = True
     for topic_id, mark in (await calls.run(calls.deleter, partial(read_marks, cluster_id=context.cluster_id))).items():
         if not _is_sweeper(shared):
             return False
@@ -67,8 +68,11 @@ async def sweep(shared: Shared) -> bool:
             now_ms=context.clock.now_ms(),
         )
         if action is not MarkAction.WAIT:
-            await calls.run(calls.deleter, partial(_carry_out, action, context.cluster_id, mark.topic, topic_id))
-    return True
+            try:
+                await calls.run(calls.deleter, partial(_carry_out, action, context.cluster_id, mark.topic, topic_id))
+            except StoreError:  # It is logged, and must not keep the other archives from being deleted.
+                is_complete = False
+    return is_complete
 
 
 def _carry_out(action: MarkAction, cluster_id: str, topic: str, topic_id: bytes, store: Store) -> None:

@@ -165,6 +165,16 @@ def test_older_manifest_leaves_a_hole_that_no_reader_skips(tiered):
     assert len(tiered.objects) >= 4
 
 
+def test_search_by_time_stops_at_a_hole_that_reaches_the_end_of_the_log(tiered):
+    tiered.clock = ManualClock()
+    older = tiered.create().fill(6).settle().manifest
+    tiered.clock.advance(hours=2)
+    assert tiered.settle().local_start == 6
+    tiered.broker.stop()
+    tiered.files.swap(older, tiered.files.read_version())
+    assert tiered.start().settle().list_offset(1005) == (0, 5)
+
+
 def test_old_snapshot_at_the_local_start_stands_for_the_released_markers(tiered):
     tiered.create().fill(23).settle()
     written_ms = int((tiered.directory / "t-0" / f"{20:020d}.snapshot").stat().st_mtime * 1000)
@@ -208,6 +218,27 @@ def test_deletion_during_an_outage_outlasts_a_restart(tiered):
     wait_until(lambda: not (tiered.directory / DELETED_TOPICS_FILE).exists(), timeout=30, what="the mark")
     tiered.settle()
     assert not folder.exists()
+
+
+def test_archive_that_cannot_be_deleted_does_not_keep_the_others(tiered):
+    tiered.clock, folders = ManualClock(), []
+    for _ in range(2):
+        folders.append(tiered.create().fill(6).settle().objects[0].parents[1])
+        tiered.client.ask(DeleteTopicsRequest(topic_names=["t"], timeout_ms=30_000), 5)
+    first, second = sorted(folders)
+    wait_until(lambda: len(list(first.parent.glob("deleted/" + "?" * 22))) == 2, timeout=30, what="the marks")
+    tiered.store.fails = lambda method, key: first.name in key
+    tiered.clock.advance(hours=25)
+    tiered.settle()
+    assert (first.exists(), second.exists()) == (True, False)
+
+
+def test_objects_in_an_unmounted_store_do_not_count_as_deleted(tiered, tmp_path):
+    tiered.create().fill(6).settle()
+    (tmp_path / "store").rename(tmp_path / "away")
+    (tmp_path / "store").mkdir()
+    with pytest.raises(KafkaStorageError, match=r"store\.json does not exist"):
+        tiered.files.delete_objects(lambda name: True)
 
 
 def test_damaged_list_of_deleted_topics_is_only_a_warning(tiered, caplog):
