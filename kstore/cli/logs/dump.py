@@ -34,7 +34,7 @@ from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
 from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
-from kstore.log.stored_end import End, find_end, hide_unused_bytes, has_log_dir_files, writer_of
+from kstore.log.stored_end import End, find_end, has_log_dir_files, hide_unused_bytes, writer_of
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)

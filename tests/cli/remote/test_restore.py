@@ -1,3 +1,4 @@
+import os
 import shutil
 from contextlib import ExitStack
 from itertools import count
@@ -139,6 +140,14 @@ def test_partial_copy_is_neither_rebuilt_nor_a_source_and_keeps_its_settings(tie
     remote("restore", "t")
     assert described(kstore, tiered, "t")["configs"]["retention.bytes"] == "77777"
     assert tiered.read() == list(range(10))
+
+
+def test_root_does_not_copy_into_the_directory_of_another_user(tiered, remote, monkeypatch):
+    folder = manifest_file(tiered.create().fill(6).settle()).parents[2]
+    os.chown(folder, owner := os.geteuid() or 1234, -1)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    assert f"belongs to user {owner}" in remote("restore", "t", "--as", "u", status=1).err
+    assert not list(folder.glob("u.*"))
 
 
 def test_whole_copy_is_finished_without_its_source(tiered, remote):

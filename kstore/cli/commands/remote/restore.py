@@ -8,6 +8,7 @@
 The note and the topic's settings show how far an interrupted run has come, so the next one continues there.
 """
 
+import os
 import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
@@ -108,6 +109,13 @@ class Restore:
                 f"{address} is not initialized for cluster {cluster_id}. If all its brokers have this address in"
                 f" rsm.config.url, run `kstore remote init {address}` first"
             )
+        if address.startswith("file://") and os.geteuid() == 0:
+            folder = f"{address.removeprefix('file://')}/{cluster_id}"
+            if owner := os.stat(folder).st_uid:
+                raise CommandError(
+                    f"{folder} belongs to user {owner}, who could not change a copy that root has made;"
+                    " run the command as the brokers' user"
+                )
 
     def _manifest_of(self, partition: int) -> Manifest:
         if partition in self._saved:
