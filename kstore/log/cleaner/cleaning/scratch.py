@@ -7,7 +7,7 @@ CRC, because a wrong number would remove a live record.
 
 import errno
 from array import array
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, MutableSequence
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -28,8 +28,8 @@ class Spill(NamedTuple):
     """Piece `i` lies in [positions[i], positions[i + 1])."""
 
     is_clean: bool
-    positions: "array[int]"
-    crcs: "array[int]"
+    positions: MutableSequence[int]
+    crcs: MutableSequence[int]
 
     def size_of(self, index: int) -> int:
         return self.positions[index + 1] - self.positions[index]
