@@ -75,7 +75,8 @@ class ControlledShutdown:
         except TimeoutError:
             self._warn(f"the controller has not responded within {NO_CONTROLLER_S} s")
             is_busy = self._member.image.controller_id in {self._context.node_id, *self._followers()}
-            return Outcome.STILL_LEADING if is_busy else Outcome.NO_CONTROLLER
+            # If ZooKeeper has stopped during the request, the controller is waiting for it.
+            return Outcome.STILL_LEADING if is_busy and self._has_zookeeper() else Outcome.NO_CONTROLLER
         except (BrokerUnreachableError, InvalidRequestError) as error:
             self._warn(str(error))
             return Outcome.NO_CONTROLLER

@@ -12,7 +12,7 @@ from kstore.server.backends.zookeeper.controlled_shutdown import ControlledShutd
 DONE, LEADING, MOVED, SILENT, LATE = "done", "leading", "moved", "silent", "late"
 
 
-def stop(monkeypatch, answers, *, tries=3, fetches_until_s=99, has_zookeeper=True, controller_id=2):
+def stop(monkeypatch, answers, *, tries=3, fetches_until_s=99, zookeeper_until_s=99, controller_id=2):
     """Returns the times of the requests, and that of the end. The last answer is repeated."""
     now, asked = SimpleNamespace(s=0.0), []
 
@@ -50,7 +50,7 @@ def stop(monkeypatch, answers, *, tries=3, fetches_until_s=99, has_zookeeper=Tru
     member = SimpleNamespace(broker_epoch=10, ask_controller=ask, image=image)
     monkeypatch.setattr(asyncio, "timeout", lambda _seconds: asyncio.timeout_at(0))
     monkeypatch.setattr(controlled_shutdown, "sleep", sleep)
-    asyncio.run(ControlledShutdown(context, member, lambda: has_zookeeper).run())
+    asyncio.run(ControlledShutdown(context, member, lambda: now.s < zookeeper_until_s).run())
     return asked, now.s
 
 
@@ -71,9 +71,9 @@ def test_next_controller_is_asked_at_once(monkeypatch):
     assert stop(monkeypatch, [MOVED, SILENT, DONE]) == ([0, 0.25, 0.5], 0.5)
 
 
-@pytest.mark.parametrize("has_zookeeper", [True, False])
-def test_stop_without_a_controller_leaves_time_to_flush(monkeypatch, has_zookeeper):
-    assert stop(monkeypatch, [SILENT], has_zookeeper=has_zookeeper)[1] == 6
+@pytest.mark.parametrize(("answer", "zookeeper_until_s"), [(SILENT, 99), (SILENT, 0), (LATE, 1)])
+def test_stop_without_a_controller_leaves_time_to_flush(monkeypatch, answer, zookeeper_until_s):
+    assert stop(monkeypatch, [answer], zookeeper_until_s=zookeeper_until_s)[1] == 6
 
 
 @pytest.mark.parametrize(("controller_id", "asked", "end_s"), [(1, [0, 11], 11), (2, [0, 11], 11), (3, [0], 6)])
