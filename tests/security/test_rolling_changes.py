@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kstore.cli.clients.client_config import ClientProperties
 from kstore.cli.main import main
 from tests.docs.test_security import PAGE, blocks
+from tests.judge.home import REPOSITORY
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
@@ -22,7 +23,8 @@ from tests.zk.zk_brokers import QUICK, eventually
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(1200)]
 
-_, CLIENT, *STEPS = blocks(PAGE, "properties")
+_, CLIENT = blocks(PAGE, "properties")
+STEPS = blocks((REPOSITORY / "docs/security/cluster.md").read_text(), "properties")
 BROKERS = (1, 2, 3)
 PATIENCE_S = 180
 
