@@ -7,7 +7,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.commands.cluster import moving
-from kstore.cli.commands.topics import cluster_state, stalls, throttle, waiting
+from kstore.cli.commands.topics import alter_replicas, cluster_state, stalls, throttle, waiting
 from kstore.cli.commands.topics.throttle import throttled_topics
 from kstore.cli.figures.monitor import Monitor
 from kstore.protocol.problem_kinds import ProblemKind
@@ -89,6 +89,17 @@ def test_receiver_with_another_store_or_none_is_refused(kstore, monkeypatch, add
         monkeypatch.setattr(cluster._nodes.get(3).context.tiering.shared.calls, "address", address)
         assert_refused(ask, f"broker 3 could not serve the archived records of orders: it has {shown}")
         assert f"Remote storage differs: broker 3; {shown}, but" in ask("cluster status").out
+
+
+@pytest.mark.usefixtures("no_copying")
+def test_refused_retry_counts_only_for_moves_that_have_not_started(ask, monkeypatch):
+    def start_one_and_refuse_all(client, target, keeps_counts):
+        alter(client, {("orders", 0): target["orders", 0]}, keeps_counts)
+        return dict.fromkeys(target, "not alive")
+
+    alter = alter_replicas._alter_some
+    monkeypatch.setattr(alter_replicas, "_alter_some", start_one_and_refuse_all)
+    assert re.findall(r"orders-(\d): not alive", ask(f"{REASSIGN} --execute").err) == ["1", "2"]
 
 
 def test_small_disk_is_refused_unless_forced(ask, monkeypatch):

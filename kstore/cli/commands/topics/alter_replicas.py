@@ -30,11 +30,19 @@ def start_moves(client: ClusterClient, plan: Plan, *, keeps_counts: bool) -> dic
     others = {key: new for key, new in plan.changes.items() if key not in redirected}
     refused = _prepare_redirects(client, redirected) if redirected else {}
     refused |= _alter(client, {key: new for key, new in redirected.items() if key not in refused})
-    return refused | _alter(client, others, keeps_counts=keeps_counts)
+    return refused | _without_running(client, others, _alter(client, others, keeps_counts=keeps_counts))
 
 
 def cancel_moves(client: ClusterClient, keys: Iterable[Key]) -> dict[Key, str]:
     return _alter(client, dict.fromkeys(keys))
+
+
+def _without_running(
+    client: ClusterClient, targets: Mapping[Key, Sequence[int]], refused: Mapping[Key, str]
+) -> dict[Key, str]:
+    """A controller may start the moves and fail before it responds. If it is a target, Kafka refuses the retry."""
+    running = {key: set(move.target) for key, move in list_moves(client).items()} if refused else {}
+    return {key: why for key, why in refused.items() if running.get(key) != set(targets[key])}
 
 
 def _prepare_redirects(client: ClusterClient, targets: Mapping[Key, Sequence[int]]) -> dict[Key, str]:
