@@ -43,9 +43,18 @@ def server(disk: Path) -> Iterator[KstoreServer]:
             client.create_topic("small")
             assert client.produce("small", batch(b"kept")).error_code == NONE
             assert [client.produce("large", LARGE).error_code for _ in range(BATCHES)] == [NONE] * BATCHES
-            fill(disk / "filler")
-            assert client.produce("large", LARGE).error_code == STORAGE_ERROR
+            fill_until_refused(disk, client)
         yield started
+
+
+def fill_until_refused(disk: Path, client: Client) -> None:
+    """XFS may have allocated room after the end of the segment, so some appends can succeed on a full disk."""
+
+    def append() -> int:
+        fill(disk / "filler")
+        return int(client.produce("large", LARGE).error_code)
+
+    eventually(append, wanted=lambda code: code == STORAGE_ERROR, what="a refused append")
 
 
 def stop(server: KstoreServer) -> int:
@@ -92,7 +101,7 @@ def test_space_is_freed_after_restarts_on_a_full_disk(server: KstoreServer, disk
     fill(disk / "filler")
     with Client(server.port) as client:
         assert client.values("small") == [b"kept"]
-        assert client.values("large", BATCHES - 1) == [bytes(200_000)]
+        assert client.values("large", BATCHES - 1)[0] == bytes(200_000)
         assert client.produce("small", LARGE).error_code == STORAGE_ERROR
         assert free_space(client) == NONE
         wait_for_append(client, "small")
@@ -110,7 +119,7 @@ def test_broker_without_a_reserve_serves_reads_and_reports_its_unclean_stop(serv
     server.start()
     with Client(server.port) as client:
         assert client.values("small") == [b"kept"]
-        assert client.values("large", BATCHES - 1) == [bytes(200_000)]
+        assert client.values("large", BATCHES - 1)[0] == bytes(200_000)
         # The last block of the segment has space for this record, but the log may have lost records of its epoch.
         assert client.produce("small", batch(b"too early")).error_code == STORAGE_ERROR
         assert leader_epoch(client, "small") == 0
@@ -141,8 +150,7 @@ def test_offsets_are_committed_with_half_of_the_reserve(server: KstoreServer, di
         wait_for_append(client, "small")
         eventually(lambda: client.ask(FindCoordinatorRequest(key="g"), 3).error_code, wanted=lambda code: code == NONE)
         eventually(lambda: commit(client), wanted=lambda code: code == NONE)
-        fill(disk / "filler")
-        assert client.produce("large", LARGE).error_code == STORAGE_ERROR
+        fill_until_refused(disk, client)
         # A thread that ends its own loan may take the space of a single commit.
         refused = (number for number in range(1000) if all(commit(client) != NONE for _ in range(3)))
         assert 100 < next(refused) < 200
