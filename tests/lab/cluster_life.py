@@ -177,8 +177,8 @@ def test_alerts_and_dashboard_find_their_metrics(lab: Cluster) -> None:
     lab.play("monitoring.yml")
     panels = json.loads((MONITORING / "grafana-dashboard.json").read_text())["panels"]
     queries = [name for rule in RULES for name in re.findall(r"(?:up|\w+_\w+)(?:\{.*?\})?", rule["expr"])]
-    # A function is no metric, and this cluster has neither TLS nor KRaft controllers.
-    absent = ("max_over_time", "kstore_certificate_expiry_days", "kafka-controller.service")
+    # A function is no metric, and this cluster has neither TLS nor KRaft controllers. It gets its store later.
+    absent = ("max_over_time", "kstore_remote_", "kstore_certificate_expiry_days", "kafka-controller.service")
     queries = [name for name in queries if not any(word in name for word in absent)]
     queries += [panel["targets"][0]["expr"].replace("$__rate_interval", "1m") for panel in panels]
     with lab.load("monitored"):
@@ -321,6 +321,8 @@ def test_site_turns_on_tiered_storage(lab: Cluster) -> None:
     assert first_segment.parent.exists()
     wait_until(lambda: not first_segment.exists(), "the record leaves the broker's disk")
     assert lab.kstore("consume history --exit-at-end") == "archived\n"
+    for name in re.findall(r"kstore_remote_\w+", " ".join(rule["expr"] for rule in RULES)):
+        wait_until(lambda name=name: lab.query(name), f"Prometheus has {name}")
 
 
 def test_site_changes_nothing_at_the_end(lab: Cluster) -> None:
