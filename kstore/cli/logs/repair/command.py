@@ -1,5 +1,6 @@
 """Shows the plan for all partitions under a path, and carries it out if that is asked for."""
 
+import os
 from contextlib import ExitStack
 
 from kstore.cli.logs.repair.plan import Action, Planner, SegmentPlan
@@ -11,7 +12,9 @@ from kstore.cli.terminal.output import count_text, size_text
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import DirectoryInUseError
 from kstore.log.dirs.dir_lock import DirLock
+from kstore.log.file_table import LOCK_FILE
 from kstore.log.storage.directory import SWAP_SUFFIX
+from kstore.log.stored_end import has_log_dir_files
 from kstore.model import METADATA_TOPIC
 
 
@@ -19,13 +22,18 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
     """Returns the exit status. Raises UsageError, OSError."""
     for each in filter(None, (path, backup_path)):
         check_path(each)
+    root = root_of(path)
+    is_alone = not has_log_dir_files(root)
     with ExitStack() as resources:
         if executes:
             try:
-                resources.callback(DirLock(root_of(path)).release)
+                resources.callback(DirLock(root).release)
             except DirectoryInUseError as error:
                 raise UsageError(f"{error}; stop it before you use --execute") from None
-        logs, backups = stored_logs(path), {} if backup_path is None else stored_logs(backup_path)
+            if is_alone:
+                # With a lock file, readers would take the parent for a log directory that has crashed.
+                resources.callback(os.unlink, os.path.join(root, LOCK_FILE))
+        logs, backups = stored_logs(path, is_alone=is_alone), {} if backup_path is None else stored_logs(backup_path)
         plans = _plan(path, logs, backups, resources, may_give_up)
         for plan in plans if backup_path is not None else ():
             if plan.log.name not in backups and any(step.action is Action.GIVE_UP for step in plan.steps):

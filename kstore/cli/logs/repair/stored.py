@@ -46,13 +46,13 @@ from kstore.model import LONG_MAX
 class StoredLog:
     """The last segment ends at LONG_MAX, unless a clean stop has stored its end. Methods raise OSError."""
 
-    def __init__(self, path: str, *, start_offset: int, is_compacted: bool | None) -> None:
+    def __init__(self, path: str, *, start_offset: int, is_compacted: bool | None, is_alone: bool) -> None:
         self.directory = DiskDirectory(path)
         self.name = os.path.basename(path)
         self.start_offset = start_offset
         # The command itself holds the lock while it repairs, so a live writer counts as a crashed one.
         is_clean = os.path.exists(os.path.join(os.path.dirname(path), CLEAN_SHUTDOWN_FILE))
-        self._writer = Writer.CLOSED if is_clean else Writer.CRASHED
+        self._writer = Writer.CLOSED if is_clean else Writer.UNKNOWN if is_alone else Writer.CRASHED
         self.flushed_offset = flushed_offset = stored_flushed_offset(path, self._writer)
         self.is_compacted = is_compacted
         self.topic_id = parse_partition_metadata(self.directory.read_file(PARTITION_METADATA) or b"")
@@ -133,8 +133,11 @@ def root_of(path: str) -> str:
     return os.path.dirname(os.path.realpath(path)) if is_partition_dir(path) else path
 
 
-def stored_logs(path: str) -> dict[str, StoredLog]:
-    """The partitions of a log directory, or the one at `path`, by name. Raises OSError."""
+def stored_logs(path: str, *, is_alone: bool = False) -> dict[str, StoredLog]:
+    """The partitions of a log directory, or the one at `path`, by name. Raises OSError.
+
+    A partition is alone if it was copied without the files of its log directory.
+    """
     root, logs = root_of(path), {}
     facts = DirectoriesCheck(Findings(io.StringIO()), Progress("", 0, enabled=False))
     facts.read_metadata(root)
@@ -142,5 +145,7 @@ def stored_logs(path: str) -> dict[str, StoredLog]:
     for name in directory_names(root) if root == path else [os.path.basename(os.path.realpath(path))]:
         if (key := parse_partition_dir_name(name)) is not None and name == partition_dir_name(key):
             start_offset, is_compacted = starts.get(key, 0), facts.is_compacted(root, key)
-            logs[name] = StoredLog(os.path.join(root, name), start_offset=start_offset, is_compacted=is_compacted)
+            logs[name] = StoredLog(
+                os.path.join(root, name), start_offset=start_offset, is_compacted=is_compacted, is_alone=is_alone
+            )
     return logs
