@@ -1,6 +1,7 @@
 """The archive of a topic that is not tiered any more (rule explicit-off). The functions raise KafkaError."""
 
 import logging
+from itertools import islice
 
 from kstore.client.stores.archive_files import ArchiveFiles, StoredManifest
 from kstore.errors import KafkaStorageError
@@ -10,6 +11,9 @@ from kstore.server.metadata import tiered
 from kstore.server.remote.archive import Archive
 
 logger = logging.getLogger(__name__)
+
+# A request deletes at most this many objects of a partition. The leader deletes a whole archive in the background.
+MAX_LATE_OBJECTS = 10
 
 
 async def close(archive: Archive, *, follows_claim: bool) -> None:
@@ -64,7 +68,15 @@ def has_open_manifest(files: ArchiveFiles) -> bool:
 
 
 def awaits_deletion(files: ArchiveFiles) -> bool:
-    return has_open_manifest(files) or next(files.list_objects(), None) is not None
+    """Deletes the last few objects itself, because an upload may have arrived after the leader had finished."""
+    stored = files.read_manifest()
+    if stored is not None and not stored.manifest.is_closed:
+        return True
+    left = list(islice(files.list_objects(), MAX_LATE_OBJECTS + 1))
+    if stored and 0 < len(left) <= MAX_LATE_OBJECTS and all(name.claim < stored.manifest.claim for name, _ in left):
+        files.store.delete([key for _, key in left])
+        return False
+    return bool(left)
 
 
 async def look_for_archive(archive: Archive) -> None:

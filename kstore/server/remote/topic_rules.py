@@ -84,5 +84,5 @@ class ChangeCheck:
         except TimeoutError:
             return "the remote storage does not respond"
         if any(isinstance(each, BaseException) for each in results):
-            return "the broker cannot read its remote storage"
+            return "the broker cannot use its remote storage"
         return next((f"the leader of {key} has not done that yet" for key in compress(keys, results)), None)

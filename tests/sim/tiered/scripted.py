@@ -87,9 +87,12 @@ class TieredCluster(Cluster, TieredWorld):
         self.until(lambda: self.leader.log.log_dir.path == path)
 
     def turn_on_unnoticed(self) -> None:
-        """No notification follows this change, and only broker 2 reads it."""
+        self.edit_settings(b'enable":"false', b'enable":"true')
+
+    def edit_settings(self, old: bytes, new: bytes) -> None:
+        """Edits the znode without the brokers' check. No notification follows, and only broker 2 reads it."""
         zookeeper, path, first = self.zookeeper, f"{znodes.CONFIG_TOPICS}/{self.key.topic}", self.broker("b2")
-        changed = zookeeper.nodes[path].data.replace(b'enable":"false', b'enable":"true')
+        changed = zookeeper.nodes[path].data.replace(old, new)
         zookeeper.do(zookeeper.sessions[zookeeper.nodes["/controller"].owner], Operation("set", path, changed))
         self.finish(first.process, first.app.context.topics.refresh_configs([(TOPIC_RESOURCE, self.key.topic)]))
 

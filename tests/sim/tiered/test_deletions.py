@@ -170,3 +170,33 @@ def test_only_the_settings_wait_for_the_objects_of_a_closed_archive(cluster: Tie
         assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 28)
     cluster.wait(10)
     assert cluster.alter({"remote.log.delete.on.disable": "false"}) == 0
+
+
+@story
+def test_upload_that_arrives_after_the_deletion_does_not_block_the_settings(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3])
+    with cluster.trouble(Trouble.LATE, broker="b2", method="write", delay_s=20):
+        cluster.fill(30)
+        cluster.until(lambda: cluster.bucket.late_requests)
+        assert cluster.alter(OFF) == 0
+        cluster.until(lambda: cluster.manifest.is_closed)
+    cluster.until(lambda: not cluster.bucket.late_requests)
+    assert cluster.archive_of(KEY).objects
+    assert cluster.alter({"remote.log.delete.on.disable": "false"}) == 0
+    assert not cluster.archive_of(KEY).objects
+
+
+@story
+def test_deletion_continues_if_the_setting_is_reset_without_the_check(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3])
+    cluster.fill(30)
+    cluster.settle()
+    with cluster.trouble(method="delete"):
+        assert cluster.alter(OFF) == 0
+        cluster.until(lambda: cluster.manifest.is_closed)
+        cluster.edit_settings(b'disable":"true', b'disable":"false')
+        cluster.wait(2)
+        assert not cluster.leader.log.config.remote_log_delete_on_disable
+        assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 28)
+        assert cluster.archive_of(KEY).objects
+    cluster.until(lambda: not cluster.archive_of(KEY).objects)
