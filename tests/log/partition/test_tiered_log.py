@@ -46,6 +46,12 @@ def test_file_is_removed_only_while_tiering_is_explicitly_off(tmp_path: Path) ->
         assert (tmp_path / PARTIAL_FILE).exists() == exists
 
 
+def test_file_is_removed_if_tiering_was_turned_off_while_the_log_was_closed(tmp_path: Path) -> None:
+    for config, exists in ((TIERED, True), (LogConfig(), True), (LogConfig(remote_log_delete_on_disable=True), False)):
+        crash(open_log(tmp_path, config))
+        assert (tmp_path / PARTIAL_FILE).exists() == exists
+
+
 def test_copy_of_a_tail_stays_partial(tmp_path: Path) -> None:
     copy = open_log(tmp_path / "copy", TIERED)
     copy.truncate_fully_and_start_at(2, now_ms=NOW)
