@@ -12,7 +12,7 @@ from kstore.server.remote.archive import Archive
 
 logger = logging.getLogger(__name__)
 
-# A request deletes at most this many objects of a partition. The leader deletes a whole archive in the background.
+# If a closed archive has more objects than this, their deletion is left to the leader, so that no request waits for it.
 MAX_LATE_OBJECTS = 10
 
 
@@ -62,21 +62,21 @@ def _read_any(files: ArchiveFiles, topic: str) -> StoredManifest | tuple[Manifes
     return None if claim is None and version is None else Manifest(topic, claim=claim or 0), version
 
 
-def has_open_manifest(files: ArchiveFiles) -> bool:
+def is_closed_or_missing(files: ArchiveFiles) -> bool:
     stored = files.read_manifest()
-    return stored is not None and not stored.manifest.is_closed
+    return stored is None or stored.manifest.is_closed
 
 
-def awaits_deletion(files: ArchiveFiles) -> bool:
-    """Deletes the last few objects itself, because an upload may have arrived after the leader had finished."""
+def try_to_finish_deletion(files: ArchiveFiles) -> bool:
+    """Deletes the uploads that arrived after the leader had finished. Returns True if no archive is left."""
     stored = files.read_manifest()
     if stored is not None and not stored.manifest.is_closed:
-        return True
+        return False
     left = list(islice(files.list_objects(), MAX_LATE_OBJECTS + 1))
     if stored and 0 < len(left) <= MAX_LATE_OBJECTS and all(name.claim < stored.manifest.claim for name, _ in left):
         files.store.delete([key for _, key in left])
-        return False
-    return bool(left)
+        return True
+    return not left
 
 
 async def look_for_archive(archive: Archive) -> None:

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from itertools import compress
 
 from kstore.cluster.image import TOPIC_RESOURCE, TopicImage
 from kstore.cluster.topic_names import INTERNAL_TOPICS
@@ -13,7 +12,7 @@ from kstore.model import TopicPartition
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.server.core_context import CoreContext
 from kstore.server.metadata.tiered import DELETE_KEY, KEY, check_turning_off, is_true, is_turned_off, obstacle
-from kstore.server.remote.closing import awaits_deletion, has_open_manifest
+from kstore.server.remote.closing import is_closed_or_missing, try_to_finish_deletion
 from kstore.server.remote.shared import PartitionCalls, Shared
 
 CHECK_TIMEOUT_S = 20
@@ -75,14 +74,15 @@ class ChangeCheck:
 
     async def _find_obstacle(self, topic: TopicImage, after: Mapping[str, str]) -> str | None:
         # The next leader of a tiered topic deletes the remaining objects, but that of an ordinary one would not.
-        is_unfinished = has_open_manifest if is_true(after, KEY) else awaits_deletion
+        step = is_closed_or_missing if is_true(after, KEY) else try_to_finish_deletion
         keys = [TopicPartition(topic.name, index) for index in topic.partitions]
-        reads = [PartitionCalls(self._shared, key, topic.id).run(is_unfinished) for key in keys]
+        calls = [PartitionCalls(self._shared, key, topic.id).run(step) for key in keys]
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):
-                results = await asyncio.gather(*reads, return_exceptions=True)
+                results = await asyncio.gather(*calls, return_exceptions=True)
         except TimeoutError:
             return "the remote storage does not respond"
         if any(isinstance(each, BaseException) for each in results):
             return "the broker cannot use its remote storage"
-        return next((f"the leader of {key} has not done that yet" for key in compress(keys, results)), None)
+        unfinished = [key for key, is_done in zip(keys, results, strict=True) if not is_done]
+        return f"the leader of {unfinished[0]} has not done that yet" if unfinished else None
