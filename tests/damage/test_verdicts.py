@@ -143,7 +143,7 @@ def test_missing_page_in_a_partition_without_its_log_directory_is_damage(tmp_pat
     assert command("verify", copy) == command("dump", copy) == command("repair", copy) == 1
     assert command("repair", copy, "--execute") == command("verify", copy) == 1
     assert command("repair", copy, "--give-up", "--execute") == command("verify", copy) == 0
-    assert read(copy, caplog, readonly=True).records > 11
+    assert read(copy, caplog, readonly=True) == Seen(15)
 
 
 def test_zeros_in_a_closed_log_without_its_checkpoint_are_damage(tmp_path, caplog):
