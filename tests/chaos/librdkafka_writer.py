@@ -159,16 +159,15 @@ class Writer:
             until_done(producer.abort_transaction)
             outcome = ABORTED
             raise RestartError from error
+        except KafkaException as error:  # For example, the coordinator has fenced the producer after a timeout.
+            raise RestartError from error
         finally:
             report(f"end {outcome}")
 
     def _write(self, producer: Producer, plan: Plan, reader: Consumer) -> None:
-        try:
-            producer.begin_transaction()
-            for partition, value in plan.records:
-                producer.produce(self.where.topic, value, partition=partition)
-        except KafkaException as error:
-            raise RestartError from error
+        producer.begin_transaction()
+        for partition, value in plan.records:
+            producer.produce(self.where.topic, value, partition=partition)
         if plan.has_offset:
             offsets = [TopicPartition(self.where.topic, 0, plan.number)]
             group = reader.consumer_group_metadata()
