@@ -60,6 +60,17 @@ def test_only_the_first_replay_demotes_and_spares_new_records(records, demoted, 
     assert not demoted
 
 
+def test_send_far_from_cold_chunks_needs_no_python(records, monkeypatch):
+    records.slice(0, WINDOW).warm(0, WINDOW)
+    is_cold = cold_chunks.REPLAYS.files[records.slice(0, 1).path].is_cold
+    is_cold[:] = [chunk == 5 for chunk in range(CHUNKS)]
+    chunks = []
+    monkeypatch.setattr(cold_chunks.ColdChunks, "on_sent", lambda _file, _fd, at, _: chunks.append(at // CHUNK_BYTES))
+    for chunk in range(CHUNKS):
+        records.slice(chunk * CHUNK_BYTES, CHUNK_BYTES).on_sent(0, CHUNK_BYTES)
+    assert chunks == [5, 6, 7]
+
+
 @pytest.mark.parametrize("read_ahead_bytes", [128 << 10, 8 << 20])
 def test_replay_of_many_files_demotes_whole_chunks_only_for_large_pages(records, monkeypatch, read_ahead_bytes):
     sizes = []

@@ -22,6 +22,8 @@ READ_AHEAD_WITHIN_BYTES = 4 * CHUNK_BYTES
 READ_AHEAD_BYTES = 4 * CHUNK_BYTES
 # Smaller sends share a demotion, and smaller reads at random positions get no whole chunk.
 LARGE_BYTES = 512 << 10
+# A send can demote this many chunks before the one in which it begins.
+CHUNKS_BEHIND = 2
 
 
 class ColdChunks:
@@ -47,7 +49,7 @@ class ColdChunks:
         # a send begins after it. A reader of few files can afford to wait for one more.
         is_cold, current = self.is_cold, position // CHUNK_BYTES
         first_in_use = current - 1 if self.ahead else current
-        for chunk in range(max(0, current - 2), min((end - 1) // CHUNK_BYTES + 1, len(is_cold))):
+        for chunk in range(max(0, current - CHUNKS_BEHIND), min((end - 1) // CHUNK_BYTES + 1, len(is_cold))):
             is_done = chunk < first_in_use or end >= self.size
             if is_cold[chunk] and (is_done or not self.ahead):  # The half-sent chunks of many partitions add up.
                 start, stop = chunk * CHUNK_BYTES, (chunk + 1) * CHUNK_BYTES
