@@ -1,12 +1,14 @@
 """Every error that kstore may send has the name that Kafka gives it."""
 
+from inspect import getmembers, isclass
+
 import pytest
 
 from kstore import errors
 from kstore.error_names import ERROR_CODES, ERROR_NAMES, error_codes, error_name
 from kstore.errors import error_of
 
-CODES = sorted({each.code for each in vars(errors).values() if isinstance(each, type) and hasattr(each, "code")})
+CODES = sorted({kind.code for _, kind in getmembers(errors, isclass) if hasattr(kind, "code")})
 
 
 @pytest.mark.parametrize("code", CODES)

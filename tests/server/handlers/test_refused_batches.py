@@ -2,6 +2,7 @@
 
 import os
 from contextlib import contextmanager
+from inspect import getmembers, isclass
 
 import pytest
 
@@ -16,7 +17,7 @@ from kstore.server.transactions.verification import Verification
 from tests.fix_broker import batch, produce_request
 from tests.server.access.requests import ask
 
-ALL_ERRORS = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, KafkaError)]
+ALL_ERRORS = [kind for _, kind in getmembers(errors, isclass) if issubclass(kind, KafkaError)]
 RETRIABLE = [kind for kind in ALL_ERRORS if issubclass(kind, RetriableError) and kind.code > 0]
 WAITS = (KafkaStorageError.code, errors.NotEnoughReplicasError.code)
 
