@@ -11,7 +11,10 @@ in any case, lists are separated by commas. The text in `valid` has this syntax:
 """
 
 import re
+from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
+from string import whitespace
 from typing import Any, NamedTuple, TypeAlias
 
 from kstore.errors import InvalidConfigError
@@ -26,6 +29,7 @@ KeyValue: TypeAlias = Any
 SPACES = "".join(map(chr, range(0x21)))
 
 INTEGER_BITS = {"short": 16, "int": 32, "long": 64}
+NUMBER_CHARACTERS = frozenset("0123456789+-.eE")
 
 
 # The releases of MetadataVersion.java in 3.9, with the number of the last IV of each that has one.
@@ -93,21 +97,26 @@ class ConfigKey(NamedTuple):
 
     def _parse_type(self, text: str) -> ConfigValue:
         if bits := INTEGER_BITS.get(self.type):
-            # Accept only ASCII digits, because int() would also accept underscores and digits of other scripts.
-            if not re.fullmatch(r"[+-]?[0-9]+", text) or not -(1 << bits - 1) <= int(text) < 1 << bits - 1:
+            number = self._parse_number(int, text)
+            if not -(1 << bits - 1) <= number < 1 << bits - 1:
                 raise self._refusal(text)
-            return int(text)
+            return number
         if self.type == "boolean":
             if text.lower() not in ("true", "false"):
                 raise self._refusal(text)
             return text.lower() == "true"
         if self.type == "double":
-            if not re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
-                raise self._refusal(text)
-            return float(text)
+            return self._parse_number(float, text)
         if self.type == "list":
-            return re.split(r"\s*,\s*", text, flags=re.ASCII) if text else []
+            return [element.strip(whitespace) for element in text.split(",")] if text else []
         return text
+
+    def _parse_number(self, convert: Callable[[str], float], text: str) -> float:
+        """Accepts Java's format. `convert` alone would also accept underscores, digits of other scripts, and "inf"."""
+        if NUMBER_CHARACTERS.issuperset(text):
+            with suppress(ValueError):
+                return convert(text)
+        raise self._refusal(text)
 
     def _is_valid(self, value: ConfigValue) -> bool:
         match self.valid:

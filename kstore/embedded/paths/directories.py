@@ -8,8 +8,8 @@ from kstore.errors import ConfigError
 from kstore.log.file_table import META_PROPERTIES, is_desktop_file
 from kstore.log.storage.directory import LOG_SUFFIX, offset_of, parse_partition_dir_name
 
-# The beginnings of the names that only the files of a partition have, and the name of a cursor or queue.
-OWN_FILE = r"\d{20}[.-]|partition\.metadata|leader-epoch-checkpoint|quorum-state|\.kstore|.*\.(cursor|queue)$"
+# The beginnings of the names that only the files of a partition have, apart from those of its segments.
+OWN_PREFIXES = ("partition.metadata", "leader-epoch-checkpoint", "quorum-state", ".kstore")
 # The end of the name of a partition that was deleted, set aside, or is being moved.
 RENAMED = r"\.[0-9a-f]{32}-(delete|stray|future)$"
 # The partitions that are created before the file meta.properties, and that a crash may leave empty.
@@ -58,4 +58,9 @@ def _is_foreign(path: str, *, may_be_empty: bool) -> bool:
         names = [name for name in os.listdir(path) if not is_desktop_file(name)]
     except OSError:
         return False  # Loading reports the error.
-    return not any(re.match(OWN_FILE, name) for name in names) if names else not may_be_empty
+    return not any(map(_is_own_file, names)) if names else not may_be_empty
+
+
+def _is_own_file(name: str) -> bool:
+    is_of_segment = name[:20].isdecimal() and name[20:21] in (".", "-")
+    return is_of_segment or name.startswith(OWN_PREFIXES) or name.endswith((".cursor", ".queue"))
