@@ -219,7 +219,7 @@ class LogInFiles(QueueSource, Closable):
         name, clean_offset, bases = self._topic_partition, self._clean_offset(), self._names().bases
         end_offset = bases[-1] if bases else 0
         try:
-            if is_stable:
+            if is_stable and len(bases) > 1:  # No transaction has records before the only segment.
                 scan = TransactionScan(self, self._path, LONG_MAX)
                 end_offset = self._look(lambda _: scan.stable_offset_before(end_offset))
             limits = byte_of(name, END, min(end_offset, until)), byte_of(name, CLEAN, clean_offset)
