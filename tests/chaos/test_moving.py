@@ -16,6 +16,8 @@ from tests.chaos.zookeeper_cluster import ZooKeeperCluster
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(900)]
 
 BEFORE = [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2]]
+# Broker 4 gets this many replicas, and broker 2 later gives up as many.
+MOVES = 3
 EXECUTE = ("--execute", "--wait", "300")
 
 
@@ -31,17 +33,25 @@ def finish(command: "subprocess.Popen[str]") -> str:
 
 
 def move_through_a_kill(story: Story, *words: str) -> str:
-    """A slow network keeps the moves running until the controller, or else broker 1, is killed."""
+    """A slow network keeps the moves running until the controller, or else broker 1, is killed.
+
+    The kill waits for all moves, because Kafka starts them one by one, and refuses a new move to a dead broker.
+    """
     cluster = story.cluster
+    before = cluster.replicas("orders")
+
+    def have_all_begun(replicas: dict[int, list[int]]) -> bool:
+        return sum(set(replicas[partition]) != set(before[partition]) for partition in before) == MOVES
+
     for one in cluster.brokers:
         for other in range(1, one):
             cluster.network.slow(str(one), str(other), 0.3)
     command = start(cluster, *words, *EXECUTE)
     eventually(
         lambda: cluster.replicas("orders"),
-        wanted=lambda found: max(map(len, found.values())) > 3 or command.poll() is not None,
+        wanted=lambda found: have_all_begun(found) or command.poll() is not None,
         timeout=120,
-        what="a move has begun",
+        what="all moves have begun",
     )
     assert command.poll() is None, command.communicate()[0]
     with happening(Kill(controller(broker(1))), cluster):
