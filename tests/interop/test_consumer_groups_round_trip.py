@@ -27,6 +27,9 @@ LIVE = {
     "log.cleaner.backoff.ms": "100",
     "log.cleaner.dedupe.buffer.size": "4000000",
 }
+# At the end of a controlled shutdown, Kafka's only broker briefly lists no broker in its Metadata responses.
+# librdkafka 2.16 then discards all its brokers, and never connects again.
+STAYS_LISTED = {"controlled.shutdown.enable": "false"}
 EAGER_COMPACTION = {"segment.ms": "100", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "0"}
 numbers = itertools.count()
 
@@ -112,6 +115,9 @@ def test_members_keep_their_partitions_from_kstore_to_kafka_and_back(start_kstor
         members.settle()
         return new
 
+    def start_kafka_instead():
+        return start_kafka(KAFKA_4, server.log_directory, port=server.port, overrides=LIVE | STAYS_LISTED)
+
     def restart_kstore():
         server.start()
         return server
@@ -121,7 +127,7 @@ def test_members_keep_their_partitions_from_kstore_to_kafka_and_back(start_kstor
         members.settle()
         leave_unfinished_groups(server, "kstore")
         owners = members.owners()
-        kafka = hand_over(server, lambda: start_kafka(KAFKA_4, server.log_directory, port=server.port, overrides=LIVE))
+        kafka = hand_over(server, start_kafka_instead)
         assert members.owners() == owners
 
         members.start("librdkafka")
