@@ -7,7 +7,7 @@ import signal
 import threading
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 from types import FrameType
 from typing import Any
@@ -19,6 +19,7 @@ import pyarrow
 import pytest
 
 import kstore
+from kstore.embedded.paths.directories import refuse_foreign_folders
 from kstore.embedded.paths.memory_directory import discard, memory_directory
 from kstore.embedded.process import descriptors
 from kstore.embedded.process.descriptors import MAX_READ_FILES, MAX_UNFLUSHED_SEGMENTS
@@ -270,6 +271,20 @@ def test_open_log_stays_in_its_directory_when_a_link_or_the_working_directory_ch
         log_of(writer).append(b"later")
         assert [record.value for record in log_of(reader)] == [b"first", b"later"]
         assert Path(log_of(writer).path).parent == tmp_path / "first"
+
+
+@pytest.mark.parametrize(
+    ("name", "is_own"),
+    [
+        *((name, True) for name in (f"{0:020}.log", f"{0:020}-1.damaged", "partition.metadata", "a.cursor", "a.queue")),
+        *((name, False) for name in (f"{0:019}.log", f"{0:021}.log", f"{0:020}", "2024", "a.cursor.txt", "metadata")),
+    ],
+)
+def test_one_file_of_a_partition_shows_that_its_folder_is_not_foreign(tmp_path: Path, name: str, is_own: bool) -> None:
+    (tmp_path / "report-2024").mkdir()
+    (tmp_path / "report-2024" / name).touch()
+    with nullcontext() if is_own else pytest.raises(kstore.ConfigError, match="report-2024"):
+        refuse_foreign_folders(str(tmp_path))
 
 
 def test_folder_in_an_existing_store_keeps_its_name(tmp_path: Path) -> None:
