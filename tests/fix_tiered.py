@@ -30,6 +30,8 @@ TIERED = {
     "segment_bytes": str(SEGMENT_BYTES),
     "file_delete_delay_ms": "0",
 }
+# The records are dated 1970, so with a real clock the broker would roll their segment at any check of idle logs.
+NEVER_ROLLS_BY_AGE = {"segment_ms": str(100 * 365 * 24 * 60 * 60 * 1000)}
 
 
 def value_of(offset):
@@ -92,7 +94,8 @@ class TieredBroker:
     def create(self, partitions=1, **configs):
         if self.broker is None:
             self.start()
-        self.topic_id = self.client.create_topic("t", partitions, **TIERED | configs)
+        defaults = TIERED | NEVER_ROLLS_BY_AGE if self.clock is None else TIERED
+        self.topic_id = self.client.create_topic("t", partitions, **defaults | configs)
         cluster_id = self.broker.app.context.cluster_id
         self.files = ArchiveFiles(self.store.inner, cluster_id, TopicPartition("t", 0), self.topic_id)
         return self
