@@ -124,3 +124,13 @@ def cold_path(tmp_path: Path) -> Path:
     if reason is not None:
         pytest.skip(f"the kernel keeps temporary files in its cache: {reason}")
     return tmp_path
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Gives a test with `cold_path` three tries, because it expects that a page which was just read counts as cached.
+
+    Linux does not promise that. It may reclaim the page at any time, and cachestat() can miss cached pages if the
+    thread is preempted during the call. A broker then makes one needless call in a thread, but such a test fails.
+    """
+    if "cold_path" in getattr(item, "fixturenames", ()):
+        item.add_marker(pytest.mark.flaky(reruns=2))
