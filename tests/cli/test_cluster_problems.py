@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.pool import Pool
 from kstore.cli.terminal.errors import CommandError
 from tests.cli.troubles import TROUBLES, hang_disk, lose_controller, lose_records, lose_zookeeper, troubled_cluster
@@ -90,6 +91,25 @@ def test_port_forward_is_not_taken_for_dead_brokers(kstore, kstore_broker):
     assert (ran.status, f"Addresses unreachable: broker 1; 127.0.0.1:{port}" in ran.out) == (0, True), ran
     assert ("silent" in ran.out, "not there" in ran.out) == (False, False)
     assert kstore("cluster", "status", "-b", bootstrap, "--wait", 0.1).status == 3
+
+
+@pytest.mark.parametrize(("wait", "expected"), [((), 0), (("--wait", 0), 3)])
+def test_port_forward_after_librdkafka_has_dropped_it(kstore, kstore_broker, monkeypatch, wait, expected):
+    def ask_until_it_fails(connection, admin):
+        while True:
+            metadata(connection, admin)
+
+    metadata = Connection.metadata
+    monkeypatch.setattr(Connection, "metadata", ask_until_it_fails)
+    kstore_broker.create_topic("orders", partitions=2)
+    bootstrap = kstore_broker.bootstrap_servers
+    kstore_broker.advertise("127.0.0.1", free_port())
+    ran = kstore("cluster", "status", "-b", bootstrap, "-X", "metadata.recovery.strategy=none", *wait)
+    assert (ran.status, "Addresses unreachable" in ran.out, "2 partitions: 0 offline" in ran.out) == (
+        expected,
+        True,
+        True,
+    ), ran
 
 
 def test_partitions_are_grouped_by_topic_and_cause(kstore, kstore_cluster):

@@ -91,7 +91,7 @@ class Connection:
         self._security_error: str | None = None
         self.last_error: str | None = None
         self.is_refused = False
-        self._was_answered = False
+        self.was_answered = False
         self._admin: AdminClient | None = None
 
     def config(self, extra: ClientConfig | None = None) -> ClientConfig:
@@ -204,15 +204,15 @@ class Connection:
     def metadata(self, client: "Client", topic: str | None = None) -> "ClusterMetadata":
         """The cluster's metadata. Raises CommandError, also if `topic` does not exist."""
         # Requests all topics, because a request for a single one may create it.
-        deadline, is_first = time.monotonic() + self.timeout, not self._was_answered
+        deadline, is_first = time.monotonic() + self.timeout, not self.was_answered
         while True:
             try:
                 found = client.list_topics(timeout=min(0.5, self.timeout))
-                self._was_answered, self.is_refused = True, False
+                self.was_answered, self.is_refused = True, False
                 break
             except self.kafka.KafkaException as error:
                 client.poll(0)  # runs the error callback, which receives the reason
-                if self.is_refused and self._was_answered and self.failover_timeout:
+                if self.is_refused and self.was_answered and self.failover_timeout:
                     self.wait_for_broker(client)
                 elif self.is_refused or time.monotonic() >= deadline:
                     raise CommandError(self.explain(error.args[0])) from None

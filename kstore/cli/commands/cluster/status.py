@@ -32,8 +32,10 @@ from kstore.cli.terminal.output import Column, count_text, heading, one_line, pr
 if TYPE_CHECKING:
     from confluent_kafka.admin import AdminClient, ClusterMetadata
 
+    from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
     from kstore.cli.figures.monitor import Figures
+    from kstore.cli.figures.problems import Problems
 
 POLL_S = 0.2
 RACKS_TIMEOUT_S = 2
@@ -156,8 +158,14 @@ def look(connection: Connection, admin: "AdminClient", options: argparse.Namespa
     from kstore.cli.figures.problems import Problems, read_problems
     from kstore.cli.figures.quorum import read_quorum
 
-    first = connection.metadata(admin)
-    brokers = first.brokers
+    try:
+        brokers = connection.metadata(admin).brokers
+    except CommandError:
+        # librdkafka drops the bootstrap connection once it knows the advertised addresses, so it may not get another
+        # response behind a port forward.
+        if (connection.was_answered or connection.is_refused) and (status := forwarded_status(options)):
+            return status
+        raise
     try:
         pool = Pool.from_options(options)
     except CommandError as error:  # Only librdkafka can use this login.
@@ -174,12 +182,33 @@ def look(connection: Connection, admin: "AdminClient", options: argparse.Namespa
         except CommandError as error:
             problems, silent = Problems([], dict.fromkeys(brokers, str(error)), has_failed_check=True), set()
             for_moves = None
-        # librdkafka drops the bootstrap connection once it knows the advertised addresses, so it may not get another
-        # response behind a port forward.
-        known = first if problems.is_unreachable else None
-        status = read_status(connection, admin, known, for_moves, problems.older_brokers)
+        if problems.is_unreachable:
+            return unreachable_status(pool, problems)
+        status = read_status(connection, admin, for_moves, problems.older_brokers)
         pool.timeout = timeout
         return with_problems(with_quorum(status, read_quorum(pool)), problems, silent)
+
+
+def forwarded_status(options: argparse.Namespace) -> Status | None:
+    """None unless the bootstrap address responds, and none of the advertised addresses does."""
+    from kstore.cli.clients.survey import short_survey
+    from kstore.cli.figures.problems import read_problems
+
+    with suppress(CommandError), short_survey(options, []) as survey:
+        if (problems := read_problems(survey)).is_unreachable:
+            return unreachable_status(survey.pool, problems)
+    return None
+
+
+def unreachable_status(pool: "Pool", problems: "Problems") -> Status:
+    """What the broker at the bootstrap address knows."""
+    from kstore.cli.clients.survey import Survey
+    from kstore.cli.figures.quorum import read_quorum
+
+    survey = Survey(pool)
+    nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
+    status = status_of(survey.cluster_id, nodes, survey.controller_id, list(survey.partitions.values()), {}, set())
+    return with_problems(with_quorum(status, read_quorum(pool)), problems)
 
 
 def silent_brokers(connection: Connection, admin: "AdminClient", brokers: Iterable[int]) -> set[int]:
@@ -207,20 +236,19 @@ def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
 def read_status(
     connection: Connection,
     admin: "AdminClient",
-    known: "ClusterMetadata | None" = None,
     survey: "Survey | None" = None,
     older_brokers: Set[int] = frozenset(),
 ) -> Status:
-    """With `known` it asks no broker. Without a `survey`, a replica that is being added counts as out of sync."""
+    """Without a `survey`, a replica that is being added counts as out of sync."""
     from kstore.cli.figures.moves import read_moves, with_moves
 
-    metadata = connection.metadata(admin) if known is None else known
+    metadata = connection.metadata(admin)
     partitions = all_partitions(metadata)
-    if known is None and survey is not None and topics_out_of_sync(partitions):
+    if survey is not None and topics_out_of_sync(partitions):
         earlier, metadata = read_moves(survey), connection.metadata(admin)
         partitions = with_moves(all_partitions(metadata), earlier | read_moves(survey))
-    racks = racks_of(connection, admin) if known is None else {}
-    min_isr = min_isr_of(connection, admin, topics_out_of_sync(partitions)) if known is None else {}
+    racks = racks_of(connection, admin)
+    min_isr = min_isr_of(connection, admin, topics_out_of_sync(partitions))
     nodes = {node.id: (f"{node.host}:{node.port}", racks.get(node.id)) for node in metadata.brokers.values()}
     return status_of(metadata.cluster_id, nodes, metadata.controller_id, partitions, min_isr, older_brokers)
 
