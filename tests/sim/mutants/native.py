@@ -53,7 +53,8 @@ def build(module: str, place: str, definition: str, scratch: Path) -> Path:
     indented = textwrap.indent(definition, " " * 4 * place.count("."))
     changed.write_text(source[: lines.start] + indented + source[lines.stop :])
     command = [sys.executable, "setup.py", "--quiet", "build_ext", "--inplace"]
-    environment = {**os.environ, "KSTORE_UNOPTIMIZED": "1"}
+    # Without optimization, GCC warns that it ignores `#pragma GCC unroll`, so warnings must not be errors.
+    environment = {**os.environ, "KSTORE_UNOPTIMIZED": "1", "KSTORE_STRICT": "0"}
     done = subprocess.run(command, cwd=scratch, env=environment, capture_output=True, text=True)
     if done.returncode:
         raise RuntimeError(f"the mutant of {module}:{place} does not compile\n{done.stderr}")
