@@ -36,6 +36,8 @@ from tests.judge.java import wait_until
 Result = TypeVar("Result")
 
 TIMEOUT_S = 30
+# Under the sanitizer, a broker with 10,000 partitions needs half a minute to close.
+STOP_TIMEOUT_S = 180
 
 
 class Client(FramedConnection):
@@ -277,7 +279,7 @@ class Broker:
             client.close()
         self.begin_stop()
         if self._thread is not None:
-            self._thread.join(TIMEOUT_S)
+            self._thread.join(STOP_TIMEOUT_S)
             assert not self._thread.is_alive()
 
 
