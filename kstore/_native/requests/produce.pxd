@@ -62,6 +62,8 @@ cdef class ProduceCore(Waiter):
     cdef int added_by_epoch
     # The first batch that `append_all` has not reached.
     cdef Py_ssize_t next_slot
+    # The partitions with a batch that waits, which later batches of this request must not overtake. Usually None.
+    cdef set deferred
     cdef int32_t throttle_time_ms
     # Partition -> the offset below which the response waits for a flush. None if there is none.
     cdef readonly dict unflushed

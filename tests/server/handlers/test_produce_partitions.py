@@ -10,6 +10,7 @@ import pytest
 from kstore import errors
 from tests.fix_broker import batch, produce_request
 from tests.server.handlers.own_topic import Story, appended
+from tests.server.handlers.test_produce import CODECS, LARGE
 from tests.server.transactions.test_transactions import ABORTABLE, TransactionalProducer
 
 NONE = 0
@@ -112,6 +113,18 @@ def test_partition_that_is_named_several_times_gets_each_batch(make_story, last,
         part.index = 0
     assert appended(story.client.ask(request, 9)) == [(NONE, 0), (NONE, 1), result]
     assert story.stored() == values
+
+
+@pytest.mark.parametrize("count", [2, 200])
+def test_no_batch_overtakes_a_waiting_one_of_its_partition(make_story, count):
+    story = make_story()
+    story.produce(batch(b"first"))
+    checked_in_a_thread = batch(LARGE, compression=CODECS["gzip"])
+    batches = [checked_in_a_thread, *[batch(b"x")] * count]
+    request = produce_request({(story.topic, n): data for n, data in enumerate(batches)})
+    for part in request.topic_data[0].partition_data:
+        part.index = 0
+    assert appended(story.client.ask(request, 9)) == [(NONE, 1 + n) for n in range(len(batches))]
 
 
 @pytest.mark.parametrize("count", [63, 64, 65, 200])
