@@ -183,7 +183,7 @@ def look(connection: Connection, admin: "AdminClient", options: argparse.Namespa
             problems, silent = Problems([], dict.fromkeys(brokers, str(error)), has_failed_check=True), set()
             for_moves = None
         if problems.is_unreachable:
-            return unreachable_status(pool, problems)
+            return unreachable_status(pool, problems, options.timeout)
         status = read_status(connection, admin, for_moves, problems.older_brokers)
         pool.timeout = timeout
         return with_problems(with_quorum(status, read_quorum(pool)), problems, silent)
@@ -196,15 +196,16 @@ def forwarded_status(options: argparse.Namespace) -> Status | None:
 
     with suppress(CommandError), short_survey(options, []) as survey:
         if (problems := read_problems(survey)).is_unreachable:
-            return unreachable_status(survey.pool, problems)
+            return unreachable_status(survey.pool, problems, options.timeout)
     return None
 
 
-def unreachable_status(pool: "Pool", problems: "Problems") -> Status:
+def unreachable_status(pool: "Pool", problems: "Problems", timeout: float) -> Status:
     """What the broker at the bootstrap address knows."""
     from kstore.cli.clients.survey import Survey
     from kstore.cli.figures.quorum import read_quorum
 
+    pool.timeout = timeout  # The short one was only for finding silent brokers.
     survey = Survey(pool)
     nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
     status = status_of(survey.cluster_id, nodes, survey.controller_id, list(survey.partitions.values()), {}, set())
