@@ -8,7 +8,6 @@ from tests.chaos.faults import (
     Isolate,
     Kill,
     Pause,
-    broker,
     controller,
     coordinator,
     follower_of,
@@ -43,10 +42,21 @@ def load(history: History, where: Where) -> list[Worker]:
 
 def wait_until_whole(cluster: Cluster) -> None:
     """Waits for a full ISR, because a fault of the last ISR member would rightly take the partition offline."""
+    eventually(cluster.registered, wanted=lambda ids: ids == {1, 2, 3}, what="all are registered again")
     eventually(
         lambda: cluster.state("orders"),
         wanted=lambda state: state is not None and state.isr == {1, 2, 3},
         what="all are in sync again",
+    )
+
+
+def wait_until_dropped(cluster: Cluster, number: int) -> None:
+    """A broker that is resumed too early may join the ISR, and then lose its session during the next fault."""
+    eventually(cluster.registered, wanted=lambda ids: number not in ids, what=f"broker {number} has lost its session")
+    eventually(
+        lambda: cluster.state("orders"),
+        wanted=lambda state: state is not None and number not in state.isr,
+        what=f"broker {number} has left the ISR",
     )
 
 
@@ -57,17 +67,13 @@ def test_nothing_acknowledged_is_lost_or_seen_twice_while_brokers_die_sleep_and_
         with happening(Kill(leader_of("orders")), cluster):
             story.wait_for_progress()
         wait_until_whole(cluster)
-        with happening(Pause(coordinator()), cluster):
+        with happening(pause := Pause(coordinator()), cluster):
+            wait_until_dropped(cluster, pause.struck)
             story.wait_for_progress()
         wait_until_whole(cluster)
         with happening(EndSession(controller()), cluster):
             story.wait_for_progress()
         wait_until_whole(cluster)
-        follower = follower_of("orders")(cluster)
-        with happening(Isolate(broker(follower)), cluster):
-            eventually(
-                lambda: cluster.state("orders"),
-                wanted=lambda state: state is not None and follower not in state.isr,
-                what=f"broker {follower} has left the ISR",
-            )
+        with happening(isolation := Isolate(follower_of("orders")), cluster):
+            wait_until_dropped(cluster, isolation.struck)
             story.wait_for_progress()
