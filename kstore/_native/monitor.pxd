@@ -1,4 +1,5 @@
 from kstore._native.mutex cimport Mutex
+from kstore._native.signals cimport Deferral
 
 
 cdef class Monitor:
@@ -9,6 +10,8 @@ cdef class Monitor:
     cdef readonly bint is_interrupted
     # Another monitor that each wait releases too, because the awaited thread needs it.
     cdef public Monitor outer
+    # Another monitor that threads take while they have this one. A signal handler may have taken it first.
+    cdef public Monitor inner
     cdef Mutex mutex
     # The thread with the lock is in the middle of a step.
     cdef bint is_busy
@@ -20,6 +23,10 @@ cdef class Monitor:
     cdef list waiters
 
     cdef int enter(self) except -1
+    cdef bint enter_until_signal(self) except -1
+    cdef Deferral enter_and_defer(self)
+    cdef Py_ssize_t leave_inner(self) noexcept
+    cdef void return_to_inner(self, Py_ssize_t depth) noexcept
     cdef object step(self, object function, tuple arguments, bint is_change)
     cdef int on_error(self, object error) except -1
     cdef int run_postponed(self) except -1

@@ -12,6 +12,7 @@ class Monitor:
     refusal: str | None
 
     outer: Monitor | None
+    inner: Monitor | None
 
     @property
     def is_interrupted(self) -> bool: ...

@@ -17,9 +17,12 @@ and in the middle of `threading.Condition.wait`.
 Always true:
 - A call leaves the lock as it has found it, however it ends.
 - A thread that waits does not hold the lock, even if it took it several times.
+- A thread that waits for the lock does not hold `inner`, because the owner of the lock may be waiting for that.
 - A thread never waits for itself. A call that would have to raises ReentrantCallError.
 - A forked child takes no lock before its hooks of `after_fork` have run.
 """
+
+from cpython.exc cimport PyErr_CheckSignals
 
 from kstore._native.mutex cimport Mutex
 from kstore._native.signals cimport Deferral, defer_signals
@@ -102,13 +105,54 @@ cdef class Monitor:
         self.working, self.postponed, self.waiters = set(), {}, []
 
     cdef int enter(self) except -1:
+        while not self.enter_until_signal():
+            PyErr_CheckSignals()
+        return 0
+
+    cdef bint enter_until_signal(self) except -1:
+        """False if a signal has interrupted the wait for the lock."""
+        cdef Py_ssize_t depth
         notice_fork()
-        cdef Mutex mutex = self.mutex  # A signal handler may fork, and so replace it during the wait.
-        mutex.acquire()
+        if not self.mutex.try_acquire():
+            if self.inner is not None and self.inner.is_busy and self.inner.mutex.is_owned():
+                raise self.inner.reentrant_error()
+            depth = self.leave_inner()
+            try:
+                return self.mutex.acquire_until_signal()
+            finally:
+                self.return_to_inner(depth)
         if self.is_busy:
             self.mutex.release()
             raise self.reentrant_error()
-        return 0
+        return True
+
+    cdef Deferral enter_and_defer(self):
+        """Defers the signals before it takes the lock, because that calls the handlers of pending ones.
+
+        A handler that ran with the lock might wait for a thread that needs it.
+        """
+        cdef Deferral deferral
+        cdef bint has_entered = False
+        while True:
+            deferral = defer_signals()
+            try:
+                has_entered = self.enter_until_signal()
+            finally:
+                if deferral is not None and not has_entered:
+                    deferral.end()
+            if has_entered:
+                return deferral
+            PyErr_CheckSignals()
+
+    cdef Py_ssize_t leave_inner(self) noexcept:
+        """Releases `inner` if this thread has it, and is not in a step. Returns the argument of `return_to_inner`."""
+        if self.inner is None or self.inner.is_busy or not self.inner.mutex.is_owned():
+            return 0
+        return self.inner.mutex.release_all()
+
+    cdef void return_to_inner(self, Py_ssize_t depth) noexcept:
+        if depth:
+            self.inner.mutex.restore(depth)
 
     cdef object reentrant_error(self):
         return ReentrantCallError(f"{self.name} was called from within another call that is not complete")
@@ -162,13 +206,11 @@ cdef class Monitor:
         return self.step(function, arguments, True)
 
     cdef object step(self, object function, tuple arguments, bint is_change):
-        cdef Deferral deferral = None
         thread = threading.get_ident()
         if thread in self.working:
             raise self.reentrant_error()
-        self.enter()
+        cdef Deferral deferral = self.enter_and_defer()
         try:
-            deferral = defer_signals()
             self.working.add(thread)
             self.is_busy = True
             try:

@@ -14,6 +14,7 @@ cdef class Mutex:
     cdef bint is_owned(self) noexcept
     cdef bint try_acquire(self) noexcept
     cdef int acquire(self) except -1
+    cdef bint acquire_until_signal(self) except -1
     cdef int release(self) except -1
     cdef Py_ssize_t release_all(self) noexcept
     cdef void restore(self, Py_ssize_t depth) noexcept

@@ -66,13 +66,17 @@ cdef class Mutex:
 
     cdef int acquire(self) except -1:
         """Signal handlers run during the wait. If one raises, the lock is not taken."""
-        while not self.try_acquire():
-            if Py_IsFinalizing():
-                raise FrozenThreadError
-            if self.wait(is_interruptible=True):
-                break
+        while not self.acquire_until_signal():
             PyErr_CheckSignals()
         return 0
+
+    cdef bint acquire_until_signal(self) except -1:
+        """False if a signal has interrupted the wait. Its handler has not run yet."""
+        if self.try_acquire():
+            return True
+        if Py_IsFinalizing():
+            raise FrozenThreadError
+        return self.wait(is_interruptible=True)
 
     cdef int release(self) except -1:
         if not self.is_owned():

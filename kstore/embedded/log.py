@@ -82,6 +82,7 @@ class Log(WritableLog):
         QueueSource.__init__(self, partition.topic_partition)
         # `_host` is replaced when the log is closed, at any moment. `_owner` stays.
         self._host = self._owner = host
+        self._read_lock = cast("Monitor", host)
         self._partition = partition
         self._prepare_writing(compression, level, host.warnings_given)
         self._close = close

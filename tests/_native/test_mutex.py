@@ -58,7 +58,8 @@ def test_busy_thread_does_not_starve_another(tmp_path):
     assert is_free_for_another_thread(monitor)
 
 
-def test_signal_ends_a_wait_and_leaves_the_lock_usable():
+@pytest.mark.parametrize("is_step", [False, True])
+def test_signal_ends_a_wait_and_leaves_the_lock_usable(is_step):
     monitor, is_interrupted, main = Monitor(), threading.Event(), threading.get_ident()
 
     def on_signal(number, frame):
@@ -67,7 +68,7 @@ def test_signal_ends_a_wait_and_leaves_the_lock_usable():
             raise InterruptedError
 
     def take():
-        monitor.hold()
+        return monitor.run_step(int) if is_step else monitor.hold()
 
     def send_signals():
         while not is_interrupted.wait(0.01):
@@ -81,6 +82,7 @@ def test_signal_ends_a_wait_and_leaves_the_lock_usable():
             pool.submit(send_signals)
             with pytest.raises(InterruptedError):
                 take()
+        assert signal.getsignal(signal.SIGUSR1) is on_signal
     finally:
         signal.signal(signal.SIGUSR1, previous)
     assert is_free_for_another_thread(monitor)

@@ -1,12 +1,15 @@
 """Calls of a log that meet another call: from a signal handler, a logging handler, a clock, or a closing thread."""
 
+import _thread
 import asyncio
 import logging
+import operator
 import signal
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -277,3 +280,78 @@ def test_async_follower_is_woken_by_an_append_that_is_interrupted(
     fill(writer, 2)
     monkeypatch.setattr(Signal, "wake", interrupt_once)
     asyncio.run(main())
+
+
+# --- a signal handler, and a thread that needs the lock of the interrupted call ---
+
+
+@contextmanager
+def handling_signal(handler: Callable[[], object]) -> Iterator[None]:
+    previous = signal.signal(signal.SIGUSR1, lambda *_: handler())
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+
+
+def interrupt_locked_call(log: kstore.Log, run_other: Callable[..., object], handler: Callable[[], object]) -> None:
+    """Calls `handler` with the log's lock, while a thread that has the lock of `run_other` asks for the log's."""
+    has_other_lock = threading.Event()
+    other = threading.Thread(target=run_other, args=(lambda: (has_other_lock.set(), log._bounds()),), daemon=True)
+
+    def locked_call() -> None:
+        other.start()
+        has_other_lock.wait()
+        signal.raise_signal(signal.SIGUSR1)
+
+    with handling_signal(handler):
+        log._host.call_locked(locked_call)
+    other.join()
+
+
+def test_signal_handler_reads_a_table_whose_reader_waits_for_the_log(tmp_path: Path) -> None:
+    with open_log(tmp_path) as log:
+        table, found = log.table(), []
+        log.append(b"value", key=b"key")
+        interrupt_locked_call(log, table._guard.run_step, lambda: found.append(table[b"key"]))
+        assert found == [b"value"]
+
+
+@pytest.mark.parametrize("is_same_object", [True, False])
+def test_signal_handler_takes_a_job_while_a_worker_waits_for_the_log(tmp_path: Path, is_same_object: bool) -> None:
+    with open_log(tmp_path) as log, log.queue("jobs") as queue, log.queue("jobs") as second:
+        log.append(b"job")
+        other, taken = queue if is_same_object else second, []
+        interrupt_locked_call(log, other._file.run, lambda: taken.append(queue.take().value))
+        assert taken == [b"job"]
+
+
+def test_signal_handler_closes_a_queue_whose_worker_waits_for_the_log(tmp_path: Path) -> None:
+    with open_log(tmp_path) as log, log.queue("jobs") as queue:
+        interrupt_locked_call(log, queue._file.run, queue.close)
+        with pytest.raises(kstore.ClosedError):
+            queue.counts()
+
+
+def test_call_within_a_step_does_not_wait_for_a_table_whose_reader_waits_for_that_step(tmp_path: Path) -> None:
+    with open_log(tmp_path) as log, ThreadPoolExecutor(1) as pool:
+        table = log.table()
+        log.append(b"value", key=b"key")
+
+        def step() -> Any:
+            other = pool.submit(table.latest, b"key")
+            wait_for(lambda: not table._guard.is_idle)
+            with pytest.raises(kstore.ReentrantCallError):
+                table.latest(b"key")
+            return other
+
+        assert log._host.call_step(step).result().value == b"value"
+
+
+def test_handler_of_a_pending_signal_runs_before_a_step_takes_the_lock(tmp_path: Path) -> None:
+    with open_log(tmp_path) as log, ThreadPoolExecutor(1) as pool:
+        # Between these two calls runs no Python code, which would call the handler earlier.
+        calls = [partial(_thread.interrupt_main, signal.SIGUSR1), partial(log._owner.run_step, int)]
+        with handling_signal(lambda: pool.submit(log.append, b"from another thread").result(20)):
+            list(map(operator.call, calls))
+        assert [record.value for record in log] == [b"from another thread"]

@@ -114,12 +114,15 @@ cdef class JournalCore(Monitor):
     cdef int lock(self) except -1:
         cdef FileHandle handle = self.handle
         cdef int status = -EINTR
+        cdef Py_ssize_t depth
         while status == -EINTR or status == -EAGAIN:
             PyErr_CheckSignals()
             if status == -EAGAIN:
                 self._on_long_wait()
+            depth = self.leave_inner()  # Another queue object of this process may have the file, and read the log.
             with nogil:
                 status = lock_file(handle.fd, True)
+            self.return_to_inner(depth)
         return raise_status(status, self.path)
 
     cdef int lock_and_update(self) except -1:

@@ -53,6 +53,7 @@ class QueueFile(Guard, StoredQueue):
         self.errors = ErrorFile(path)
         StoredQueue.__init__(self, path, log, new_deliveries)
         Guard.__init__(self, f"the queue {path}")
+        self.inner = log._read_lock
         self._syncing = threading.RLock()
         self._synced_writes = self._synced_loads = self._loads = 0
         self._long_wait = LongWait(self.name)

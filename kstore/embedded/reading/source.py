@@ -10,6 +10,7 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import Record
 from kstore._native.library.lookup import Place
 from kstore._native.library.piece import piece_of
+from kstore._native.monitor import Monitor
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.message import Message
 from kstore.embedded.reading import reader
@@ -44,6 +45,8 @@ class Source(ABC):
     _survives_forks = False
     # True if another program may write and compact the log.
     _may_be_kafkas = False
+    # The lock that reads take, and during which a signal handler may run. It is the `inner` of tables and queues.
+    _read_lock: Monitor | None = None
     # The inode, size and ctime of the list of recoveries, and its lines (`places.recoveries_of`).
     _recoveries: tuple[tuple[int, ...], Sequence[Recovery]] = (), ()
 

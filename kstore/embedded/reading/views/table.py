@@ -41,6 +41,7 @@ class Table(TableCore, Mapping[bytes, bytes]):
     def __init__(self, log: Source) -> None:
         self._log = log
         self._guard = Guard(f"the table of {log._topic_partition}")
+        self._guard.inner = log._read_lock
         self._version: object = None
         self._begin_again()
         self._catch_up()
