@@ -25,6 +25,7 @@ cdef class Monitor:
     cdef int enter(self) except -1
     cdef bint enter_until_signal(self) except -1
     cdef Deferral enter_and_defer(self)
+    cdef int check_can_leave_inner(self) except -1
     cdef Py_ssize_t leave_inner(self) noexcept
     cdef void return_to_inner(self, Py_ssize_t depth) noexcept
     cdef object step(self, object function, tuple arguments, bint is_change)

@@ -114,8 +114,7 @@ cdef class Monitor:
         cdef Py_ssize_t depth
         notice_fork()
         if not self.mutex.try_acquire():
-            if self.inner is not None and self.inner.is_busy and self.inner.mutex.is_owned():
-                raise self.inner.reentrant_error()
+            self.check_can_leave_inner()
             depth = self.leave_inner()
             try:
                 return self.mutex.acquire_until_signal()
@@ -143,6 +142,11 @@ cdef class Monitor:
             if has_entered:
                 return deferral
             PyErr_CheckSignals()
+
+    cdef int check_can_leave_inner(self) except -1:
+        if self.inner is not None and self.inner.is_busy and self.inner.mutex.is_owned():
+            raise self.inner.reentrant_error()
+        return 0
 
     cdef Py_ssize_t leave_inner(self) noexcept:
         """Releases `inner` if this thread has it, and is not in a step. Returns the argument of `return_to_inner`."""

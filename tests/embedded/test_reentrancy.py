@@ -348,6 +348,49 @@ def test_call_within_a_step_does_not_wait_for_a_table_whose_reader_waits_for_tha
         assert log._host.call_step(step).result().value == b"value"
 
 
+@pytest.mark.parametrize("is_same_object", [True, False])
+def test_call_within_a_step_does_not_wait_for_a_worker_that_waits_for_that_step(
+    tmp_path: Path, is_same_object: bool
+) -> None:
+    with open_log(tmp_path) as log, log.queue("jobs") as queue, log.queue("jobs") as second:
+        other, has_file = queue if is_same_object else second, threading.Event()
+
+        def step() -> Any:
+            worker = pool.submit(other._file.run, lambda: (has_file.set(), log._bounds()))
+            has_file.wait()
+            with pytest.raises(kstore.ReentrantCallError):
+                queue.counts()
+            queue.close()
+            return worker
+
+        with ThreadPoolExecutor(1) as pool:
+            log._host.call_step(step).result()
+        with pytest.raises(kstore.ClosedError):
+            queue.counts()
+
+
+def test_signal_handler_does_not_wait_for_another_object_of_the_interrupted_queue(tmp_path: Path) -> None:
+    with open_log(tmp_path) as log, log.queue("jobs") as queue, log.queue("jobs") as other:
+        is_waiting = threading.Event()
+        other._file._on_long_wait = is_waiting.set
+
+        def handler() -> None:
+            with pytest.raises(kstore.ReentrantCallError):
+                other.counts()
+            other.close()
+
+        def interrupted_call() -> Any:
+            worker = pool.submit(other.counts)
+            is_waiting.wait()
+            signal.raise_signal(signal.SIGUSR1)
+            return worker
+
+        with ThreadPoolExecutor(1) as pool, handling_signal(handler):
+            queue._file.run(interrupted_call).result()
+        with pytest.raises(kstore.ClosedError):
+            other.counts()
+
+
 def test_handler_of_a_pending_signal_runs_before_a_step_takes_the_lock(tmp_path: Path) -> None:
     with open_log(tmp_path) as log, ThreadPoolExecutor(1) as pool:
         # Between these two calls runs no Python code, which would call the handler earlier.

@@ -28,6 +28,7 @@ cdef class JournalCore(Monitor):
     # The number of writes of this object.
     cdef readonly int64_t writes
 
+    cpdef JournalCore interrupted_journal(self)
     cdef int lock(self) except -1
     cdef int lock_and_update(self) except -1
     cdef bint catch_up(self) except -1

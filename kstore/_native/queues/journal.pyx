@@ -84,6 +84,10 @@ cdef bint is_zero(const uint8_t *p, Py_ssize_t size) noexcept:
     return True
 
 
+# The journals in whose `run` a thread is.
+cdef set running = set()
+
+
 cdef class JournalCore(Monitor):
     def __init__(self, str path not None):
         self.path, self.encoded_path = path, os.fsencode(path)
@@ -93,9 +97,12 @@ cdef class JournalCore(Monitor):
 
         Signal handlers run at once. After any exception the state is loaded again, because it may be ahead of the file.
         """
+        if running and self.interrupted_journal() is not None:
+            raise self.reentrant_error()
         self.enter()
         self.is_busy = True
         try:
+            running.add(self)
             if self.refusal is not None:
                 self.refuse()
             self.lock_and_update()
@@ -106,10 +113,19 @@ cdef class JournalCore(Monitor):
         finally:
             if self.handle is not None:
                 unlock_file(self.handle.fd)
+            running.discard(self)
             self.is_busy = False
             self.mutex.release()
             if self.postponed:
                 self.run_postponed()
+
+    cpdef JournalCore interrupted_journal(self):
+        """The object of the same file in whose `run` this thread is, or None. All others have to wait for it."""
+        cdef JournalCore other
+        for other in running:
+            if other.is_busy and other.mutex.is_owned() and other.path == self.path:
+                return other
+        return None
 
     cdef int lock(self) except -1:
         cdef FileHandle handle = self.handle
@@ -118,6 +134,7 @@ cdef class JournalCore(Monitor):
         while status == -EINTR or status == -EAGAIN:
             PyErr_CheckSignals()
             if status == -EAGAIN:
+                self.check_can_leave_inner()
                 self._on_long_wait()
             depth = self.leave_inner()  # Another queue object of this process may have the file, and read the log.
             with nogil:

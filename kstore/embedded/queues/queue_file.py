@@ -215,6 +215,10 @@ class QueueFile(Guard, StoredQueue):
             self._synced_writes, self._synced_loads = writes, loads
 
     def close(self) -> None:
+        """A worker that has this object's lock may be waiting for the call that this one has interrupted."""
+        for monitor in (self.interrupted_journal(), self.inner):
+            if monitor is not None and monitor.postpone(self.close):
+                return
         self.run_to_end(lambda: self.run_locked(self._close))
 
     def _close(self) -> None:
