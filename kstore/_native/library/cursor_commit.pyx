@@ -29,10 +29,14 @@ cdef int NO_FOLLOW = os.O_NOFOLLOW
 
 def checksum_of(Record record not None):
     """The CRC-32 of timestamp, key, value and the values of the headers."""
-    cdef list parts = [f"{record.timestamp}".encode(), record.key, record.value]
+    cdef list parts = [f"{record.timestamp}".encode(), or_dash(record.key), or_dash(record.value)]
     for _, value in record.headers:
-        parts.append(value)
-    return crc32(b"|".join([b"-" if part is None else part for part in parts]))
+        parts.append(or_dash(value))
+    return crc32(b"|".join(parts))
+
+
+cdef inline object or_dash(object part):
+    return b"-" if part is None else part
 
 
 def cursor_lines(str name not None, int64_t offset, int64_t record_offset, uint32_t record_checksum, int64_t mark):

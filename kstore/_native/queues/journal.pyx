@@ -14,6 +14,7 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.exc cimport PyErr_CheckSignals
 from libc.errno cimport EAGAIN, EDQUOT, EINTR, ENOENT, ENOSPC
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
+from libc.string cimport memcmp
 
 from kstore._native.libkstore cimport (
     ks_crc32c,
@@ -77,11 +78,8 @@ cdef Change decode_entry(const uint8_t *p):
 
 
 cdef bint is_zero(const uint8_t *p, Py_ssize_t size) noexcept:
-    cdef uint8_t byte
-    for byte in p[:size]:
-        if byte:
-            return False
-    return True
+    """True if the first byte is zero, and each byte equals the next one. memcmp is much faster than a loop."""
+    return size <= 0 or (p[0] == 0 and memcmp(p, p + 1, size - 1) == 0)
 
 
 # The journals in whose `run` a thread is.

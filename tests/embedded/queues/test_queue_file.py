@@ -128,6 +128,18 @@ def test_damage_is_logged_and_skips_no_job(log, caplog):
         assert open_jobs(log) | accepted == set(range(40))
 
 
+@pytest.mark.parametrize("tail", [b"\1" + bytes(99), bytes(99) + b"\1", b"\xff" * 100], ids=["first", "last", "all"])
+def test_other_bytes_than_zeros_after_the_entries_are_logged_as_damage(log, caplog, tail):
+    fill(log, 3)
+    with log.queue("jobs") as queue:
+        queue.take().accept()
+        end = queue._file.position
+    file = Path(queue.path)
+    file.write_bytes(file.read_bytes()[:end] + tail)
+    assert open_jobs(log) == {1, 2}
+    assert "damaged entry" in caplog.text
+
+
 def test_truncation_below_the_last_snapshot_repeats_few_jobs(log):
     fill(log, 1000)
     drain(queue := log.queue("jobs"))
