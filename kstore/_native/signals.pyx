@@ -36,6 +36,10 @@ cdef enum:
 cdef object getsignal = _signal.getsignal
 cdef object signal_module = _signal
 cdef object set_handler = _signal.signal
+# A direct call skips the steps of a call in Python, which would be most of the time of a Deferral.
+cdef PyCFunction c_getsignal = NULL
+if PyCFunction_Check(getsignal) and PyCFunction_GET_FLAGS(getsignal) == METH_O:
+    c_getsignal = PyCFunction_GET_FUNCTION(getsignal)
 
 cdef Deferral current = None
 # Both are 0 until they are known.
@@ -46,10 +50,7 @@ cdef Action python_action
 
 
 cdef inline object get_handler(object number):
-    """Skips the steps of a call in Python, which would be most of the time of a Deferral."""
-    if PyCFunction_Check(getsignal) and PyCFunction_GET_FLAGS(getsignal) == METH_O:
-        return PyCFunction_GET_FUNCTION(getsignal)(signal_module, number)
-    return getsignal(number)
+    return getsignal(number) if c_getsignal == NULL else c_getsignal(signal_module, number)
 
 
 cdef bint is_python_action(const Action *action) noexcept:
