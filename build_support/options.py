@@ -57,6 +57,7 @@ HOT_MODULES = (
     "log.append_rules",
     "log.log",
     "log.segment",
+    "monitor",
     "mutex",
     "queues.deliveries",
     "queues.journal",
