@@ -8,6 +8,7 @@ broker needs none.
 import threading
 from collections.abc import Callable, Iterable, Iterator
 from functools import lru_cache
+from struct import Struct
 from typing import Any, NamedTuple
 
 from kstore._native.compression_types import GZIP, LZ4, NONE, SNAPPY, ZSTD
@@ -89,6 +90,8 @@ def _compress_gzip_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[byte
 
 # snappy
 
+_pack_size = Struct(">I").pack
+
 
 def _snappy_compressor(level: int) -> Compress:
     from snappy import compress as compress_block
@@ -96,7 +99,8 @@ def _snappy_compressor(level: int) -> Compress:
     def compress_snappy(data: Buffer) -> bytes:
         if not 0 < len(data) <= XERIAL_BLOCK_SIZE:
             return b"".join(_compress_snappy_pieces((data,), level))
-        return XERIAL_HEADER + _with_size(compress_block(data))
+        block: bytes = compress_block(data)
+        return XERIAL_HEADER + _pack_size(len(block)) + block
 
     return compress_snappy
 
@@ -108,11 +112,8 @@ def _compress_snappy_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[by
     for piece in pieces:
         view = memoryview(piece)
         for start in range(0, len(view), XERIAL_BLOCK_SIZE):
-            yield _with_size(compress_block(bytes(view[start : start + XERIAL_BLOCK_SIZE])))
-
-
-def _with_size(block: bytes) -> bytes:
-    return len(block).to_bytes(4, "big") + block
+            block = compress_block(bytes(view[start : start + XERIAL_BLOCK_SIZE]))
+            yield _pack_size(len(block)) + block
 
 
 # lz4

@@ -48,6 +48,9 @@ cdef enum:
     EMPTY_END_BYTES = 2
 
 cdef object compressor_of = None  # imported for the first compressed batch, because a start needs none
+# Codec, level and compressor of the last compressed batch. The next one usually has the same. They are one tuple, so
+# that no thread sees a mixture of two batches.
+cdef tuple last_compressor = (None, None, None)
 
 cdef struct span:
     const uint8_t *data
@@ -355,15 +358,12 @@ cdef class BatchBuilder:
         return 0
 
     cdef bytearray compressed(self):
-        global compressor_of
-        if compressor_of is None:
-            from kstore._native.compression import compressor_of
         cdef Py_ssize_t size = self._size - KS_BATCH_HEADER_SIZE
         if size < COPIED_BYTES:
             records = PyBytes_FromStringAndSize(<char *> self._data + KS_BATCH_HEADER_SIZE, size)
         else:
             records = memoryview(self._bytes)[KS_BATCH_HEADER_SIZE : self._size]
-        cdef bytes packed = compressor_of(self._attributes & KS_CODEC_MASK, self._level)(records)
+        cdef bytes packed = find_compressor(self._attributes & KS_CODEC_MASK, self._level)(records)
         if len(packed) > INT32_MAX - KS_BATCH_HEADER_SIZE:
             raise MessageTooLargeError(f"a batch of {len(packed)} bytes")
         batch = PyByteArray_FromStringAndSize(NULL, KS_BATCH_HEADER_SIZE + len(packed))
@@ -381,6 +381,18 @@ cdef BatchBuilder plain_builder(int compression, object level):
     builder._producer_epoch = -1
     builder.clear()
     return builder
+
+
+cdef object find_compressor(object codec, object level):
+    """`compressor_of`, without the search in its cache, which a small batch would notice."""
+    global compressor_of, last_compressor
+    last_codec, last_level, compress = last_compressor
+    if codec is not last_codec or level is not last_level:  # An equal level of another type may be invalid.
+        if compressor_of is None:
+            from kstore._native.compression import compressor_of
+        compress = compressor_of(codec, level)
+        last_compressor = (codec, level, compress)
+    return compress
 
 
 cdef inline int check_size(int64_t size) except -1:

@@ -4,10 +4,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from kstore._native.batches.batch import RecordBatch
+from kstore._native.batches.batch import HEADER_SIZE, RecordBatch
 from kstore._native.batches.builder import BatchBuilder, empty_batch
 from kstore._native.batches.record import Record
-from kstore._native.compression_types import LZ4, NONE
+from kstore._native.compression import compress
+from kstore._native.compression_types import GZIP, LZ4, NONE, ZSTD
 
 
 def test_offsets_follow_each_other() -> None:
@@ -140,3 +141,15 @@ def test_an_empty_batch_reaches_from_its_base_to_its_last_offset() -> None:
         empty_batch(base_offset=0, last_offset=2**31)
     batch = RecordBatch(empty_batch(base_offset=5, last_offset=5, timestamp=9))
     assert (batch.last_offset, batch.max_timestamp, batch.base_timestamp) == (5, 9, -1)
+
+
+def test_each_batch_gets_its_own_codec_and_level() -> None:
+    def payload(codec: int, level: int | None) -> bytes:
+        builder = BatchBuilder(compression=codec, level=level)
+        builder.append(1, None, b" ".join(b"%d" % (number**2) for number in range(3000)))
+        return bytes(builder.build()[HEADER_SIZE:])
+
+    records, settings = payload(NONE, None), [(GZIP, 1), (GZIP, 9), (ZSTD, 9), (ZSTD, None), (LZ4, None)]
+    expected = [compress(codec, records, level) for codec, level in settings]
+    assert len(set(expected)) == len(settings)
+    assert [payload(codec, level) for codec, level in 2 * settings] == 2 * expected
