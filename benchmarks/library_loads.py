@@ -212,6 +212,7 @@ def rate_of(name: str, directory: str) -> float:
 def serve() -> None:
     with tempfile.TemporaryDirectory() as path, kstore.Log.open(path, shared=True) as log:
         log.queue("jobs")  # It loads the modules before the forks.
+    print("ready", flush=True)
     for line in sys.stdin:
         print(rate_of(*line.strip().split("\t")), flush=True)
 

@@ -11,7 +11,6 @@ import sys
 import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack
-from functools import partial
 
 from benchmarks import library_loads
 from benchmarks.cloud_volume.volume import cloud_volume
@@ -21,6 +20,8 @@ from tests.judge.home import REPOSITORY
 
 ROUNDS = 15
 VOLUME_ROUNDS = 5
+# A process can be a few percent faster or slower for as long as it lives, so the rounds must not all share one.
+ROUNDS_PER_PROCESS = 2
 
 
 def start(checkout: str) -> subprocess.Popen[str]:
@@ -31,6 +32,25 @@ def start(checkout: str) -> subprocess.Popen[str]:
     )
 
 
+def measure(name: str, directory: str, against: str, rounds: int) -> dict[str, list[float]]:
+    """Both processes are ready before the first round, because the speed of the host changes within a second."""
+    with start(against) as peer, start(str(REPOSITORY)) as own:
+        processes = {PEER: peer, KSTORE: own}
+
+        def next_line(side: str) -> str:
+            output = processes[side].stdout
+            assert output is not None
+            return output.readline()
+
+        def rate_of(side: str) -> float:
+            print(name, directory, sep="\t", file=processes[side].stdin, flush=True)
+            return float(next_line(side))
+
+        for side in processes:
+            next_line(side)
+        return run_pairs(processes, rate_of, rounds)
+
+
 def main(against: str, only: Sequence[str] = (), rounds: int | None = None) -> None:
     """`only` is a part of the names of the loads."""
     loads = {name: load for name, load in library_loads.LOADS.items() if " ".join(only) in name}
@@ -39,17 +59,13 @@ def main(against: str, only: Sequence[str] = (), rounds: int | None = None) -> N
     figures = []
     with ExitStack() as stack:
         volume = stack.enter_context(cloud_volume(2)) if any(load.is_on_volume for load in loads.values()) else None
-        processes = {PEER: stack.enter_context(start(against)), KSTORE: stack.enter_context(start(str(REPOSITORY)))}
-
-        def rate_of(name: str, side: str) -> float:
-            process = processes[side]
-            assert process.stdout is not None
-            directory = volume.path if volume and loads[name].is_on_volume else tempfile.gettempdir()
-            print(name, directory, sep="\t", file=process.stdin, flush=True)
-            return float(process.stdout.readline())
-
         for name, load in loads.items():
+            directory = str(volume.path) if volume and load.is_on_volume else tempfile.gettempdir()
             count = rounds or (VOLUME_ROUNDS if load.is_on_volume else ROUNDS)
-            figures.append(figure_of(name, "per second", run_pairs(processes, partial(rate_of, name), count), float))
+            rates: dict[str, list[float]] = {PEER: [], KSTORE: []}
+            while left := count - len(rates[PEER]):
+                for side, more in measure(name, directory, against, min(left, ROUNDS_PER_PROCESS)).items():
+                    rates[side] += more
+            figures.append(figure_of(name, "per second", rates, float))
             say(f"{name}: {ratio_text(figures[-1])}")
     print(report(figures, peer="release"))
