@@ -1,6 +1,5 @@
 """Appends and single reads of the partitions behind one lock. `embedded/host.py` explains the fields."""
 
-cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
 from kstore._native.batches.batch cimport RecordBatch
@@ -14,6 +13,7 @@ from kstore._native.libkstore cimport (
     ks_load32,
     ks_load64,
 )
+from kstore._native.log.append_rules cimport CheckedBatch
 from kstore._native.log.log cimport LogAppendInfo, LogCore
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.monitor cimport Monitor
@@ -39,16 +39,6 @@ cpdef int check_next_offset(object name, int64_t end_offset, object expected_off
             actual=end_offset,
         )
     return 0
-
-
-@cython.final
-@cython.no_gc
-@cython.freelist(4)
-cdef class Checked:
-    """A batch that has passed the `rules` of its log."""
-
-    cdef readonly object rules
-    cdef readonly RecordBatch batch
 
 
 cdef bint is_written_natively(PartitionCore partition, const uint8_t *batch, int64_t size, int64_t now_ms) except -1:
@@ -99,7 +89,7 @@ cdef class HostCore(Monitor):
         self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
     ):
         cdef LogAppendInfo info = None
-        cdef Checked checked = Checked.__new__(Checked)
+        cdef CheckedBatch checked = CheckedBatch.__new__(CheckedBatch)
         cdef RecordBatch batch
         self.enter()
         try:

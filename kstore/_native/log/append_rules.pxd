@@ -20,3 +20,8 @@ cdef class AppendRulesCore:
     cdef int check_header(self, RecordBatch batch) except -1
     cdef bint may_refuse_records(self, RecordBatch batch, ks_records_walk *records, int64_t now_ms) noexcept
     cpdef int stamp(self, RecordBatch batch, int64_t base_offset, int32_t leader_epoch, int64_t now_ms) except -1
+
+
+cdef class CheckedBatch:
+    cdef readonly RecordBatch batch
+    cdef readonly AppendRulesCore rules

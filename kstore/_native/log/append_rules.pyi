@@ -27,3 +27,8 @@ class AppendRulesCore:
     @abstractmethod
     def recompress(self, batch: RecordBatch) -> RecordBatch:
         """The same records with the topic's compression."""
+
+class CheckedBatch:
+    batch: RecordBatch
+    rules: AppendRulesCore
+    def __init__(self, batch: RecordBatch, rules: AppendRulesCore) -> None: ...

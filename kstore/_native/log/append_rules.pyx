@@ -7,6 +7,7 @@ the CRC does not cover base offset and leader epoch (rule stamp-in-place).
 `log/partition/append.py` has the rare steps: errors of single records, and another compression.
 """
 
+cimport cython
 from libc.stdint cimport INT64_MAX, int32_t, int64_t, uint64_t
 
 from kstore._native.batches.batch cimport RecordBatch
@@ -183,3 +184,13 @@ cdef class AppendRulesCore:
         if self.log_append_time:
             batch.set_timestamps(LOG_APPEND_TIME, now_ms)
         return 0
+
+
+@cython.final
+@cython.no_gc
+@cython.freelist(4)
+cdef class CheckedBatch:
+    """A batch that has passed the `rules` of its log, recompressed if necessary. It is ready for `stamp`."""
+
+    def __init__(self, RecordBatch batch not None, AppendRulesCore rules not None):
+        self.batch, self.rules = batch, rules

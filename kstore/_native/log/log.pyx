@@ -38,7 +38,7 @@ from kstore._native.libkstore cimport (
     ks_load64,
     ks_sequence_add,
 )
-from kstore._native.log.append_rules cimport AppendRulesCore, bind_single_batch
+from kstore._native.log.append_rules cimport AppendRulesCore, CheckedBatch, bind_single_batch
 from kstore._native.log.producers cimport BatchMetadata, CompletedTxn, OpenTxn, ProducerStateCore
 from kstore._native.log.recent_records cimport LogTail, RecentRecords
 from kstore._native.log.segment cimport SegmentCore
@@ -351,8 +351,7 @@ cdef class LogCore:
         UnsupportedForMessageFormatError, NotLeaderOrFollowerError, KafkaStorageError.
         """
         cdef Append append
-        cdef RecordBatch batch = RecordBatch.__new__(RecordBatch)
-        batch = self.check_batch(batch, records, position, size, now_ms, origin, wait, checked)
+        cdef RecordBatch batch = self.check_batch(None, records, position, size, now_ms, origin, wait, checked)
         self.plan_as_leader(
             &append, batch, leader_epoch, now_ms, origin == CLIENT, previous_leader_may_hold_batches, wait
         )
@@ -363,10 +362,15 @@ cdef class LogCore:
         self, RecordBatch view, object records, Py_ssize_t position, Py_ssize_t size, int64_t now_ms, str origin,
         bint wait, object checked,
     ):
-        """Returns the batch to append. That is `view`, unless it was `checked` before or has another compression."""
+        """Returns the batch to append. That is `view`, unless it was `checked` before or has another compression.
+
+        A caller with many batches passes a `view` to reuse, and the others pass None.
+        """
         self.check_online()
-        if checked is not None and checked.rules is self._rules:
-            return checked.batch
+        if checked is not None and (<CheckedBatch?>checked).rules is self._rules:
+            return (<CheckedBatch>checked).batch
+        if view is None:
+            view = RecordBatch.__new__(RecordBatch)
         bind_single_batch(view, records, position, size)
         return AppendRulesCore.check(self._rules, view, now_ms, origin, wait)
 

@@ -8,10 +8,9 @@ cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
 from libc.stdint cimport int64_t, uint8_t
 
-from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.codec.produce_fetch cimport ProducedBatch, ProducePayload
 from kstore._native.libkstore cimport KS_BATCH_ATTRIBUTES, KS_BATCH_HEADER_SIZE, KS_CODEC_MASK, ks_load16
-from kstore._native.log.append_rules cimport AppendRulesCore, single_batch
+from kstore._native.log.append_rules cimport AppendRulesCore, CheckedBatch, single_batch
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.system_clock cimport now_ns
 
@@ -59,17 +58,17 @@ cdef bint is_worth_a_thread(ProducePayload payload, bytearray buffer) except -1:
 
 @cython.final
 cdef class EarlyCheck:
-    """Has the fields of a CheckedBatch. `batch` is None until it has passed the rules."""
+    """The check of one batch. `checked` is None until the batch has passed the rules."""
 
-    cdef readonly RecordBatch batch
-    cdef readonly AppendRulesCore rules
+    cdef AppendRulesCore rules
+    cdef CheckedBatch checked
     # A SlowBatchError, so that the event loop need not find out again that the batch is slow.
     cdef object slow_error
 
     cdef int run(self, bytearray buffer, const ProducedBatch *place, int64_t now_ms) except -1:
         try:
             batch = single_batch(buffer, place.position, place.size)
-            self.batch = AppendRulesCore.check(self.rules, batch, now_ms, CLIENT, False)
+            self.checked = CheckedBatch(AppendRulesCore.check(self.rules, batch, now_ms, CLIENT, False), self.rules)
         except KafkaError:
             raise
         except KstoreError as error:
@@ -114,4 +113,4 @@ cdef class EarlyChecks:
         cdef EarlyCheck check = self.checks[slot]
         if check is not None and check.slow_error is not None:
             raise check.slow_error
-        return None if check is None or check.batch is None else check
+        return None if check is None else check.checked

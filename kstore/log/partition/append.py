@@ -5,12 +5,11 @@ stamp-in-place).
 """
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_APPEND_TIME, RecordBatch
 from kstore._native.batches.builder import finish_packed
 from kstore._native.compression_types import COMPRESSION_NAMES
-from kstore._native.log.append_rules import CLIENT, COORDINATOR, AppendRulesCore, single_batch
+from kstore._native.log.append_rules import CLIENT, COORDINATOR, AppendRulesCore, CheckedBatch, single_batch
 from kstore._native.log.log import LogAppendInfo
 from kstore.errors import InvalidRecordError, InvalidTimestampError, KstoreError, MessageTooLargeError
 from kstore.late_imports import load
@@ -27,7 +26,7 @@ class SlowBatchError(KstoreError):
     """A batch is too slow to check on the event loop. `check` runs in a thread, and its result is passed to a second
     append."""
 
-    def __init__(self, check: "Callable[[], CheckedBatch]") -> None:
+    def __init__(self, check: Callable[[], CheckedBatch]) -> None:
         super().__init__("this batch must be checked in another thread")
         self.check = check
 
@@ -118,11 +117,3 @@ def _some(errors: list[tuple[int, str]]) -> str:
     """The first three errors, for the message."""
     more = f" and {len(errors) - 3} more" if len(errors) > 3 else ""
     return "; ".join(text for _, text in errors[:3]) + more
-
-
-# It follows AppendRules, because a quoted annotation would make Python set up its compiler at each start.
-class CheckedBatch(NamedTuple):
-    """A valid batch, recompressed if necessary. It is ready for `stamp`."""
-
-    batch: RecordBatch
-    rules: AppendRules
