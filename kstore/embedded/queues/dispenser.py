@@ -10,6 +10,7 @@ from time import monotonic
 
 from kstore._native.batches.record import Record
 from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ARCHIVED, AVAILABLE, RELEASE, RENEW, Change, merged
+from kstore._native.queues.journal import last_record
 from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
 from kstore.embedded.queues.counting import (
@@ -113,7 +114,7 @@ class Dispenser:
                     continue
                 lease, offset = file.worker.new_lease(), record.offset
                 [change] = deliveries.acquire(offset, offset, lease.owner, now_ms)
-                file.store([self._reader.entry_for(offset), change])
+                file.store([last_record(offset, self._reader.checksum, file.known_recovery_id), change])
                 return record, change.count, lease
         except CorruptRecordError as error:
             name_remedies(error, file, self._log, self._reader.damaged_offset)
@@ -122,9 +123,9 @@ class Dispenser:
 
     def _set_aside(self, record: Record) -> None:
         """Stores the record that was read last as a job without a delivery."""
-        change = undelivered(record)
-        self._file.deliveries.apply(change)
-        self._file.store([self._reader.entry_for(record.offset), change])
+        file, change = self._file, undelivered(record)
+        file.deliveries.apply(change)
+        file.store([last_record(record.offset, self._reader.checksum, file.known_recovery_id), change])
         if 0 <= (retention_ms := self._log._retention_ms()) < change.until_ms - record.timestamp:
             line = "%s: retention may delete a delayed job before it is due, offset=%d retention_ms=%d"
             _rarely.log(self._file.path, logging.WARNING, line, self._file.path, record.offset, retention_ms)

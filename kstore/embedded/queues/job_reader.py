@@ -9,7 +9,6 @@ from itertools import chain
 
 from kstore._native.batches.record import Record
 from kstore._native.library.cursor_commit import checksum_of
-from kstore._native.queues.deliveries import Change
 from kstore._native.queues.journal import last_record
 from kstore.embedded.queues.queue_file import QueueFile
 from kstore.embedded.queues.settings import Settings
@@ -39,10 +38,6 @@ class JobReader:
         self.checksum = 0
         # The offset at which the last read has met damage.
         self.damaged_offset = 0
-
-    def entry_for(self, offset: int) -> Change:
-        """The entry that names the record which was read last."""
-        return last_record(offset, self.checksum, self._file.known_recovery_id)
 
     def check_truncation(self, end_offset: int) -> bool:
         """Raises LogTruncatedError if this process has removed jobs that this reader has handed out last.
