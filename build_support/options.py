@@ -36,11 +36,13 @@ CYTHON_DIRECTIVES = {
     "freethreading_compatible": False,
 }
 
-# The modules that work on each record or field get -O2, like the C core. Most others spend their time in libpython
-# and in the kernel. They get -O1, which saves a third of the compiler's time.
+# The modules that work on each record, field or partition get -O2, like the C core. Most others spend their time in
+# libpython and in the kernel. They get -O1, which saves a third of the compiler's time.
 HOT_MODULES = (
     "_cython_helpers",
     "batches.*",
+    "buffer",
+    "codec.produce_fetch",
     "codec.wire",
     "decompression",
     "library.appender",
@@ -60,10 +62,16 @@ HOT_MODULES = (
     "log.segment",
     "monitor",
     "mutex",
+    "network.connection",
+    "network.send_queue",
     "queues.deliveries",
     "queues.journal",
     "queues.workers",
-    "replica.leader",
+    "replica.*",
+    "requests.effects",
+    "requests.fetch*",
+    "requests.produce",
+    "requests.purgatory",
     "storage.file_lock",
     "storage.file_records",
     "storage.zeros_ahead",
