@@ -4,5 +4,5 @@ The older records of a partition are its *archive*: immutable *objects* in a *st
 local log is the *tail*. `client/stores` reads and writes the store, and `server/remote` acts on these decisions.
 
 In dependency order: envelope, names, marks, rows, objects, pieces, producers, manifest, claims, outline, expiry,
-recovery, restore_notes, rebuilding.
+admission, recovery, restore_notes, rebuilding.
 """

@@ -18,6 +18,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.partition.retention import CLOCK_SKEW_MS
 from kstore.model import LONG_MAX, ZERO_UUID
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.remote.admission import Admission, AdmissionFacts
 from kstore.remote.claims import Claim, Standing
 from kstore.remote.expiry import total_limits
 from kstore.remote.manifest import Manifest
@@ -84,7 +85,11 @@ class Archive(ArchiveCore):
         self.stopped_epoch = -1
         self.stop_reason = ""
         self.stop_alarm_ms = 0
-        self.refuses_appends = False
+        self._facts = AdmissionFacts()
+        self.update_admission(
+            awaits_adoption=mode is Mode.TIERED and shared.awaits_adoption,
+            awaits_producers=mode in (Mode.TIERED, Mode.UNCONFIRMED),
+        )
 
         # Work for the next round.
         self.has_objects_to_delete = False
@@ -125,6 +130,14 @@ class Archive(ArchiveCore):
 
     # --- requests ---
 
+    def update_admission(self, **changed_facts: bool) -> None:
+        """Takes fields of `AdmissionFacts`. No other code writes the native flags."""
+        self._facts, was_held = self._facts._replace(**changed_facts), self.holds_clients
+        self.holds_clients = self._facts.admission is Admission.HELD
+        self.checks_appends = self._facts.admission is not Admission.OPEN
+        if was_held and not (self.holds_clients or self.has_ended):
+            self.context.effects.fetches.on_leader_change(self.topic_partition)
+
     def require_outline(self) -> Outline:
         if self.outline is None or self.holds_clients:
             raise self._not_known()
@@ -136,10 +149,10 @@ class Archive(ArchiveCore):
 
     def check_append(self, producer_id: int) -> None:
         """Called while `checks_appends` is set (rules wait-briefly and keep-producers). Raises KafkaStorageError."""
-        if self.refuses_appends:
+        if self._facts.awaits_adoption:
             raise KafkaStorageError(f"{self.topic_partition} accepts no records before `kstore remote adopt` has run")
         is_unknown = producer_id >= 0 and not has_batch_of(self.log.producer_state.producers, producer_id)
-        if self.holds_clients or (is_unknown and self.may_lack_producers):
+        if self._facts.admission in (Admission.HELD, Admission.READ_ONLY) or (is_unknown and self.may_lack_producers):
             raise self._not_known()
 
     @property
@@ -168,9 +181,7 @@ class Archive(ArchiveCore):
         self.context.effects.fetches.on_offset_reached(self.topic_partition, self.log.high_watermark)
 
     def end_hold(self) -> None:
-        if self.holds_clients and not self.has_ended:
-            self.holds_clients = False
-            self.context.effects.fetches.on_leader_change(self.topic_partition)
+        self.update_admission(may_be_behind=False)
 
     # --- the manifest ---
 

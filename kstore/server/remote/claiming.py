@@ -28,9 +28,9 @@ def hold_clients(archive: Archive) -> None:
     leader, log = archive.partition.require_leader(-1), archive.log
     is_empty = log.log_end_offset == 0
     if is_empty and log.partial_ms is not None:
-        archive.holds_clients = True
+        archive.update_admission(may_be_behind=True)
     elif len(leader.isr) == 1 and not (is_empty and leader.epoch == 0):
-        archive.holds_clients = True
+        archive.update_admission(may_be_behind=True)
         archive.context.loop.call_later(HOLD_S, archive.end_hold)
 
 
@@ -113,7 +113,7 @@ def _may_claim(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> bo
     if archive.shared.awaits_adoption or (is_standalone and is_probably_copy(fit, tail)):
         archive.stop_changing(f"this log directory is a copy or a backup; {ADOPT_ADVICE}")
         if fit is Fit.BEHIND:
-            archive.refuses_appends = archive.checks_appends = True
+            archive.update_admission(awaits_adoption=True)
         archive.serve_unclaimed(manifest)
         archive.end_hold()
         return False
@@ -161,7 +161,7 @@ async def _restart_log(archive: Archive, offset: int) -> None:
     context, partition = archive.context, archive.partition
     end_offset = archive.log.log_end_offset
     logger.warning("%s: the log is behind the archive, log_end=%d end=%d", archive.topic_partition, end_offset, offset)
-    archive.checks_appends = True
+    archive.update_admission(awaits_producers=True)
     while archive.log.log_end_offset == end_offset:
         try:
             effects = partition.restart_as_leader(offset, now_ms=context.clock.now_ms())
@@ -180,7 +180,7 @@ def _on_claimed(archive: Archive, manifest: Manifest, producers: ProducerTable) 
         producers.copy_missing_to(archive.log.producer_state)
     else:
         archive.log.end_partial()
-    archive.checks_appends = False
+    archive.update_admission(awaits_producers=False, awaits_adoption=False)
     archive.forget_cached()
     archive.adopt(manifest)
     archive.has_objects_to_delete = manifest.start_offset > 0

@@ -112,7 +112,7 @@ class Tiering:
         elif type(effect) is LeadershipEnded:
             if (ended := self._end(key)) is not None:
                 # After a missed epoch this broker leads already, and waiting requests must not see a bare tail.
-                ended.holds_clients = True
+                ended.update_admission(has_resigned=True)
                 if ended.partition.leader is None:
                     ended.partition.archive = None
         elif partition is None or partition.leader is None:
@@ -164,11 +164,8 @@ class Tiering:
         if mode is not None:
             archive = Archive(self.shared, partition, mode)
             partition.archive = None if mode is Mode.TURNED_OFF else archive
-            archive.checks_appends = mode in (Mode.TIERED, Mode.UNCONFIRMED)
-            if mode is Mode.TIERED:
-                archive.refuses_appends = self.shared.awaits_adoption
-                if is_new_leader:
-                    claiming.hold_clients(archive)
+            if mode is Mode.TIERED and is_new_leader:
+                claiming.hold_clients(archive)
             follows_claim = ended is not None and ended.claim.number > 0
             rounds = self._rounds[key] = Rounds(archive, self._on_finished, follows_claim=follows_claim)
             rounds.start()
