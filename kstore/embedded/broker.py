@@ -145,7 +145,7 @@ class Broker(Closable):
 
     def _partition(self, topic: str, number: int) -> Partition:
         found = self._host.call_locked(lambda: self._host.app.context.replicas.get(topic, number))
-        if found.log.config.remote_storage_enable:
+        if found.log.tiered_note is not None:
             raise ConfigError(
                 f"{topic} is a tiered topic, whose log has only the latest records; use a Kafka client, or open the"
                 " address in rsm.config.url for the archived records"

@@ -82,6 +82,10 @@ class LogConfig(NamedTuple):
         return "delete" in self.cleanup_policy
 
     @property
+    def is_tiering_turned_off(self) -> bool:
+        return self.remote_log_delete_on_disable and not self.remote_storage_enable
+
+    @property
     def may_have_archive(self) -> bool:
         return self.remote_storage_enable or self.remote_log_delete_on_disable
 

@@ -37,6 +37,7 @@ CLEANER_NOTES_FILE = ".kstore_cleaner"
 COPY_FILE = ".kstore_copy"
 GAP_FILE = ".kstore_gap"
 PARTIAL_FILE = ".kstore_partial"
+TIERED_FILE = ".kstore_tiered"
 # It need not be durable itself: it only tells the next process after a kill, and after a crash of the machine all that
 # is visible is durable.
 TRUNCATION_MARK = ".kstore_truncated"
@@ -202,6 +203,12 @@ FILES = {
             PARTIAL_FILE,
             "empty; its modification time is when the log of a tiered topic was created or emptied",
             "as the leader, this replica may append a producer's retry twice, or reuse the offsets of archived records",
+            is_copied=True,
+        ),
+        KnownFile(
+            TIERED_FILE,
+            "shows that the topic is tiered, and where this log began when its broker learned that",
+            "it is recreated, unless the topic's settings are older; then consumers may skip the archived records",
             is_copied=True,
         ),
         KnownFile(

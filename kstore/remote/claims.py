@@ -1,11 +1,44 @@
-"""Decides who may change an archive, and whether a log continues it (rules claim-first and compare-first)."""
+"""Decides who may change an archive, and whether a log continues it.
+
+The rules are keep-note, claim-first and compare-first.
+"""
 
 from enum import Enum, auto
 from typing import NamedTuple
 
+from kstore.log.config import LogConfig
+from kstore.log.storage.tiered_note import TieredNote
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import ObjectName
 from kstore.remote.objects import BatchId
+
+
+class Verdict(Enum):
+    CLAIM = auto()
+    BEGIN = auto()
+    READ = auto()
+    FORGET = auto()  # Remove the note, so that the log is an ordinary one.
+    WAIT = auto()
+
+
+def judge_note(note: TieredNote, config: LogConfig, manifest: Manifest | None, local_start: int) -> Verdict:
+    """Decides for a log with a note. The settings and the store may both be older than that log.
+
+    settings      open manifest   closed                         missing
+    tiered        CLAIM           BEGIN, or WAIT after releases  BEGIN, or WAIT after releases
+    neither key   READ            FORGET                         FORGET, or WAIT after releases
+    turned off    WAIT            FORGET                         FORGET, or WAIT after releases
+    """
+    if manifest is not None and not manifest.is_closed:
+        if config.remote_storage_enable:
+            return Verdict.CLAIM
+        return Verdict.WAIT if config.is_tiering_turned_off else Verdict.READ
+    # A closed manifest shows that the folder is there, and that no earlier archive is left in it.
+    deleted_offset = note.deleted_offset if manifest is None else max(note.start_offset, manifest.start_offset)
+    may_have_released = local_start > deleted_offset
+    if config.remote_storage_enable:
+        return Verdict.WAIT if may_have_released else Verdict.BEGIN
+    return Verdict.WAIT if may_have_released and manifest is None else Verdict.FORGET
 
 
 class Tail(NamedTuple):

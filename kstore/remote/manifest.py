@@ -13,7 +13,7 @@ from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError, Envelope, pack_table, require
 from kstore.remote.marks import is_topic_name
 from kstore.remote.objects import EPOCH, BatchId, decode_epochs, epochs_between
-from kstore.remote.rows import HOLE, Row, Rows
+from kstore.remote.rows import GIVEN_UP, HOLE, Row, Rows
 
 # That is enough for a million rows, or 16 TB in one partition.
 ENVELOPE = Envelope("manifest", b"KSTM", 4, 64 << 20)
@@ -96,6 +96,17 @@ class Manifest(NamedTuple):
         """Forgets the records from this offset on, so that they are uploaded again."""
         assert end_offset <= self.end_offset
         return self._within(min(self.start_offset, end_offset), end_offset, BatchId())
+
+    def closed(self) -> "Manifest":
+        """Deletes all records, for a writer that does not lead the partition. Its claim stops the leader's swaps."""
+        return self.with_start(self.end_offset, BatchId())._replace(is_closed=True, claim=self.claim + 1, producers=b"")
+
+    def with_given_up_head(self, start_offset: int) -> "Manifest":
+        """Lowers the start. Readers pass the added offsets, and their objects are not deleted if they return."""
+        if start_offset >= self.start_offset:
+            return self
+        head = Rows([Row(start_offset, self.start_offset, GIVEN_UP)])
+        return self._replace(start_offset=start_offset, rows=head + self.rows)
 
     def _within(self, start_offset: int, end_offset: int, last_batch: BatchId) -> "Manifest":
         changed = self._replace(

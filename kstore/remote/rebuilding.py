@@ -62,13 +62,19 @@ class Spares:
         return self._rows[bisect_right(self._reached, wanted.first_offset) : end]
 
 
+def last_known_start(objects: Objects) -> int:
+    """The start of the archive at its last upload."""
+    newest = max(filter(None, objects.values()), key=lambda each: (each.row.claim, each.row.end_offset), default=None)
+    return 0 if newest is None else newest.footer.archive_start
+
+
 def in_place_of_lost(empty: Manifest, objects: Objects) -> Manifest:
     """A manifest with one hole for all offsets of the objects. It may begin earlier than the lost one did."""
     if not objects:
         return empty
     by_age = sorted(objects, key=lambda name: (name.claim, name.end_offset))
     newest, found = by_age[-1], list(filter(None, map(objects.get, by_age)))
-    start_offset = found[-1].footer.archive_start if found else 0
+    start_offset = last_known_start(objects)
     if objects[min(objects)] is not None:  # Retention has deleted the objects before the first one.
         start_offset = max(start_offset, min(each.row.first_offset for each in found))
     manifest = empty._replace(

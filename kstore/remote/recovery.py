@@ -1,4 +1,4 @@
-"""The manifests and settings that `kstore remote restore` and `kstore remote adopt` write."""
+"""The manifests and settings that the subcommands of `kstore remote` write."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -7,7 +7,7 @@ from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.remote.claims import Fit, fitted
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORED
-from kstore.remote.objects import epochs_between
+from kstore.remote.objects import BatchId, epochs_between
 from kstore.remote.rows import Row, Rows
 
 RETENTION_KEYS = ("retention.ms", "retention.bytes")
@@ -51,3 +51,15 @@ def adopted(manifest: Manifest, fit: Fit, *, local_start: int, leader_epoch: int
     """Its claim stops the original broker. It has no producers, because the backup will issue their ids again."""
     continued = fitted(manifest, fit, local_start)
     return continued._replace(claim=manifest.claim + 1, leader_epoch=leader_epoch, producers=b"")
+
+
+def given_up(empty: Manifest, local_start: int) -> Manifest:
+    """Opens a manifest without rows in place of a lost archive. It allows no further deletion."""
+    opened = empty._replace(is_closed=False, start_offset=local_start, end_offset=local_start, last_batch=BatchId())
+    return opened.with_given_up_head(empty.start_offset)
+
+
+def with_reset_epoch(manifest: Manifest) -> Manifest:
+    """Lets each leader claim the archive whose epoch is not below that of the last record."""
+    epoch = max(0, manifest.last_batch.epoch, *(each.epoch for each in manifest.epochs))
+    return manifest._replace(leader_epoch=epoch) if epoch < manifest.leader_epoch else manifest

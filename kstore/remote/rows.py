@@ -105,6 +105,10 @@ class Rows:
     def max_timestamp(self) -> int:
         return max(self._column("max_timestamp"), default=-1)
 
+    @property
+    def max_claim(self) -> int:
+        return max(self._column("claim"), default=0)
+
     def holes(self) -> list[range]:
         if HOLE not in self._column("claim"):
             return []

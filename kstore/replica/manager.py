@@ -13,6 +13,7 @@ from kstore._native.replica.leader import FollowerTraffic
 from kstore.errors import KafkaError, KafkaStorageError, NotLeaderOrFollowerError, UnknownTopicOrPartitionError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.effects import NO_EFFECTS, Effect, TieredTopicDeleted
 from kstore.replica.leader import LAG_TIME_MAX_MS
@@ -22,6 +23,11 @@ from kstore.replica.refused_batches import RefusedBatches
 from kstore.replica.throttle import ReplicationQuotas
 
 logger = logging.getLogger(__name__)
+
+NEEDS_STORE = (
+    "its topic was tiered, so its older records may be in an archive; start a broker on this directory with"
+    " remote.log.storage.system.enable=true and the rsm.config.url of that archive"
+)
 
 
 class ReplicaManager:
@@ -40,6 +46,8 @@ class ReplicaManager:
         self.alive: set[int] | None = None
         # True if other brokers have the partition, according to the controller.
         self.is_elsewhere: Callable[[str, int], bool] = lambda _topic, _partition: False
+        # True if the broker has the address of a store for tiered topics.
+        self.has_store = False
         self.lag_time_max_ms = LAG_TIME_MAX_MS
         self.quotas = ReplicationQuotas(broker_id)
         self.refused_batches = RefusedBatches()
@@ -112,6 +120,8 @@ class ReplicaManager:
                 is_new=is_new,
                 now_ms=now_ms,
             )
+            if not self._settle_tiered_note(log):
+                return self.refuse(topic_partition, NEEDS_STORE)
             log.settle_gap(is_leader=True, now_ms=now_ms)
             partition = self.partitions.get(topic_partition) or Partition(log)
             effects = partition.become_leader(
@@ -146,6 +156,8 @@ class ReplicaManager:
             log = self.logs.get_or_create(
                 topic_partition, topic_id=topic_id, config=config, is_new=is_new, now_ms=now_ms
             )
+            if not self._settle_tiered_note(log):
+                return self.refuse(topic_partition, NEEDS_STORE)
             if leader_id != NO_LEADER:
                 log.settle_gap(is_leader=False, now_ms=now_ms)
             partition = self.partitions.get(topic_partition) or Partition(log)
@@ -154,6 +166,14 @@ class ReplicaManager:
             return self._go_offline(topic_partition, error)
         self.add(partition)
         return effects
+
+    def _settle_tiered_note(self, log: PartitionLog) -> bool:
+        """False if only a store could tell whether the log is the tail of an archive (rule keep-note)."""
+        if self.has_store or log.tiered_note is None or not log.has_unexplained_note:
+            return True
+        if log.log_start_offset <= log.tiered_note.deleted_offset:
+            log.set_tiered_note(None)
+        return log.tiered_note is None
 
     def add(self, partition: Partition) -> None:
         topic, number = key = partition.topic_partition
@@ -202,7 +222,12 @@ class ReplicaManager:
         """
         self.offline.pop(topic_partition, None)
         effects, log = self.stop(topic_partition), self.logs.logs.get(topic_partition)
-        if with_topic and log is not None and log.topic_id is not None and log.config.may_have_archive:
+        if (
+            with_topic
+            and log is not None
+            and log.topic_id is not None
+            and (log.config.may_have_archive or log.tiered_note)
+        ):
             effects += (TieredTopicDeleted(topic_partition, log.topic_id),)
         try:
             self.logs.delete(topic_partition, now_ms=now_ms)

@@ -44,10 +44,10 @@ def read_bounds(survey: Survey, keys: Collection[Key], isolation: int = READ_UNC
     return {key: Bounds(min(first[key], end), end) for key, end in ends.items() if key in first}
 
 
-def replica_ends(survey: Survey, topic: str) -> dict[tuple[int, int], int]:
-    """The log end offsets by broker and partition. Leaves out the replicas that do not respond."""
+def replica_offsets(survey: Survey, topic: str, timestamp: int) -> dict[tuple[int, int], int]:
+    """The local starts or the log ends by broker and partition. Leaves out the replicas that do not respond."""
     kind, partitions = ListOffsetsRequest, survey.topics[topic]
-    asked = [kind.ListOffsetsPartition(partition_index=each.number, timestamp=LATEST_TIMESTAMP) for each in partitions]
+    asked = [kind.ListOffsetsPartition(partition_index=each.number, timestamp=timestamp) for each in partitions]
     request = kind(replica_id=ANY_REPLICA, topics=[kind.ListOffsetsTopic(name=topic, partitions=asked)])
     return {
         (broker, each.partition_index): each.offset

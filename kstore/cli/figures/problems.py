@@ -110,6 +110,12 @@ WORDINGS: Mapping[str, Wording] = {
         "All replicas delete the records that their leader deletes, so a change of leader can lose records. Give all"
         " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster/status.md).",
     ),
+    ProblemKind.WAITING_ARCHIVE: Wording(
+        "Archive unavailable",
+        "bad",
+        "The store or the topic's settings may be older than the log. Readers of archived records wait, and nothing"
+        " is uploaded or deleted, so the disk fills (docs/failures/remote-storage.md).",
+    ),
     ProblemKind.STOPPED_UPLOADS: Wording(
         "Uploads stopped",
         "bad",

@@ -1,5 +1,6 @@
 """Reads and writes the manifest and the objects of one partition. Everything that it returns is checked."""
 
+import logging
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -13,7 +14,7 @@ from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.store import Store
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.model import LONG_MAX, TopicPartition
-from kstore.remote.envelope import SIZE, DamagedArchiveError, require
+from kstore.remote.envelope import SIZE, DamagedArchiveError, UnknownVersionError, require
 from kstore.remote.manifest import ENVELOPE, Manifest, decode_manifest
 from kstore.remote.names import MANIFEST, RESTORED, SAVED_SUFFIX, ObjectName, digest_of, parse_object_name, topic_folder
 from kstore.remote.objects import FOOTER, Block, Footer, decode_footer
@@ -61,6 +62,34 @@ class ArchiveFiles:
         with self._naming(name):
             ENVELOPE.check_size(stored.size)
             return StoredManifest(decode_manifest(stored.content), stored.version)
+
+    def read_latest_manifest(self) -> StoredManifest | None:
+        """Also refuses a missing or closed manifest if the objects show that there was a later one."""
+        stored = self.read_manifest()
+        if stored is not None and not stored.manifest.is_closed:
+            return stored
+        claim, version = (-1, None) if stored is None else (stored.manifest.claim, stored.version)
+        # A leader may have written both since the manifest was read.
+        if any(name.claim > claim for name, _ in self.list_objects()):
+            if self.read_version() != version:
+                return self.read_latest_manifest()
+            fault = "missing, but there are objects" if stored is None else "closed, but there are later objects"
+            raise DamagedArchiveError(f"{self.address_of(MANIFEST)}: the manifest is {fault}")
+        return stored
+
+    def read_for_closing(self, topic: str) -> tuple[Manifest | None, str | None]:
+        """The manifest with the highest claim of any object, and its version. An empty one stands for a damaged one."""
+        version = self.read_version()
+        try:
+            manifest, version = self.read_latest_manifest() or (None, None)
+        except UnknownVersionError:
+            raise
+        except DamagedArchiveError as error:
+            logging.getLogger(__name__).warning("closing a damaged manifest: %s", error)
+            manifest = Manifest(topic)
+        if manifest is None or manifest.is_closed:
+            return manifest, version
+        return manifest._replace(claim=max(manifest.claim, self.highest_claim() or 0)), version
 
     def require_manifest(self, name: str = MANIFEST) -> Manifest:
         if (stored := self.read_manifest(name)) is None:

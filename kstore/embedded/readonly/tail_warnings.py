@@ -8,7 +8,7 @@ from functools import cached_property
 
 from kstore.errors import KstoreError
 from kstore.late_imports import load
-from kstore.log.file_table import PARTIAL_FILE
+from kstore.log.file_table import PARTIAL_FILE, TIERED_FILE
 from kstore.log.storage.directory import LOG_SUFFIX, partition_dir_name
 from kstore.model import METADATA_TOPIC, TopicPartition
 
@@ -21,11 +21,11 @@ class TailWarnings:
         self._warned: set[str] = set()
 
     def check(self, path: str, topic: str, read_start: Callable[[], int]) -> None:
-        is_partial = os.path.exists(os.path.join(path, PARTIAL_FILE))
-        if topic in self._warned or not (is_partial or os.path.isdir(self._metadata)):
+        is_marked = any(os.path.exists(os.path.join(path, name)) for name in (TIERED_FILE, PARTIAL_FILE))
+        if topic in self._warned or not (is_marked or os.path.isdir(self._metadata)):
             return
         with suppress(KstoreError, OSError):  # A read reports the errors that concern it.
-            if (start := read_start()) and (is_partial or topic in self._tiered_topics):
+            if (start := read_start()) and (is_marked or topic in self._tiered_topics):
                 self._warned.add(topic)
                 logging.getLogger(__name__).warning(
                     "%s contains only the tail of a tiered topic, from offset %d on; to read the older records, open"
@@ -36,6 +36,7 @@ class TailWarnings:
 
     @cached_property
     def _tiered_topics(self) -> list[str]:
+        """For the directories of release 0.6, whose logs have no notes."""
         paths = [entry.path for entry in os.scandir(self._metadata) if entry.name.endswith((LOG_SUFFIX, ".checkpoint"))]
         if not any(_contains(path, b"remote.storage.enable") for path in paths):
             return []

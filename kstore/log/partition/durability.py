@@ -35,6 +35,7 @@ class Durability:
         "end_offset",
         "has_copy_mark",
         "has_stale_epochs",
+        "has_tiered_note",
         "identity_change",
         "lock",
         "name_number",
@@ -65,6 +66,8 @@ class Durability:
         self.name_number = 0
         # True if the identity includes `.kstore_copy`.
         self.has_copy_mark = False
+        # True if it includes a `.kstore_tiered` that this process has written.
+        self.has_tiered_note = False
         # Content of `partition.metadata` that a job has to write.
         self.topic_id_file: bytes | None = None
         # Base offset of the last active segment whose transaction index was counted as a new name.

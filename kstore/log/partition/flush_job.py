@@ -1,7 +1,7 @@
 """The rare steps of a flush that wait for the disk. They may run in any thread (`_native/log/flush.pyx`)."""
 
 from kstore._native.log.flush import FlushJobCore
-from kstore.log.file_table import COPY_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA
+from kstore.log.file_table import COPY_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, TIERED_FILE
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
 from kstore.model import METADATA_TOPIC
@@ -57,6 +57,8 @@ class FlushJob(FlushJobCore):
             self.directory.sync_file(LEADER_EPOCH_CHECKPOINT)
             if durability.has_copy_mark:
                 self.directory.sync_file(COPY_FILE)
+            if durability.has_tiered_note:
+                self.directory.sync_file(TIERED_FILE)
         self.directory.sync()
         # One fsync of the log directory is enough for all partition directories that were created before it.
         if durability.name_number > log_dir.partition_dirs_synced:

@@ -19,6 +19,7 @@ from kstore.log.file_table import (
     LEADER_EPOCH_CHECKPOINT,
     PARTIAL_FILE,
     PARTITION_METADATA,
+    TIERED_FILE,
     TRUNCATION_MARK,
 )
 from kstore.log.partition.gaps import find_gap, lost_segments, removed_head
@@ -45,6 +46,7 @@ from kstore.log.storage.directory import (
     parse_partition_metadata,
 )
 from kstore.log.storage.files import Directory
+from kstore.log.storage.tiered_note import TieredNote, decode_tiered_note
 from kstore.model import LONG_MAX
 
 logger = logging.getLogger(__name__)
@@ -70,6 +72,7 @@ class LoadedLog(NamedTuple):
     copy_mark: CopyMark | None
     doubtful_gaps: tuple[range, ...]
     partial_ms: int | None
+    tiered_note: TieredNote | None
 
 
 def write_partial(directory: Directory, now_ms: int) -> None:
@@ -177,6 +180,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         read_copy_mark(directory) if COPY_FILE in names or options.log_dir.has_lost_batches else None,
         recovery.doubtful_gaps,
         partial_ms,
+        decode_tiered_note(directory.read_file(TIERED_FILE)) if TIERED_FILE in names else None,
     )
 
 

@@ -42,6 +42,7 @@ class LogState(LogCore):
         "retention_due_ms",
         "rewrite_lock",
         "segments",
+        "tiered_note",
     )
 
     def __init__(self, options: LoadOptions, loaded: LoadedLog) -> None:
@@ -108,6 +109,8 @@ class LogState(LogCore):
         self._durability.has_copy_mark = loaded.copy_mark is not None
         # When this log last lost its records or its producers, or None (rule wait-briefly).
         self.partial_ms = loaded.partial_ms
+        # Set while an archive may have records that this log has released (rule keep-note).
+        self.tiered_note = loaded.tiered_note
         # How often the log began again in this process. A future replica has the number of the records that it copies.
         self.generation = 0
 

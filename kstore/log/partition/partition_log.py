@@ -24,6 +24,7 @@ from kstore.log.file_table import (
     PARTITION_METADATA,
     RECOVERY_POINT_CHECKPOINT,
     REMOVED_TOMBSTONE_FILE,
+    TIERED_FILE,
 )
 from kstore.log.partition import damage, flush, log_reader, rolling
 from kstore.log.partition.damage import UnexpectedAppendOffsetError
@@ -47,6 +48,7 @@ from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
 from kstore.log.storage.reader_files import find_readers, sync_readers
+from kstore.log.storage.tiered_note import TieredNote
 from kstore.model import NO_LEADER, TopicPartition, uuid_to_text
 
 logger = logging.getLogger(__name__)
@@ -151,6 +153,8 @@ class PartitionLog(LogState):
             log.sync_before_append(Change.TRUNCATION)
         if loaded.is_new or loaded.has_unsynced_truncation:
             log.sync_soon()
+        if config.remote_storage_enable:
+            log.note_tiering(saw_switch=False)
         if topic_id is not None:
             log.assign_topic_id(topic_id)
         if log_dir.space.was_refused:
@@ -217,7 +221,8 @@ class PartitionLog(LogState):
         elif self.log_start_offset == 0:
             self.end_partial()
         self.set_copy_mark(other.copy_mark)
-        if self.copy_mark is not None:
+        self.set_tiered_note(other.tiered_note)
+        if self.copy_mark is not None or self.tiered_note is not None:
             wait_for_disk(self, wait=True)
 
     # --- unfinished copies (rule one-source) ---
@@ -250,6 +255,46 @@ class PartitionLog(LogState):
         self.generation += 1
         self.truncate_fully_and_start_at(offset, now_ms=now_ms, wait=wait)
 
+    # --- the note of a tiered log (rule keep-note) ---
+
+    def update_config(self, config: LogConfig) -> None:
+        if config.remote_storage_enable and not self.config.remote_storage_enable:
+            self.note_tiering(saw_switch=True)
+            if self.partial_ms is not None:
+                with suppress(KafkaStorageError):  # logged by the log directory
+                    self._store_partial(self.partial_ms, is_new=True)
+        elif config.is_tiering_turned_off:
+            if not self.config.is_tiering_turned_off:
+                self.set_tiered_note(None)
+            if self.partial_ms is not None:
+                self._delete_partial()
+        super().update_config(config)
+
+    def note_tiering(self, *, saw_switch: bool) -> None:
+        self.set_tiered_note(self.tiered_note or TieredNote(self.log_start_offset, saw_switch))
+
+    def set_tiered_note(self, note: TieredNote | None) -> None:
+        """The next append waits until the change is durable. If a full disk refuses the file, the next load adds it."""
+        if note == self.tiered_note:
+            return
+        had_note, self.tiered_note = self.tiered_note is not None, note
+        try:
+            if had_note:
+                self.directory.delete(TIERED_FILE)
+            if note is not None:
+                with self.log_dir.space.loan():
+                    self.directory.append_file(TIERED_FILE, note.encode(), 0)
+        except OSError as error:
+            self.log_dir.io_error(f"noting whether {self.topic_partition} is tiered", error)
+        self._durability.has_tiered_note = note is not None
+        self.sync_before_append(Change.IDENTITY)
+        self.note_change()
+
+    @property
+    def has_unexplained_note(self) -> bool:
+        """True if the log has missed the end of tiering, or if its settings are older than the log."""
+        return self.tiered_note is not None and not self.config.remote_storage_enable
+
     # --- tiered logs that lack records or producers (rule wait-briefly) ---
 
     def mark_partial(self, now_ms: int) -> None:
@@ -260,14 +305,6 @@ class PartitionLog(LogState):
         if self.config.remote_storage_enable:
             self._store_partial(now_ms, is_new=self.partial_ms is None)
         self.partial_ms = now_ms
-
-    def update_config(self, config: LogConfig) -> None:
-        if self.partial_ms is not None and config.remote_storage_enable and not self.config.remote_storage_enable:
-            with suppress(KafkaStorageError):  # logged by the log directory
-                self._store_partial(self.partial_ms, is_new=True)
-        elif self.partial_ms is not None and config.remote_log_delete_on_disable and not config.remote_storage_enable:
-            self._delete_partial()
-        super().update_config(config)
 
     def _store_partial(self, partial_ms: int, *, is_new: bool) -> None:
         try:
@@ -390,7 +427,7 @@ class PartitionLog(LogState):
         facts = self.segment_facts(now_ms, need_times, wait)
         ends = [each.end_offset for each in facts]
         # The leader of a tiered partition applies its limits, and moves the log start (rule release-last).
-        has_limits = config.delete and not config.remote_storage_enable
+        has_limits = config.delete and self.tiered_note is None
         verdict = deletable_segments(
             facts,
             high_watermark=self.high_watermark,

@@ -37,6 +37,8 @@ rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
 EVENT_ALARM_MS = 3_600_000
 # A leader that was replaced usually learns it within this time, so it raises no alarm before.
 REPLACED_ALARM_MS = 60_000
+# Within this time, a broker that has seen tiering turned on or off usually ends the leader's doubt.
+DOUBT_ALARM_MS = 5000
 SWAP_ATTEMPTS = 3
 # Two of the times at which a step of the background work may want to run again.
 AT_ONCE, NEVER = 0, LONG_MAX
@@ -48,7 +50,7 @@ class Mode(Enum):
     TURNED_OFF = auto()
     # The settings do not say that the topic is tiered, but this new leader has not read them again yet.
     UNCONFIRMED = auto()
-    # The settings are missing, or were changed without the brokers' check. An archive is only read.
+    # The settings are missing, or do not explain the log's note. An archive is at most read (rule keep-note).
     UNEXPLAINED = auto()
 
 
@@ -57,6 +59,7 @@ class Alarm(Enum):
     CUT = auto()
     DAMAGE = auto()
     STOPPED = auto()
+    WAITING = auto()
 
 
 class Archive(ArchiveCore):
@@ -79,7 +82,7 @@ class Archive(ArchiveCore):
         # The write id and the local start from which the outline was made.
         self._outlined: tuple[str, int] | None = None
         self.stuck_followers = StuckFollowers()
-        self.reader = Reader(self.files, self.wake_readers, self._on_damage)
+        self.reader = Reader(self.files, self.wake_readers, self._on_failed_read)
         self.swapping = asyncio.Lock()
         # The leader epoch in which this broker must not change the archive, and why.
         self.stopped_epoch = -1
@@ -279,7 +282,7 @@ class Archive(ArchiveCore):
         """To be called when rows may have been replaced."""
         self._outlined = None
         self.reader.close()
-        self.reader = Reader(self.files, self.wake_readers, self._on_damage)
+        self.reader = Reader(self.files, self.wake_readers, self._on_failed_read)
         self.context.loop.call_soon(self.wake_readers)
 
     def stop_changing(self, reason: str, alarm_after_ms: int = 0) -> None:
@@ -295,10 +298,12 @@ class Archive(ArchiveCore):
         self._events[kind] = self.context.clock.monotonic_ms() + EVENT_ALARM_MS, message
         rarely.log((self.topic_partition, kind), logging.ERROR, "%s: %s", self.topic_partition, message)
 
-    def _on_damage(self, message: str) -> None:
-        self.raise_alarm(Alarm.DAMAGE, f"{message}; see `kstore remote rebuild`")
-        self.should_reread = True
-        self.log.note_change()
+    def _on_failed_read(self, failure: Failure) -> None:
+        if failure.is_damage:
+            self.raise_alarm(Alarm.DAMAGE, f"{failure.message}; see `kstore remote rebuild`")
+        if failure.is_damage or failure.is_doubt:
+            self.should_reread = True
+            self.log.note_change()
 
     def alarms(self) -> dict[Alarm, str]:
         """The faults that need a person. An outage of the store is not among them; see `failure`."""
@@ -308,6 +313,10 @@ class Archive(ArchiveCore):
             alarms[Alarm.HOLE] = describe_hole(self.outline.holes[0])
         if self.failure is not None and self.failure.is_damage:
             alarms[Alarm.DAMAGE] = self.failure.message
+        if self.failure is not None and self.failure.is_doubt and self.failing_since_ms is not None:
+            delay_ms = DOUBT_ALARM_MS if self.context.backend.has_other_brokers else 0
+            if now_ms >= self.failing_since_ms + delay_ms:
+                alarms[Alarm.WAITING] = self.failure.message
         if self.is_stopped and now_ms >= self.stop_alarm_ms:
             alarms[Alarm.STOPPED] = f"uploads have stopped, because {self.stop_reason}"
         return alarms

@@ -7,20 +7,19 @@ from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.cluster.standalone_election import raise_epoch_above
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError
 from kstore.log.checks.epochs import epoch_at
+from kstore.log.storage.tiered_note import TieredNote
 from kstore.model import LONG_MAX
-from kstore.remote.claims import Fit, Tail, compare, fitted, is_probably_copy
-from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.claims import Fit, Tail, Verdict, compare, fitted, is_probably_copy, judge_note
 from kstore.remote.manifest import Manifest
-from kstore.remote.names import MANIFEST
 from kstore.remote.producers import ProducerTable
 from kstore.server.metadata.tiered import is_tiered
-from kstore.server.remote import local_log
+from kstore.server.remote import local_log, remedies
 from kstore.server.remote.archive import REPLACED_ALARM_MS, Alarm, Archive, describe_hole
+from kstore.server.remote.reader import DoubtError
 
 logger = logging.getLogger(__name__)
 
 HOLD_S = 10
-ADOPT_ADVICE = "if the original broker is gone, stop this one and run `kstore remote adopt`"
 
 
 def hold_clients(archive: Archive) -> None:
@@ -39,15 +38,12 @@ async def claim(archive: Archive) -> None:
     await archive.shared.initialize_if_new()
     async with archive.swapping:
         async with archive.shared.manifest_turns.take(LONG_MAX if archive.holds_clients else 0):
-            manifest, version = await archive.files.run(ArchiveFiles.read_manifest) or (None, None)
+            manifest, version = await archive.files.run(ArchiveFiles.read_latest_manifest) or (None, None)
             if manifest is not None and not manifest.is_closed:
                 await _compare_and_claim(archive, manifest, version)
                 return
         # A first manifest needs no turn, because it is small. It may have to wait for ZooKeeper.
         await _compare_and_claim(archive, await _first_manifest(archive, manifest), version)
-        if archive.claim.is_held and archive.start_offset > 0:
-            line = "%s: the store had no archive, so the partition has no records before start_offset=%d"
-            logger.warning(line, archive.topic_partition, archive.start_offset)
 
 
 async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str | None) -> None:
@@ -57,31 +53,27 @@ async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str 
         return
     producers = _producers_of(archive, manifest, fit)
     claimed = await _make_fit(archive, manifest, fit, tail)
-    claimed = claimed._replace(claim=archive.claim.next_number(manifest.claim))
+    # Objects that have returned may be of higher claims, which this leader could otherwise never delete.
+    claimed = claimed._replace(claim=archive.claim.next_number(max(manifest.claim, manifest.rows.max_claim)))
     _on_claimed(archive, await archive.swap(claimed, version), producers)
 
 
 async def _first_manifest(archive: Archive, closed: Manifest | None) -> Manifest:
     topic = archive.topic_partition.topic
-    if closed is None:
-        await archive.files.run(_require_no_objects)
     await archive.shared.settings.confirm(topic)
     if not is_tiered(archive.context.topics.image, topic):
         raise KafkaStorageError(f"topic {topic} is no longer tiered")
-    # If the archive has vanished under this leader, its released records become a hole, which no consumer skips.
-    has_vanished = closed is None and archive.start_offset >= 0
-    start_offset = archive.start_offset if has_vanished else _highest_local_start(archive)
+    start_offset, log = _highest_local_start(archive), archive.log
+    note = log.tiered_note or TieredNote()
+    # A follower's higher start is due to its own retention only if the topic is known to have been an ordinary one.
+    judged_offset = log.log_start_offset if note.saw_switch or closed is not None else start_offset
+    if judge_note(note, log.config, closed, judged_offset) is not Verdict.BEGIN:
+        raise DoubtError(remedies.for_missing_archive(archive))
     if start_offset > archive.log.recovery_point:
         await local_log.flush(archive)
     first = Manifest(topic, start_offset=start_offset, end_offset=start_offset)
     first = first._replace(last_batch=await local_log.batch_before(archive, start_offset))
     return first if closed is None else first._replace(claim=closed.claim, leader_epoch=closed.leader_epoch)
-
-
-def _require_no_objects(files: ArchiveFiles) -> None:
-    # The previous leader may have created both since the manifest was read.
-    if next(files.list_objects(), None) is not None and files.read_version() is None:
-        raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest is missing, but there are objects")
 
 
 def _highest_local_start(archive: Archive) -> int:
@@ -111,7 +103,7 @@ def _may_claim(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> bo
     context, own_epoch = archive.context, archive.partition.leader_epoch
     is_standalone = not context.backend.has_other_brokers
     if archive.shared.awaits_adoption or (is_standalone and is_probably_copy(fit, tail)):
-        archive.stop_changing(f"this log directory is a copy or a backup; {ADOPT_ADVICE}")
+        archive.stop_changing(f"this log directory is a copy or a backup; {remedies.ADOPT}")
         if fit is Fit.BEHIND:
             archive.update_admission(awaits_adoption=True)
         archive.serve_unclaimed(manifest)
@@ -124,8 +116,7 @@ def _may_claim(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> bo
         # The new epoch may end this archive and cancel its task, which must not interrupt a change of the metadata.
         context.start_task(_raise_epoch(archive, manifest.leader_epoch))
         raise KafkaStorageError(facts)
-    advice = "they resume when elections have raised the epoch that far, and each restart of the leader causes one"
-    archive.stop_changing(f"{facts}; {advice}", REPLACED_ALARM_MS)
+    archive.stop_changing(f"{facts}; {remedies.for_later_epoch(archive)}", REPLACED_ALARM_MS)
     archive.serve_unclaimed(manifest)
     return False
 

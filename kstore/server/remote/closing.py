@@ -3,12 +3,15 @@
 import logging
 from itertools import islice
 
-from kstore.client.stores.archive_files import ArchiveFiles, StoredManifest
+from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.errors import KafkaStorageError
-from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
+from kstore.log.storage.tiered_note import TieredNote
+from kstore.remote.claims import Verdict, judge_note
 from kstore.remote.manifest import Manifest
 from kstore.server.metadata import tiered
+from kstore.server.remote import remedies
 from kstore.server.remote.archive import Archive
+from kstore.server.remote.reader import DoubtError
 
 logger = logging.getLogger(__name__)
 
@@ -25,7 +28,7 @@ async def close(archive: Archive, *, follows_claim: bool) -> None:
     topic = archive.topic_partition.topic
     await archive.shared.initialize_if_new()
     async with archive.swapping:
-        manifest, version = await archive.files.run(lambda files: _read_any(files, topic))
+        manifest, version = await archive.files.run(lambda files: files.read_for_closing(topic))
         is_later_epoch = archive.partition.leader_epoch > (manifest.leader_epoch if manifest else 0)
         may_be_opened = follows_claim or (is_later_epoch and archive.context.backend.has_other_brokers)
         if manifest is None and not may_be_opened:
@@ -48,20 +51,6 @@ async def _delete_earlier_claims(archive: Archive, claim: int) -> None:
     await archive.files.run(lambda files: files.delete_objects(lambda name: name.claim < claim), calls.deleter)
 
 
-def _read_any(files: ArchiveFiles, topic: str) -> StoredManifest | tuple[Manifest | None, str | None]:
-    """The manifest and its version. An empty one with the claim of the objects stands for a lost or damaged one."""
-    version = files.read_version()
-    try:
-        if (stored := files.read_manifest()) is not None:
-            return stored
-    except UnknownVersionError:
-        raise
-    except DamagedArchiveError as error:
-        logger.warning("closing a damaged manifest: %s", error)
-    claim = files.highest_claim()
-    return None if claim is None and version is None else Manifest(topic, claim=claim or 0), version
-
-
 def is_closed_or_missing(files: ArchiveFiles) -> bool:
     stored = files.read_manifest()
     return stored is None or stored.manifest.is_closed
@@ -80,13 +69,23 @@ def try_to_finish_deletion(files: ArchiveFiles) -> bool:
 
 
 async def look_for_archive(archive: Archive) -> None:
-    """Missing settings never mean "off". If there is an archive, consumers can read it, and the archive is stopped."""
-    stored = await archive.files.run(ArchiveFiles.read_manifest)
-    if stored is not None and stored.manifest.is_closed:
+    """Settings alone never end an archive (rule keep-note). Unless the log forgets its note, the archive stays."""
+    manifest, _ = await archive.files.run(ArchiveFiles.read_latest_manifest) or (None, None)
+    log = archive.log
+    note = log.tiered_note or TieredNote(log.log_start_offset, saw_switch=True)
+    verdict = judge_note(note, log.config, manifest, log.log_start_offset)
+    if verdict is Verdict.FORGET:
+        log.set_tiered_note(None)
         # Clients need not wait for the deletion.
         archive.partition.archive = None
         archive.context.effects.fetches.on_leader_change(archive.topic_partition)
-        await _delete_earlier_claims(archive, stored.manifest.claim)
-    elif stored is not None:
-        archive.serve_unclaimed(stored.manifest)
-        archive.stop_changing(f"the topic has an archive, but neither {tiered.KEY}=true nor {tiered.DELETE_KEY}=true")
+        if manifest is not None:
+            await _delete_earlier_claims(archive, manifest.claim)
+    elif manifest is None:
+        raise DoubtError(remedies.for_missing_archive(archive))
+    elif verdict is Verdict.WAIT:
+        raise DoubtError(remedies.for_unseen_off(archive, manifest))
+    else:
+        log.note_tiering(saw_switch=False)
+        archive.serve_unclaimed(manifest)
+        archive.stop_changing(remedies.for_missing_keys(archive, manifest))

@@ -20,6 +20,7 @@ KINDS = {
     Alarm.DAMAGE: ProblemKind.DAMAGED_ARCHIVE,
     Alarm.CUT: ProblemKind.CUT_ARCHIVE,
     Alarm.STOPPED: ProblemKind.STOPPED_UPLOADS,
+    Alarm.WAITING: ProblemKind.WAITING_ARCHIVE,
 }
 
 
@@ -51,6 +52,8 @@ def figures_of(archive: Archive) -> Figures | None:
 
 def outage_of(archive: Archive) -> tuple[int, str] | None:
     """For how many milliseconds the rounds or a read have failed, and the error. None if that is still short."""
+    if archive.failure is not None and archive.failure.is_doubt:
+        return None
     # All partitions share the threads, so any of them may be waiting behind a call that hangs.
     found = archive.reader.oldest_outage() or (archive.shared.calls.hang() if archive.mode is Mode.TIERED else None)
     if archive.failure is not None and not archive.failure.is_damage and archive.failing_since_ms is not None:

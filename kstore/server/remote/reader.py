@@ -17,6 +17,7 @@ from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.errors import CorruptRecordError, KafkaError, KafkaStorageError
 from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST
 from kstore.remote.objects import BLOCK_BYTES, Footer
 from kstore.remote.pieces import LoadedBlock, Location, Piece, locate
@@ -34,15 +35,20 @@ RETRY_S = 1
 MAX_DEMANDS = 64
 
 
+class DoubtError(KafkaStorageError):
+    """The store or the settings may be older than the log (rule keep-note)."""
+
+
 class Failure(NamedTuple):
     """Stands for an exception, whose traceback would keep evicted blocks in memory."""
 
     is_damage: bool
     message: str
+    is_doubt: bool = False
 
     @classmethod
     def of(cls, error: KafkaError) -> "Failure":
-        return cls(isinstance(error, CorruptRecordError), str(error))
+        return cls(isinstance(error, CorruptRecordError), str(error), isinstance(error, DoubtError))
 
     def error(self) -> KafkaError:
         return (CorruptRecordError if self.is_damage else KafkaStorageError)(self.message)
@@ -65,12 +71,12 @@ class Download:
 
 
 class Reader:
-    def __init__(self, files: PartitionCalls, wake: Callable[[], None], on_damage: Callable[[str], None]) -> None:
+    def __init__(self, files: PartitionCalls, wake: Callable[[], None], on_failure: Callable[[Failure], None]) -> None:
         self._files = files
         self._shared = shared = files.shared
         self._loop = shared.context.loop
         self._wake = wake
-        self._on_damage = on_damage
+        self._on_failure = on_failure
         # They are not in the cache, because each miss would cost a download of the whole manifest.
         self._rows: deque[Rows] = deque(maxlen=ROW_RUNS)
         self._footers: Shelf[tuple[Row, Footer]] = Shelf(shared.indexes)
@@ -152,8 +158,7 @@ class Reader:
         try:
             while (failure := await self._load_or_reload(offset, is_wanted)) is not None:
                 demand.failure = failure
-                if failure.is_damage:
-                    self._on_damage(failure.message)
+                self._on_failure(failure)
                 self._wake()
                 await sleep(RETRY_S)
                 if not is_wanted():
@@ -244,9 +249,16 @@ def _size_of(location: Location) -> int:
     return location.block.size + ITEM_BYTES * len(location.aborted)
 
 
+def read_served_manifest(files: ArchiveFiles) -> Manifest:
+    """A missing manifest counts as an outage, because its folder may return (rule keep-note)."""
+    if (stored := files.read_manifest()) is None:
+        raise DoubtError(f"the manifest of {files.folder} is missing")
+    return stored.manifest
+
+
 def _read_rows(files: ArchiveFiles, offset: int) -> Rows:
     """The row of this offset, and some after it."""
-    manifest = files.require_manifest()
+    manifest = read_served_manifest(files)
     if offset < manifest.start_offset or manifest.is_closed:
         raise KafkaStorageError(f"offset {offset} of {files.folder} is being deleted")
     if (row := manifest.rows.find(offset)) is None:

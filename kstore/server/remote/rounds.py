@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.isolation import log_failure
 from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
-from kstore.server.remote import claiming, closing, deleting, releasing, uploading
-from kstore.server.remote.archive import AT_ONCE, NEVER, Archive, Mode, rarely
+from kstore.server.remote import claiming, closing, deleting, releasing, remedies, uploading
+from kstore.server.remote.archive import AT_ONCE, NEVER, Alarm, Archive, Mode, rarely
 from kstore.server.remote.reader import Failure
 
 FIRST_RETRY_MS = 250
@@ -121,6 +121,8 @@ class Rounds:
             return
         if archive.failing_since_ms is None:
             archive.failing_since_ms = self._clock.monotonic_ms()
+        if (doubt := archive.alarms().get(Alarm.WAITING)) is not None:
+            rarely.log(archive.topic_partition, logging.ERROR, "%s: %s", archive.topic_partition, doubt)
         longest_ms = min(LONGEST_RETRY_MS, archive.shared.interval_ms)
         has_progress = due_ms == AT_ONCE and not archive.failure.is_damage
         self._retry_ms = 0 if has_progress else min(longest_ms, max(FIRST_RETRY_MS, 2 * self._retry_ms))
@@ -148,7 +150,7 @@ class Rounds:
         if archive.mode is Mode.UNCONFIRMED:
             await archive.shared.settings.confirm(archive.topic_partition.topic)
         elif archive.shared.awaits_adoption:
-            archive.stop_changing(f"this log directory is a backup; {claiming.ADOPT_ADVICE}")
+            archive.stop_changing(f"this log directory is a backup; {remedies.ADOPT}")
         elif archive.mode is Mode.TURNED_OFF:
             await closing.close(archive, follows_claim=self._follows_claim)
         else:
@@ -159,7 +161,9 @@ class Rounds:
 def _failure_of(archive: Archive, error: KafkaError) -> Failure:
     failure = Failure.of(error)
     if isinstance(error, DamagedArchiveError) and not isinstance(error, UnknownVersionError):
-        failure = failure._replace(message=f"{error}; if this lasts, see `kstore remote rebuild`")
+        failure = failure._replace(
+            message=f"{error}; if this lasts and no copy is under way, see `kstore remote rebuild`"
+        )
     if failure.is_damage:
         rarely.log(archive.topic_partition, logging.ERROR, "%s: %s", archive.topic_partition, failure.message)
     return failure

@@ -27,6 +27,7 @@ from kstore.remote.outline import Outline
 from kstore.replica.partition import Partition
 from kstore.server.remote import deleting, local_log
 from kstore.server.remote.archive import Archive
+from kstore.server.remote.reader import read_served_manifest
 
 # Clients wait 30 s for a response by default.
 SEARCH_TIMEOUT_S = 20
@@ -126,7 +127,7 @@ async def _search(archive: Archive, timestamp: int, search_tail: LocalSearch) ->
         return local
 
     def search_archive(files: ArchiveFiles) -> TimestampAndOffset | None:
-        manifest = files.require_manifest()
+        manifest = read_served_manifest(files)
         if manifest.end_offset < local_start:
             raise KafkaStorageError(f"the manifest of {files.folder} has been replaced")
         rows = manifest.rows.between(0, local_start)

@@ -54,6 +54,7 @@ class Shared:
         self.awaits_adoption = any(os.path.exists(os.path.join(each, ADOPT_FILE)) for each in context.config.log_dirs)
         self.unmarked = UnmarkedTopics(context)
         has_archives = self.unmarked.names or any(may_have_archive(image.topic_config(name)) for name in image.topics)
+        has_archives = has_archives or any(log.tiered_note for log in context.replicas.logs.logs.values())
         self._may_initialize = not (context.backend.has_other_brokers or self.awaits_adoption or has_archives)
         self._initializing = asyncio.Lock()
 

@@ -1,12 +1,13 @@
 """The archives of the partitions that this broker leads. The rest of the broker reaches tiered storage through it.
 
-The topic's settings give each such partition a `Mode`, or none if it is an ordinary one. A new mode gets a new archive.
+The topic's settings and the log's note give each such partition a `Mode`, or none if it is an ordinary one. A new mode
+gets a new archive.
 
     event                                                   next mode
     election, or new settings                               that of the settings (`_mode_of`), except for:
     election under ZooKeeper, and the topic is not tiered   UNCONFIRMED
     new settings in UNCONFIRMED that are not tiered         UNCONFIRMED
-    new settings without either key, in any other mode      UNEXPLAINED
+    new settings without either key, during a deletion      UNEXPLAINED
     the work of UNCONFIRMED has ended                       that of the settings
     the work of TURNED_OFF or UNEXPLAINED has ended         none
 """
@@ -37,6 +38,7 @@ from kstore.server.remote import claiming, deleted_topics, serving, topic_rules
 from kstore.server.remote.archive import Archive, Mode
 from kstore.server.remote.rounds import Rounds
 from kstore.server.remote.shared import Shared
+from kstore.server.remote.switches import Switches
 
 FOLLOWER_CHECK_MS = 5000
 
@@ -58,6 +60,8 @@ class Tiering:
         # The tasks that belong to no archive.
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._left_unmarked = {} if self.shared.awaits_adoption else dict(self.shared.unmarked.names)
+        self._switches = Switches(self.shared, image, self._start_task)
+        context.replicas.has_store = True
         self._is_stopped = False
         self._disks_due_ms = 0
 
@@ -128,6 +132,8 @@ class Tiering:
         config, topics = partition.log.config, self._context.topics
         if config.remote_storage_enable:
             return Mode.TIERED
+        if partition.log.has_unexplained_note:
+            return Mode.UNEXPLAINED
         if config.remote_log_delete_on_disable:
             return Mode.TURNED_OFF
         # With ZooKeeper these values stand in for a missing znode (rule no-default-setting).
@@ -144,8 +150,8 @@ class Tiering:
     def _on_settings_changed(self, partition: Partition) -> None:
         mode, rounds = self._mode_of(partition), self._rounds.get(partition.topic_partition)
         before = None if rounds is None else rounds.archive.mode
-        if mode is None and before not in (None, Mode.UNCONFIRMED):
-            mode = Mode.UNEXPLAINED
+        if mode is None and before in (Mode.TURNED_OFF, Mode.UNEXPLAINED):
+            mode = Mode.UNEXPLAINED  # It finishes the deletion of the objects.
         if rounds is not None and (mode is before or (before is Mode.UNCONFIRMED and mode is not Mode.TIERED)):
             rounds.start()
         else:
@@ -186,6 +192,8 @@ class Tiering:
         logs, clock = self._context.replicas.logs, self._context.clock
         self.shared.calls.warn_of_hang()
         due = self._agenda.due_logs(clock.now_ms(), clock.monotonic_ms())
+        if self._context.backend.has_other_brokers and not self._is_stopped:
+            self._switches.tend(due)
         if released := list(filter(_has_released_segment, due)):
             logs.begin_retention(released)
         for log in due:
@@ -232,4 +240,4 @@ class Tiering:
 
 def _has_released_segment(log: PartitionLog) -> bool:
     first = log.segments.first
-    return log.config.remote_storage_enable and first.base_offset < log.end_of(first) <= log.log_start_offset
+    return log.tiered_note is not None and first.base_offset < log.end_of(first) <= log.log_start_offset

@@ -72,10 +72,18 @@ class ChangeCheck:
                 f"{KEY} and {DELETE_KEY} of {name!r} cannot change until its archive is deleted, and {found}; try again"
             )
 
+    def _has_stayed_tiered(self, topic: TopicImage, key: TopicPartition) -> bool:
+        """True if the only replica still has its note, and so has deleted nothing as an ordinary log."""
+        context = self._shared.context
+        log, replicas = context.replicas.logs.logs.get(key), topic.partitions[key.partition].replicas
+        return tuple(replicas) == (context.node_id,) and log is not None and log.has_unexplained_note
+
     async def _find_obstacle(self, topic: TopicImage, after: Mapping[str, str]) -> str | None:
         # The next leader of a tiered topic deletes the remaining objects, but that of an ordinary one would not.
         step = is_closed_or_missing if is_true(after, KEY) else try_to_finish_deletion
         keys = [TopicPartition(topic.name, index) for index in topic.partitions]
+        if is_true(after, KEY):
+            keys = [key for key in keys if not self._has_stayed_tiered(topic, key)]
         calls = [PartitionCalls(self._shared, key, topic.id).run(step) for key in keys]
         try:
             async with asyncio.timeout(CHECK_TIMEOUT_S):

@@ -3,7 +3,7 @@
 from pathlib import Path
 from unittest.mock import patch
 
-from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetNotAvailableError
+from kstore.errors import KafkaStorageError, OffsetNotAvailableError
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from kstore.server.remote.claiming import HOLD_S
 from tests.sim.scripted import OLD
@@ -139,17 +139,3 @@ def test_full_disk_that_refuses_a_flush_is_freed_all_the_same(cluster: TieredClu
         cluster.until(lambda: cluster.manifest.end_offset == 5)
         assert cluster.disks.synced[str(records.path)] == records.size_in_bytes
     cluster.until(lambda: not cluster.disks.full)
-
-
-@story
-def test_archive_that_vanishes_under_its_leader_becomes_a_hole(cluster: TieredCluster) -> None:
-    cluster.begin([2, 3], key=OLD)
-    cluster.fill(30)
-    cluster.settle()
-    folder = cluster.archive_of(OLD).folder
-    for name in cluster.bucket.names_in(folder):
-        del cluster.bucket.files[f"{folder}/{name}"]
-    cluster.fill(10)
-    cluster.settle()
-    assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 0)
-    assert cluster.fetch(0).error_code == CorruptRecordError.code

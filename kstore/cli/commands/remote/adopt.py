@@ -131,7 +131,10 @@ class Adoption:
             if version is not None and not manifest.is_closed:
                 yield Step(topic, key, manifest, version, tail, compare(manifest, tail))
             elif tail.start_offset:
-                warn(f"{key} has no archive, so it begins at offset {tail.start_offset}")
+                warn(
+                    f"{key} has no archive of the offsets below {tail.start_offset};"
+                    " `kstore cluster status` shows if its leader waits for one"
+                )
 
     def _add_later_partitions(self, topic: ArchivedTopic) -> None:
         known, count = self._metadata.image.topics[topic.name], topic.partition_count

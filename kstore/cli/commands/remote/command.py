@@ -43,6 +43,7 @@ def add_commands(commands: Commands) -> None:
     add_restore(group)
     add_rebuild(group)
     add_adopt(group)
+    add_close(group)
 
 
 def add_store(parser: argparse.ArgumentParser) -> None:
@@ -61,7 +62,9 @@ def add_init(group: Commands) -> None:
         examples=INIT_EXAMPLES,
     )
     add_store(parser)
-    parser.add_argument("--force", action="store_true", help="use a new store even if the cluster has tiered topics")
+    parser.add_argument(
+        "--force", action="store_true", help="accept a store that lacks archives, and let readers pass their records"
+    )
     add_connection(parser, client_options=False)
 
 
@@ -145,6 +148,9 @@ def add_rebuild(group: Commands) -> None:
     parser.add_argument(
         "--give-up", action="store_true", help="download all records, and let readers pass the missing or damaged ones"
     )
+    parser.add_argument(
+        "--reset-epoch", action="store_true", help="take the archive back from a clone that has stopped"
+    )
     parser.add_argument("--dry-run", action="store_true", help="only show what would change")
 
 
@@ -167,6 +173,21 @@ def add_adopt(group: Commands) -> None:
     parser.add_argument(
         "--keep", choices=("archive", "log"), help="the side that counts if both have different records at an offset"
     )
+
+
+def add_close(group: Commands) -> None:
+    parser = add_command(
+        group,
+        "close",
+        run_close,
+        summary="delete the archive of a topic whose tiering is turned off",
+        description="A leader that has not seen tiering being turned off keeps the archive, because the settings may be"
+        " from a\nbackup. This command confirms them, which deletes the archived records for good.",
+        examples="kstore remote close s3://bucket/kstore orders",
+    )
+    add_store(parser)
+    parser.add_argument("topic", metavar="TOPIC", help="a topic of the running cluster")
+    add_connection(parser, client_options=False)
 
 
 @contextmanager
@@ -229,12 +250,13 @@ def run_restore(options: argparse.Namespace) -> int:
 
 
 def run_rebuild(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.remote.rebuild import rebuild
+    from kstore.cli.commands.remote.rebuild import Choices, rebuild
     from kstore.client.stores.catalog import find_topic
 
     with store_of(options) as store:
         topic = find_topic(store, options.topic)
-        return 0 if rebuild(topic, options.partition, gives_up=options.give_up, is_dry_run=options.dry_run) else FAILED
+        choices = Choices(options.give_up, options.reset_epoch, options.dry_run)
+        return 0 if rebuild(topic, options.partition, choices) else FAILED
 
 
 def run_adopt(options: argparse.Namespace) -> int:
@@ -247,4 +269,14 @@ def run_adopt(options: argparse.Namespace) -> int:
         else:
             config = ServerConfig.from_arguments(options.data_dir, 0, options.override)
         adopt(config, keep=options.keep)
+    return 0
+
+
+def run_close(options: argparse.Namespace) -> int:
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.clients.survey import Survey
+    from kstore.cli.commands.remote.close import close
+
+    with store_of(options) as store, Pool.from_options(options) as pool:
+        close(store, Survey(pool), options.topic)
     return 0

@@ -1,15 +1,23 @@
 """`kstore remote init`: tests a store, and marks it as that of a cluster."""
 
+from contextlib import suppress
 from os.path import normpath
 from urllib.parse import unquote
 
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.configs import read_topic_configs
+from kstore.cli.figures.offsets import replica_offsets
 from kstore.cli.figures.problems import read_problems
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of, warn
+from kstore.client.stores.archive_files import with_new_write_id
+from kstore.client.stores.catalog import ArchivedTopic
 from kstore.client.stores.initializing import initialize, is_initialized
-from kstore.client.stores.store import Store
+from kstore.client.stores.store import Store, SwapConflictError
+from kstore.model import EARLIEST_TIMESTAMP
+from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.manifest import Manifest
+from kstore.remote.recovery import given_up
 from kstore.server.metadata import tiered
 
 
@@ -24,6 +32,32 @@ def init(store: Store, survey: Survey, *, is_forced: bool) -> None:
     print(f"{store.address} {'was already' if is_known else 'is now'} initialized for cluster {survey.cluster_id}")
     if mismatch := find_other_store(store, survey):
         warn(mismatch)
+    if is_forced:
+        names, unread = _find_tiered_topics(survey)
+        if unread:
+            warn(f"the settings of {some_of(unread)} cannot be read, so no missing archive of theirs is given up")
+        for name in names:
+            _give_up_missing(ArchivedTopic(store, survey.cluster_id, name, survey.topic_ids[name]), survey)
+
+
+def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> None:
+    """Ends the wait of the leaders whose archives are missing (rule keep-note)."""
+    starts, partitions = replica_offsets(survey, topic.name, EARLIEST_TIMESTAMP), survey.topics[topic.name]
+    for partition in partitions:
+        name, files = f"{topic.name}-{partition.number}", topic.files(partition.number)
+        try:
+            closed, version = files.read_latest_manifest() or (Manifest(topic.name, len(partitions)), None)
+        except DamagedArchiveError as error:
+            warn(f"{error}; see `kstore remote rebuild`")
+            continue
+        if closed.is_open:
+            continue
+        if (partition.leader, partition.number) not in starts:
+            warn(f"{name} has no leader that responds; repeat the command when it has one")
+        elif local_start := max(starts.get((broker, partition.number), 0) for broker in partition.replicas):
+            with suppress(SwapConflictError):  # The leader has begun an archive, or the folder has returned.
+                files.swap(with_new_write_id(given_up(closed, local_start)), version)
+                print(f"{name}: it has no archive, so the offsets below {local_start} were given up")
 
 
 def find_other_store(store: Store, survey: Survey) -> str | None:
@@ -35,14 +69,21 @@ def find_other_store(store: Store, survey: Survey) -> str | None:
     return None
 
 
-def _require_no_tiered_topics(store: Store, survey: Survey) -> None:
+def _find_tiered_topics(survey: Survey) -> tuple[list[str], list[str]]:
+    """The tiered topics, and those whose settings cannot be read."""
     configs = read_topic_configs(survey, sorted(survey.topics), [tiered.KEY])
-    if unread := sorted(survey.topics.keys() - configs.keys()):
+    names = [name for name, rows in configs.items() if any(row["value"] == "true" for row in rows)]
+    return names, sorted(survey.topics.keys() - configs.keys())
+
+
+def _require_no_tiered_topics(store: Store, survey: Survey) -> None:
+    names, unread = _find_tiered_topics(survey)
+    if unread:
         raise CommandError(
             f"{some_of(unread)} may be tiered, but their settings cannot be read; that needs the permission"
             " DescribeConfigs. Add --force to skip this check"
         )
-    if names := [name for name, rows in configs.items() if any(row["value"] == "true" for row in rows)]:
+    if names:
         raise CommandError(
             f"the cluster already has tiered topics ({some_of(names)}), but {store.address} does not contain their"
             " archives. Check the address, and that the store is mounted. If they have never had a store, or it is"

@@ -4,6 +4,7 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from typing import NamedTuple
 
 from kstore.cli.clients.survey import MAX_THREADS
 from kstore.cli.commands.remote.listing import offsets_texts
@@ -20,27 +21,35 @@ from kstore.remote.names import ObjectName
 from kstore.remote.objects import Block
 from kstore.remote.pieces import locate
 from kstore.remote.rebuilding import FoundObject
+from kstore.remote.recovery import with_reset_epoch
 from kstore.remote.rows import GIVEN_UP, Rows
 
 SWAP_ATTEMPTS = 5
 
 
-def rebuild(topic: ArchivedTopic, partitions: Sequence[int], *, gives_up: bool, is_dry_run: bool) -> bool:
+class Choices(NamedTuple):
+    gives_up: bool
+    resets_epoch: bool
+    is_dry_run: bool
+
+
+def rebuild(topic: ArchivedTopic, partitions: Sequence[int], choices: Choices) -> bool:
     """False if damage remains. Raises CommandError, KstoreError."""
     if topic.is_unfinished_copy:
         raise CommandError(f"{topic.full_name} is only a partial copy; repeat `kstore remote restore` to finish it")
     for number in partitions:
         topic.check_partition(number)
     numbers = sorted(set(partitions)) or range(topic.partition_count)
-    results = [PartitionRebuild(topic, each, gives_up=gives_up, is_dry_run=is_dry_run).run() for each in numbers]
-    if not gives_up:
+    results = [PartitionRebuild(topic, each, choices).run() for each in numbers]
+    if not choices.gives_up:
         print("the records within the objects were not checked; --give-up --dry-run does that")
     return all(results)
 
 
 class PartitionRebuild:
-    def __init__(self, topic: ArchivedTopic, partition: int, *, gives_up: bool, is_dry_run: bool) -> None:
-        self._topic, self._gives_up, self._is_dry_run = topic, gives_up, is_dry_run
+    def __init__(self, topic: ArchivedTopic, partition: int, choices: Choices) -> None:
+        self._topic = topic
+        self._gives_up, self._resets_epoch, self._is_dry_run = choices
         self._files = topic.files(partition)
         self._name = f"{topic.name}-{partition}"
         # A second attempt reads only the objects that are new or were damaged.
@@ -60,6 +69,11 @@ class PartitionRebuild:
             return False
         base = old or rebuilding.in_place_of_lost(self._empty_manifest(), objects)
         new, lost = rebuilding.rebuild(base, objects, gives_up=self._gives_up)
+        if old is None:
+            # The first objects were deleted by retention, or a copy has not brought them yet.
+            new = new.with_given_up_head(rebuilding.last_known_start(objects))
+        if self._resets_epoch:
+            new = with_reset_epoch(new)
         if new is not old and not self._is_dry_run:
             if old is not None:
                 self._files.save(old)
@@ -79,7 +93,7 @@ class PartitionRebuild:
     def _read_manifest(self) -> tuple[Manifest | None, str | None]:
         version = self._files.read_version()
         try:
-            return self._files.read_manifest() or (None, None)
+            return self._files.read_latest_manifest() or (None, None)
         except UnknownVersionError:
             raise
         except DamagedArchiveError as error:
@@ -134,6 +148,8 @@ class PartitionRebuild:
         print(f"{self._name}: the manifest {outcome}, first_offset={new.start_offset} end_offset={new.end_offset}")
         if old is None:
             warn(f"{self._name}: the first offset was lost with the manifest, so deleted records may return")
+        elif new.leader_epoch < old.leader_epoch:
+            print(f"{self._name}: leader_epoch={new.leader_epoch} replaces {old.leader_epoch}; restart the leader")
         offsets = some_of(offsets_texts(lost))
         if lost and self._gives_up:
             print(f"{self._name}: the offsets {offsets} {'would be' if self._is_dry_run else 'were'} given up")

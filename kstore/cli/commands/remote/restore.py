@@ -22,12 +22,13 @@ from kstore.cli.commands.remote.init import find_other_store
 from kstore.cli.commands.remote.listing import offsets_texts
 from kstore.cli.commands.topics.alter_configs import alter_topics
 from kstore.cli.figures.configs import read_topic_configs
-from kstore.cli.figures.offsets import replica_ends
+from kstore.cli.figures.offsets import replica_offsets
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, size_text, some_of, warn
 from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.store import Store
+from kstore.model import LATEST_TIMESTAMP
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORE_NOTE, RESTORED
 from kstore.remote.recovery import longest_retention
@@ -157,7 +158,7 @@ class Restore:
     def _log_ends(self) -> dict[tuple[int, int], int]:
         """The end offset of each replica, by broker and partition."""
         survey = Survey(self._client, [self._name])
-        ends = replica_ends(survey, self._name)
+        ends = replica_offsets(survey, self._name, LATEST_TIMESTAMP)
         for partition in survey.topics[self._name]:
             for broker in partition.replicas:
                 if (broker, partition.number) not in ends:

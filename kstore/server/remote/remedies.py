@@ -1,0 +1,51 @@
+"""The messages of a leader that needs a person. They name no partition, so that the status can combine them."""
+
+from kstore.remote.manifest import Manifest
+from kstore.remote.recovery import longest_retention
+from kstore.server.metadata.tiered import DELETE_KEY, KEY
+from kstore.server.remote.archive import Archive
+
+ADOPT = "if the original broker is gone, stop this one and run `kstore remote adopt`"
+
+
+def for_missing_archive(archive: Archive) -> str:
+    address, topic = archive.shared.calls.address, archive.topic_partition.topic
+    is_tiered = archive.log.config.remote_storage_enable
+    command = f"init {address} --force" if is_tiered else f"close {address} {topic}"
+    return (
+        "the store has no archive of records that may have left this broker's disk. Put the topic's folder back, or"
+        " let its copy finish, and check that all brokers share the store. If the archive is lost or has never"
+        f" existed, run `kstore remote {command}`"
+    )
+
+
+def for_missing_keys(archive: Archive, manifest: Manifest) -> str:
+    return f"the topic has an archive, but neither {KEY}=true nor {DELETE_KEY}=true; run {_turn_on(archive, manifest)}"
+
+
+def for_unseen_off(archive: Archive, manifest: Manifest) -> str:
+    """Brokers refuse to turn tiering on here if another replica may have deleted records (rule explicit-off)."""
+    topic = archive.topic_partition.topic
+    if not archive.context.backend.has_other_brokers:
+        first = ""
+    elif archive.context.topics.has_stale_configs:
+        first = "stop all brokers, run `kstore cluster after-restore`, start them, and "
+    else:
+        words = f"--bootstrap-controller HOST:PORT --alter --topic {topic} --delete-config {DELETE_KEY}"
+        first = f"run `kafka-configs.sh {words}`, and "
+    return (
+        "tiering is turned off, but this broker has not seen that happen, so the settings may be from a backup. To"
+        f" delete the archive, run `kstore remote close {archive.shared.calls.address} {topic}`. To keep it,"
+        f" {first}run {_turn_on(archive, manifest)}"
+    )
+
+
+def for_later_epoch(archive: Archive) -> str:
+    command = f"kstore remote rebuild {archive.shared.calls.address} {archive.topic_partition.topic} --reset-epoch"
+    return f"stop any clone of the cluster, run `{command}`, and restart this broker"
+
+
+def _turn_on(archive: Archive, manifest: Manifest) -> str:
+    settings = {KEY: "true", **longest_retention([manifest.config])}
+    options = " ".join(f"-c {key}={value}" for key, value in settings.items())
+    return f"`kstore topics alter {archive.topic_partition.topic} {options}`"

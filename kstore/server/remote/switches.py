@@ -1,0 +1,105 @@
+"""Lets the replicas that were down learn that tiering was turned on or off (rule tell-absent).
+
+Such a replica cannot tell the new settings from restored ones. So each broker that sees the switch leaves a closed
+manifest where the leader does not act, and a follower that has missed the switch looks for that manifest.
+"""
+
+from asyncio.tasks import sleep
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+
+from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
+from kstore.cluster.layered import changed_keys
+from kstore.errors import KafkaError
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import NO_LEADER, TopicPartition
+from kstore.remote.claims import Verdict, judge_note
+from kstore.remote.manifest import Manifest
+from kstore.server.metadata.tiered import is_tiered, is_turned_off
+from kstore.server.remote.shared import PartitionCalls, Shared
+
+# A leader that has seen the switch usually closes its manifest within this time.
+LEADER_FIRST_S = 2
+RETRY_S = 5
+
+
+class Switches:
+    def __init__(
+        self, shared: Shared, image: ClusterImage, start_task: Callable[[Coroutine[object, None, None]], None]
+    ) -> None:
+        self._shared, self._context = shared, shared.context
+        self._start_task = start_task
+        self._seen = ClusterImage(configs=image.configs)
+        self._checked_logs: set[TopicPartition] = set()
+
+    def tend(self, changed_logs: list[PartitionLog]) -> None:
+        before, image = self._seen, self._context.topics.image
+        self._seen = before._replace(configs=image.configs)
+        for kind, name in changed_keys(before.configs, image.configs):
+            if kind == TOPIC_RESOURCE and (topic := image.topics.get(name)) is not None:
+                if is_turned_off(image.topic_config(name)) and not is_turned_off(before.topic_config(name)):
+                    self._start_task(self._tell_of_off(topic))
+                elif is_tiered(image, name) and not is_tiered(before, name):
+                    self._start_task(self._tell_of_on(topic))
+        for log in changed_logs:
+            if log.has_unexplained_note and log.topic_partition not in self._checked_logs:
+                self._checked_logs.add(log.topic_partition)
+                self._start_task(self._check_note(log.topic_partition))
+
+    async def _tell_of_off(self, topic: TopicImage) -> None:
+        def is_due(image: ClusterImage, _key: TopicPartition) -> bool:
+            return is_turned_off(image.topic_config(topic.name))
+
+        await sleep(LEADER_FIRST_S)
+        await self._write_all(topic, is_due, lambda stored: stored.closed() if stored and stored.is_open else None)
+
+    async def _tell_of_on(self, topic: TopicImage) -> None:
+        def is_due(image: ClusterImage, key: TopicPartition) -> bool:
+            """Once a partition has had a leader, a missing manifest may be a lost one."""
+            then, now = topic.partitions[key.partition], image.partition(key)
+            is_same_epoch = now is not None and now.leader_epoch == then.leader_epoch
+            return then.leader == NO_LEADER and is_same_epoch and is_tiered(image, topic.name)
+
+        empty = Manifest(topic.name, len(topic.partitions), is_closed=True)
+        await self._write_all(topic, is_due, lambda stored: empty if stored is None else None)
+
+    async def _write_all(
+        self,
+        topic: TopicImage,
+        is_due: Callable[[ClusterImage, TopicPartition], bool],
+        decide: Callable[[Manifest | None], Manifest | None],
+    ) -> None:
+        def is_wanted(key: TopicPartition) -> bool:
+            image = self._context.topics.image
+            return topic.id in image.topic_names and is_due(image, key)
+
+        async def write(key: TopicPartition) -> None:
+            calls = PartitionCalls(self._shared, key, topic.id)
+            stored, version = await calls.run(ArchiveFiles.read_latest_manifest) or (None, None)
+            if (manifest := decide(stored)) is not None:
+                await self._shared.settings.confirm(topic.name)
+                if is_wanted(key):
+                    await calls.run(lambda files: files.swap(with_new_write_id(manifest), version))
+
+        left = [TopicPartition(topic.name, index) for index in topic.partitions]
+        while left := list(filter(is_wanted, left)):
+            for key in list(left):
+                with suppress(KafkaError):
+                    await write(key)
+                    left.remove(key)
+            await sleep(RETRY_S)
+
+    async def _check_note(self, key: TopicPartition) -> None:
+        """A leader does this in its rounds."""
+        replicas = self._context.replicas
+        while (log := replicas.logs.logs.get(key)) is not None and log.has_unexplained_note and log.topic_id:
+            with suppress(KafkaError):
+                calls, config = PartitionCalls(self._shared, key, log.topic_id), log.config
+                manifest, _ = await calls.run(ArchiveFiles.read_latest_manifest) or (None, None)
+                partition, note = replicas.get(*key), log.tiered_note
+                is_unchanged = partition.leader is None and partition.log is log and log.config is config
+                if is_unchanged and note and judge_note(note, config, manifest, log.log_start_offset) is Verdict.FORGET:
+                    log.set_tiered_note(None)
+            await sleep(RETRY_S)
+        self._checked_logs.remove(key)
