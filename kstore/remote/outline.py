@@ -7,6 +7,7 @@ from typing import NamedTuple
 from kstore.log.partition.leader_epoch import EpochEndOffset, EpochEntry
 from kstore.log.partition.retention import SegmentFacts
 from kstore.model import LONG_MAX
+from kstore.remote.expiry import Limits
 from kstore.remote.manifest import Manifest
 from kstore.remote.rows import Rows
 
@@ -25,6 +26,7 @@ class Outline(NamedTuple):
     start_offset: int
     end_offset: int
     config: Mapping[str, str]
+    limits: Limits
     epochs: tuple[EpochEntry, ...]
     spans: list[SegmentFacts]
     holes: list[range]
@@ -38,6 +40,7 @@ class Outline(NamedTuple):
             manifest.start_offset,
             manifest.end_offset,
             manifest.config,
+            Limits.of_settings(manifest.config),
             manifest.epochs,
             spans_of(rows, 1),
             rows.holes(),

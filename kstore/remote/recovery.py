@@ -1,31 +1,31 @@
 """The manifests and settings that the subcommands of `kstore remote` write."""
 
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from functools import reduce
 
+from kstore.log.config import LogConfig
 from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.remote.claims import Fit, fitted
+from kstore.remote.expiry import Limits, total_limits
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORED
 from kstore.remote.objects import BatchId, epochs_between
 from kstore.remote.rows import Row, Rows
 
-RETENTION_KEYS = ("retention.ms", "retention.bytes")
-NO_LIMIT = "-1"
 # The leader epochs of a restored partition begin again.
 RESTORED_EPOCHS = (EpochEntry(0, 0),)
 
 
 def longest_retention(configs: Iterable[Mapping[str, str]]) -> dict[str, str]:
     """The limits that delete no record which one of these settings keeps. An unknown limit counts as none."""
-    known = list(configs)
+    return reduce(Limits.at_least, map(Limits.of_settings, list(configs) or [{}])).as_settings()
 
-    def longest(key: str) -> str:
-        limits = [each.get(key, NO_LIMIT) for each in known]
-        are_limited = all(re.fullmatch(r"[0-9]{1,19}", each) for each in limits)
-        return max(limits, key=int, default=NO_LIMIT) if are_limited else NO_LIMIT
 
-    return {key: longest(key) for key in RETENTION_KEYS}
+def longer_retention(config: LogConfig, manifests: Iterable[Manifest]) -> Iterator[tuple[str, str, str]]:
+    """The key, the topic's value and that of its archives, for each limit by which restored settings keep less."""
+    own = total_limits(config).as_settings()
+    longest = longest_retention([own, *(each.config for each in manifests)])
+    return ((key, own[key], value) for key, value in longest.items() if value != own[key])
 
 
 def restored_row(row: Row) -> Row:

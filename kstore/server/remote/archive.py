@@ -20,7 +20,7 @@ from kstore.model import LONG_MAX, ZERO_UUID
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.remote.admission import Admission, AdmissionFacts
 from kstore.remote.claims import Claim, Standing
-from kstore.remote.expiry import total_limits
+from kstore.remote.expiry import Limits, WantedLimits, total_limits
 from kstore.remote.manifest import Manifest
 from kstore.remote.outline import Outline
 from kstore.remote.pieces import Piece
@@ -77,6 +77,8 @@ class Archive(ArchiveCore):
         # The log end when this broker was elected.
         self.term_start_offset = partition.require_leader(-1).epoch_start_offset
 
+        delay_ms = self.context.config.log_retention_check_interval_ms
+        self.wanted_limits = WantedLimits(total_limits(self.log.config), delay_ms, self.began_ms)
         self.claim = Claim()
         self.outline: Outline | None = None
         # The write id and the local start from which the outline was made.
@@ -188,13 +190,23 @@ class Archive(ArchiveCore):
 
     # --- the manifest ---
 
-    def settings(self) -> Mapping[str, str]:
+    def on_settings_changed(self) -> None:
+        self.wanted_limits.update(total_limits(self.log.config), self.context.clock.monotonic_ms())
+
+    def next_limits(self, stored: Limits) -> Limits:
+        """The retention for the next swap (rule delay-retention)."""
+        return self.wanted_limits.for_manifest(stored, self.context.clock.monotonic_ms())
+
+    @property
+    def limits(self) -> Limits:
+        """The retention in force. A longer one counts even before the manifest has it."""
+        return self.require_outline().limits.at_least(total_limits(self.log.config))
+
+    def settings(self, stored: Mapping[str, str]) -> Mapping[str, str]:
         """The topic's settings for the manifest. Throttles come and go with moves, and name brokers."""
-        own, config = self.context.topics.image.topic_config(self.topic_partition.topic), self.log.config
-        return {name: text for name, text in own.items() if not name.endswith(".throttled.replicas")} | {
-            "retention.ms": str(config.retention_ms if config.delete else -1),
-            "retention.bytes": str(config.retention_bytes if config.delete else -1),
-        }
+        own = self.context.topics.image.topic_config(self.topic_partition.topic)
+        lasting = {name: text for name, text in own.items() if not name.endswith(".throttled.replicas")}
+        return lasting | self.next_limits(Limits.of_settings(stored)).as_settings()
 
     async def swap(self, manifest: Manifest, version: str | None) -> Manifest:
         """The caller holds `swapping`. Returns what was written. Raises KafkaError."""
@@ -204,7 +216,7 @@ class Archive(ArchiveCore):
         written = with_new_write_id(manifest)._replace(
             leader_epoch=self.partition.leader_epoch,
             partition_count=max(manifest.partition_count, index + 1, len(topic.partitions) if topic else 0),
-            config=self.settings(),
+            config=self.settings(manifest.config),
         )
         self.claim.on_swap_sent(written)
         await self.files.run(lambda files: files.swap(written, version))
@@ -222,7 +234,8 @@ class Archive(ArchiveCore):
             while True:
                 manifest, version = await self._read_own()
                 changed = decide(manifest)
-                if changed is manifest and not self.claim.has_open_swap and manifest.config == self.settings():
+                has_settings = manifest.config == self.settings(manifest.config)
+                if changed is manifest and has_settings and not self.claim.has_open_swap:
                     return manifest
                 try:
                     return self.adopt(await self.swap(changed, version))

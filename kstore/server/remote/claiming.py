@@ -10,6 +10,7 @@ from kstore.log.checks.epochs import epoch_at
 from kstore.log.storage.tiered_note import TieredNote
 from kstore.model import LONG_MAX
 from kstore.remote.claims import Fit, Tail, Verdict, compare, fitted, is_probably_copy, judge_note
+from kstore.remote.expiry import total_limits
 from kstore.remote.manifest import Manifest
 from kstore.remote.producers import ProducerTable
 from kstore.server.metadata.tiered import is_tiered
@@ -71,7 +72,9 @@ async def _first_manifest(archive: Archive, closed: Manifest | None) -> Manifest
         raise DoubtError(remedies.for_missing_archive(archive))
     if start_offset > archive.log.recovery_point:
         await local_log.flush(archive)
-    first = Manifest(topic, start_offset=start_offset, end_offset=start_offset)
+    first = Manifest(
+        topic, config=total_limits(log.config).as_settings(), start_offset=start_offset, end_offset=start_offset
+    )
     first = first._replace(last_batch=await local_log.batch_before(archive, start_offset))
     return first if closed is None else first._replace(claim=closed.claim, leader_epoch=closed.leader_epoch)
 

@@ -8,7 +8,7 @@ from functools import partial
 
 from kstore.log.partition.retention import SegmentFacts
 from kstore.remote.claims import may_delete
-from kstore.remote.expiry import total_limits, unarchived
+from kstore.remote.expiry import unarchived
 from kstore.remote.manifest import Manifest
 from kstore.remote.outline import spans_of
 from kstore.server.remote import local_log
@@ -36,7 +36,7 @@ async def move_start(archive: Archive, offset: int, is_allowed: Callable[[], boo
 
 async def expire(archive: Archive) -> int:
     """Applies retention to both tiers. Returns the time of the next expiry, or AT_ONCE if it has done something."""
-    context, limits = archive.context, total_limits(archive.log.config)
+    context, limits = archive.context, archive.limits
     if max(limits) < 0:
         return NEVER
     _warn_of_future(archive)
@@ -44,7 +44,7 @@ async def expire(archive: Archive) -> int:
 
     def is_allowed() -> bool:
         """Rule current-retention holds even on a full disk, because releasing frees that."""
-        return context.backend.has_current_settings and limits == total_limits(archive.log.config)
+        return context.backend.has_current_settings and limits == archive.limits
 
     def local_spans(wait: bool) -> list[SegmentFacts]:
         log, end_offset = archive.log, archive.require_outline().end_offset

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.isolation import log_failure
 from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
+from kstore.remote.expiry import total_limits
 from kstore.server.remote import claiming, closing, deleting, releasing, remedies, uploading
 from kstore.server.remote.archive import AT_ONCE, NEVER, Alarm, Archive, Mode, rarely
 from kstore.server.remote.reader import Failure
@@ -68,6 +69,7 @@ class Rounds:
         return (
             (archive.has_objects_to_delete and self.deletion is None)
             or archive.should_reread
+            or archive.outline.limits != archive.next_limits(archive.outline.limits)
             or log.log_start_offset < archive.start_offset <= log.high_watermark
             or uploading.upload_bound(archive) > archive.outline.end_offset
             or releasing.needs_space(archive, archive.outline.end_offset)
@@ -178,9 +180,11 @@ async def _check_manifest(archive: Archive) -> int:
     """A manifest with holes is read regularly, because `kstore remote rebuild` may have filled them."""
     outline = archive.require_outline()
     archive.apply_start()
-    if outline.holes or archive.should_reread or archive.claim.has_open_swap or outline.config != archive.settings():
+    has_settings = outline.config == archive.settings(outline.config)
+    if outline.holes or archive.should_reread or archive.claim.has_open_swap or not has_settings:
         await archive.confirm()
-    return archive.context.clock.now_ms() if outline.holes else NEVER
+    awaits_retention = archive.limits != total_limits(archive.log.config)
+    return archive.context.clock.now_ms() if outline.holes or awaits_retention else NEVER
 
 
 async def _upload(archive: Archive) -> int:

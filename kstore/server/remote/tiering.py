@@ -153,6 +153,7 @@ class Tiering:
         if mode is None and before in (Mode.TURNED_OFF, Mode.UNEXPLAINED):
             mode = Mode.UNEXPLAINED  # It finishes the deletion of the objects.
         if rounds is not None and (mode is before or (before is Mode.UNCONFIRMED and mode is not Mode.TIERED)):
+            rounds.archive.on_settings_changed()
             rounds.start()
         else:
             self._set_mode(partition, mode, is_new_leader=before is Mode.UNCONFIRMED)
@@ -216,6 +217,7 @@ class Tiering:
         """Runs a round for each archive without its interval, and waits for them. For callers that move the clock."""
         for _ in range(2):  # A round that is running may have looked at the clock already.
             for rounds in self._rounds.values():
+                rounds.archive.wanted_limits.end_delay(self._context.clock.monotonic_ms())
                 rounds.start()
             if tasks := [rounds.task for rounds in self._rounds.values() if rounds.task is not None]:
                 await asyncio.wait(tasks)

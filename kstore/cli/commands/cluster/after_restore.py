@@ -13,6 +13,7 @@ DESCRIPTION = """\
 Run this after restoring ZooKeeper's data from a backup, while all brokers are stopped. It raises the
 leader epochs and producer ids above any that the brokers have used since the backup. When the brokers
 start, each partition waits for all its replicas, and the replica with the longest log becomes the leader.
+With tiered storage, it also names the topics whose restored settings differ from those of their archives.
 """
 
 
@@ -38,5 +39,9 @@ def run(options: argparse.Namespace) -> int:
     count = in_session_of_broker(
         lambda session: mark_restored(session, now_ms=time.time_ns() // 1_000_000), config, TIMEOUT_S
     )
+    if (remote := config.remote_store) is not None:
+        from kstore.cli.commands.cluster.restored_settings import compare_with_archives
+
+        in_session_of_broker(lambda session: compare_with_archives(session, config, remote), config, TIMEOUT_S)
     print(f"raised the leader epochs of {count_text(count, 'partition')}; start all brokers now")
     return 0

@@ -32,11 +32,11 @@ from kstore.log.storage.checkpoint_file import fsync_directory, replace_file
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.remote.claims import Fit, Tail, compare
-from kstore.remote.expiry import total_limits
+from kstore.remote.expiry import Limits, total_limits
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import mark_key
 from kstore.remote.objects import BatchId, identify
-from kstore.remote.recovery import adopted, longest_retention
+from kstore.remote.recovery import adopted, longer_retention
 from kstore.server.app import open_logs
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.config.dynamic_config import effective_config
@@ -54,6 +54,8 @@ class Step(NamedTuple):
     version: str | None
     tail: Tail
     fit: Fit
+    # True if the log has records that were deleted from the archive, but not by the retention that now applies.
+    has_deleted_records: bool
 
 
 def adopt(config: ServerConfig, *, keep: str | None) -> None:
@@ -129,12 +131,26 @@ class Adoption:
             manifest, version = topic.files(number).read_manifest() or (topic.manifest(number), None)
             tail = _tail_of(self._logs.get(key), manifest.end_offset)
             if version is not None and not manifest.is_closed:
-                yield Step(topic, key, manifest, version, tail, compare(manifest, tail))
+                has_deleted = self._has_deleted_records(key, manifest)
+                yield Step(topic, key, manifest, version, tail, compare(manifest, tail), has_deleted)
             elif tail.start_offset:
                 warn(
                     f"{key} has no archive of the offsets below {tail.start_offset};"
                     " `kstore cluster status` shows if its leader waits for one"
                 )
+
+    def _has_deleted_records(self, key: TopicPartition, manifest: Manifest) -> bool:
+        log = self._logs.get(key)
+        if log is None or log.log_start_offset >= min(manifest.start_offset, log.log_end_offset):
+            return False
+        limits = total_limits(log.config).at_least(Limits.of_settings(manifest.config))
+        # The original's last segment has counted for its size too.
+        if manifest.rows and 0 <= limits.max_bytes <= manifest.rows.size_in_bytes + log.config.segment_bytes:
+            return False
+        if limits.max_age_ms < 0:
+            return True
+        unexpired = log.offset_for_timestamp(max(0, self._now_ms - limits.max_age_ms))
+        return unexpired is not None and unexpired.offset < manifest.start_offset
 
     def _add_later_partitions(self, topic: ArchivedTopic) -> None:
         known, count = self._metadata.image.topics[topic.name], topic.partition_count
@@ -154,19 +170,19 @@ class Adoption:
         for topic in topics_of(self._store, self._cluster_id):
             is_other = topic.id not in known and topic.deleted_ms is None
             if is_other and any(each.rows for each in topic.readable_manifests()):
-                warn(f"{topic.full_name} is not a tiered topic in this backup; use `kstore remote restore` for it")
+                is_tail = any(log.tiered_note and log.topic_id == topic.id for log in self._logs.logs.values())
+                advice = f"set {tiered.KEY}=true again" if is_tail else "use `kstore remote restore` for it"
+                warn(f"{topic.full_name} is not a tiered topic in this backup; {advice}")
                 if topic.id in turned_off:
                     self._write(config_records(TOPIC_RESOURCE, topic.name, {tiered.DELETE_KEY: None}))
                     print(f"{topic.name}: {tiered.DELETE_KEY} is removed, because it would delete that archive")
 
     def _retention_records(self, topic: ArchivedTopic, steps: Sequence[Step]) -> Sequence[Message]:
         """The backup may have an older and shorter retention, which would delete the archive."""
-        limits = total_limits(self._log_config(topic.name))
-        own = {"retention.ms": str(limits.max_age_ms), "retention.bytes": str(limits.max_bytes)}
-        longest = longest_retention([own, *(step.manifest.config for step in steps if step.topic is topic)])
-        changes: dict[str, str | None] = {key: value for key, value in longest.items() if value != own[key]}
-        for key, value in changes.items():
-            print(f"{topic.name}: {key} becomes {value}, as in the archive; the backup had {own[key]}")
+        manifests, changes = [step.manifest for step in steps if step.topic is topic], dict[str, str | None]()
+        for key, own, archived in longer_retention(self._log_config(topic.name), manifests):
+            print(f"{topic.name}: {key} becomes {archived}, as in the archive; the backup had {own}")
+            changes[key] = archived
         return config_records(TOPIC_RESOURCE, topic.name, changes)
 
     def _leader_epoch(self, key: TopicPartition) -> int:
@@ -216,6 +232,15 @@ def _decide(steps: list[Step], keep: str | None) -> list[Step]:
             f"the log and the archive of {some_of(diverged)} have different records at the same offsets, so nothing"
             " was adopted; choose with --keep archive or --keep log"
         )
+    revived = [str(step.key) for step in steps if step.has_deleted_records]
+    if revived and keep is None:
+        raise CommandError(
+            f"the backup of {some_of(revived)} has records that were deleted later, so nothing was adopted. With --keep"
+            " archive they stay deleted. With --keep log they return, and the records after the backup are cut"
+        )
+    if revived and keep == "log":
+        warn(f"the deleted records of {some_of(revived)} return, and the records after the backup are cut")
+        return [step._replace(fit=Fit.DIVERGED) if step.has_deleted_records else step for step in steps]
     return [step._replace(fit=Fit.BEHIND) if step.fit is Fit.DIVERGED and keep == "archive" else step for step in steps]
 
 

@@ -171,7 +171,7 @@ def add_adopt(group: Commands) -> None:
         "--override", action="append", default=[], metavar="KEY=VALUE", help="set a broker key; repeatable"
     )
     parser.add_argument(
-        "--keep", choices=("archive", "log"), help="the side that counts if both have different records at an offset"
+        "--keep", choices=("archive", "log"), help="the side that counts if the backup has other or deleted records"
     )
 
 
