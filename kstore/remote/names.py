@@ -1,6 +1,7 @@
 """The keys in a store.
 
 CLUSTER_ID/store.json                              shows that the address is the right one
+CLUSTER_ID/reserve                                 keeps space for the writes that free a full store
 CLUSTER_ID/deleted/TOPIC_ID                        the mark of a deleted topic
 CLUSTER_ID/TOPIC.TOPIC_ID/restore.json             names the source of a restored topic
 CLUSTER_ID/TOPIC.TOPIC_ID/PARTITION/manifest
@@ -56,6 +57,10 @@ def parse_object_name(name: str) -> ObjectName | None:
 
 def store_file_key(cluster_id: str) -> str:
     return f"{cluster_id}/{STORE_FILE}"
+
+
+def reserve_key(cluster_id: str) -> str:
+    return f"{cluster_id}/reserve"
 
 
 def marks_folder(cluster_id: str) -> str:

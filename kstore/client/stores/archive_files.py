@@ -11,6 +11,7 @@ from kstore._native.batches.batch import iter_batches
 from kstore._native.checksum import crc32c
 from kstore._native.log.blocks import with_first_epoch
 from kstore.client.stores.initializing import require_initialized
+from kstore.client.stores.reserve import write_with_reserve
 from kstore.client.stores.store import Store
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.model import LONG_MAX, TopicPartition
@@ -102,13 +103,14 @@ class ArchiveFiles:
         return None if stored is None else stored.version
 
     def swap(self, manifest: Manifest, version: str | None) -> None:
-        self.store.swap(self.key_of(MANIFEST), manifest.encode(), version)
+        key, content = self.key_of(MANIFEST), manifest.encode()
+        write_with_reserve(self.store, self.cluster_id, lambda: self.store.swap(key, content, version))
 
     def save(self, manifest: Manifest) -> str:
         """Keeps a copy, which expires like an object with the same end. Returns its address."""
         content = manifest.encode()
         name = f"{ObjectName(manifest.end_offset, manifest.claim, digest_of(content))}{SAVED_SUFFIX}"
-        self.store.write(self.key_of(name), content)
+        write_with_reserve(self.store, self.cluster_id, lambda: self.store.write(self.key_of(name), content))
         return self.address_of(name)
 
     # --- objects ---

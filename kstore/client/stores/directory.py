@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from hashlib import blake2b
 
 from kstore._native.system import calls
-from kstore.client.stores.store import Listed, Store, Stored, StoreError, SwapConflictError
+from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreFullError, SwapConflictError
 from kstore.log.storage.checkpoint_file import fsync_directory
 
 LOCK_FILE = ".lock"
@@ -39,7 +39,8 @@ class DirectoryStore(Store):
         try:
             yield
         except OSError as error:
-            raise StoreError(f"cannot {action} {self.address}/{key}: {error.strerror}") from None
+            kind = StoreFullError if error.errno in (errno.ENOSPC, errno.EDQUOT) else StoreError
+            raise kind(f"cannot {action} {self.address}/{key}: {error.strerror}") from None
 
     def prepare(self) -> None:
         with self._errors("create", ""):

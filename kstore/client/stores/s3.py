@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from obstore import exceptions
 from obstore.store import S3Store as Client
 
-from kstore.client.stores.store import Listed, Store, Stored, StoreError, SwapConflictError
+from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreFullError, SwapConflictError
 from kstore.errors import ForkedError
 
 if TYPE_CHECKING:
@@ -92,7 +92,8 @@ class S3Store(Store):
             if is_swap and isinstance(error, exceptions.PreconditionError | exceptions.AlreadyExistsError):
                 raise SwapConflictError(f"{self.address}/{key} has changed since it was read") from None
             reason = _explain(str(error), action)
-            raise StoreError(f"cannot {action} {self.address}/{key}{self._at_endpoint}: {reason}") from None
+            kind = StoreFullError if _is_full(str(error)) else StoreError
+            raise kind(f"cannot {action} {self.address}/{key}{self._at_endpoint}: {reason}") from None
 
     def read(self, key: str, max_bytes: int) -> Stored | None:
         with self._errors("read", key), _unless_absent():
@@ -167,6 +168,11 @@ def _status_of(message: str) -> str | None:
     return found[1] if found else None
 
 
+def _is_full(message: str) -> bool:
+    """Stores with quotas have codes of their own, such as XMinioAdminBucketQuotaExceeded."""
+    return _status_of(message) == "507" or re.search(r"<Code>\w*(QuotaExceeded|StorageFull)<", message) is not None
+
+
 def _explain(message: str, action: str) -> str:
     """Leaves out the body of the response, because it may quote the request with its token."""
     status, found = _status_of(message), re.search(r"(?:<Code>|\(code: )(\w{1,64})", message)
@@ -175,7 +181,7 @@ def _explain(message: str, action: str) -> str:
         return "there are no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
     if status or code:
         advice = _ADVICE.get(code)
-        if advice is None and (status == "403" or code == "AccessDenied"):
+        if advice is None and not _is_full(message) and (status == "403" or code == "AccessDenied"):
             advice = f"the credentials need {_PERMISSIONS[action]}"
         return " ".join(filter(None, ["the store responds with", status, code])) + (f"; {advice}" if advice else "")
     if fault := re.search(r"InvalidCertificate\(\s*(\w+)", message):

@@ -15,6 +15,14 @@ class SwapConflictError(StoreError):
     """The stored version was another one. That may be the result of this swap, if the client had to repeat it."""
 
 
+class StoreFullError(StoreError):
+    """The store has no space for a write, or a quota is used up."""
+
+    def __init__(self, message: str) -> None:
+        advice = "add space, or lower a topic's retention. With versioning, only expiring old versions frees space"
+        super().__init__(f"{message}; the store is full: {advice}")
+
+
 class Stored(NamedTuple):
     content: bytes  # empty if `size` exceeds the limit of the read
     version: str

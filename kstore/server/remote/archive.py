@@ -268,6 +268,11 @@ class Archive(ArchiveCore):
         self.apply_start()
         return manifest
 
+    def serve_continued(self, manifest: Manifest) -> None:
+        """Serves a manifest that the log continues, but whose claim the store has refused (rule read-unclaimed)."""
+        self._serve(manifest, max(manifest.start_offset, self.start_offset))
+        self.update_admission(has_compared=True)
+
     def serve_unclaimed(self, manifest: Manifest) -> None:
         """Serves the records below the local start from a manifest that has no say over the local log."""
         self.forget_cached()

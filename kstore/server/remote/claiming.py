@@ -4,6 +4,7 @@ import logging
 from contextlib import suppress
 
 from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.store import StoreError, SwapConflictError
 from kstore.cluster.standalone_election import raise_epoch_above
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError
 from kstore.log.checks.epochs import epoch_at
@@ -56,7 +57,12 @@ async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str 
     claimed = await _make_fit(archive, manifest, fit, tail)
     # Objects that have returned may be of higher claims, which this leader could otherwise never delete.
     claimed = claimed._replace(claim=archive.claim.next_number(max(manifest.claim, manifest.rows.max_claim)))
-    _on_claimed(archive, await archive.swap(claimed, version), producers)
+    try:
+        _on_claimed(archive, await archive.swap(claimed, version), producers)
+    except StoreError as error:
+        if manifest.is_open and fit is not Fit.DIVERGED and not isinstance(error, SwapConflictError):
+            archive.serve_continued(claimed)
+        raise
 
 
 async def _first_manifest(archive: Archive, closed: Manifest | None) -> Manifest:

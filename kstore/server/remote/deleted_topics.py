@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 
 from kstore.client.stores.mark_files import read_marks
+from kstore.client.stores.reserve import write_with_reserve
 from kstore.client.stores.store import Store, StoreError
 from kstore.errors import KafkaError
 from kstore.model import uuid_to_text
@@ -27,10 +28,14 @@ async def write_mark(shared: Shared, topic: str, topic_id: bytes) -> None:
     """Tries until it succeeds. It replaces the mark of an earlier deletion that a backup has undone."""
     context = shared.context
     key, content = mark_key(context.cluster_id, topic_id), Mark(topic, context.clock.now_ms()).encode()
+
+    def write(store: Store) -> None:
+        write_with_reserve(store, context.cluster_id, lambda: store.write(key, content))
+
     while True:
         with suppress(StoreError):
             await shared.check_store()
-            await shared.calls.run(shared.calls.manifests, lambda store: store.write(key, content))
+            await shared.calls.run(shared.calls.manifests, write)
             return
         await sleep(min(RETRY_S, max(shared.interval_ms, SHORTEST_SWEEP_MS) / 1000))
 

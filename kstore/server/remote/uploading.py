@@ -7,6 +7,7 @@ from typing import NamedTuple
 from kstore._native.checks.sound_part import sound_part
 from kstore._native.storage.file_records import FileSlice
 from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.reserve import ensure_reserve
 from kstore.client.stores.store import StoreError
 from kstore.errors import CorruptRecordError, KafkaError, KafkaStorageError
 from kstore.log.partition.leader_epoch import EpochEntry
@@ -15,7 +16,7 @@ from kstore.model import LONG_MAX
 from kstore.remote.manifest import Manifest
 from kstore.remote.objects import OBJECT_BYTES, Aborted, BatchId, describe_batches, encode_object
 from kstore.remote.producers import ProducerTable
-from kstore.remote.rows import Row
+from kstore.remote.rows import ROW_BYTES, Row
 from kstore.server.remote import local_log
 from kstore.server.remote.archive import Archive
 
@@ -49,6 +50,7 @@ class Upload:
         self.first_offset = self.end_offset = self.bound_offset = manifest.end_offset
         self.rows: list[Row] = []
         self._claim, self._start_offset = manifest.claim, manifest.start_offset
+        self._manifest_bytes = ROW_BYTES * len(manifest.rows) + len(manifest.producers)
         self._now_ms = archive.context.clock.now_ms()
         self._epochs: list[EpochEntry] = []
         self._last_batch = BatchId()
@@ -65,6 +67,7 @@ class Upload:
         return is_large or self.end_offset >= self.bound_offset
 
     def write(self, source: Source, files: ArchiveFiles) -> None:
+        ensure_reserve(files.store, files.cluster_id, self._manifest_bytes)
         batches = local_log.bytes_of(source.records)
         size, _ = sound_part(batches, source.first_offset)
         if not size:

@@ -8,7 +8,7 @@ from tests.sim.tiered.store import Trouble
 
 QUIET_AT_S = 70.0
 LAST_FAULT_S = QUIET_AT_S - 5
-SEGMENT_BYTES, OBJECT_BYTES, BLOCK_BYTES = 2048, 1500, 800
+SEGMENT_BYTES, OBJECT_BYTES, BLOCK_BYTES, RESERVE_BYTES = 2048, 1500, 800, 16384
 ON = {KEY: "true", DELETE_KEY: "false"}
 OFF = {KEY: "false", DELETE_KEY: "true"}
 NOT_YET = {KEY: "false"}

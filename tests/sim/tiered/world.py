@@ -5,12 +5,13 @@ import random
 from collections.abc import Mapping
 from unittest.mock import patch
 
+from kstore.client.stores import reserve
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.cluster.zk import znodes
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition, uuid_from_text
 from kstore.remote import objects
-from kstore.remote.names import MARKS, store_file_key
+from kstore.remote.names import MARKS, reserve_key, store_file_key
 from kstore.replica.partition import Partition
 from kstore.server.remote import store_calls, uploading
 from kstore.server.remote.archive import Alarm, Archive
@@ -23,7 +24,7 @@ from tests.sim.tiered.consumer import TieredConsumer
 from tests.sim.tiered.deletions import Deletions
 from tests.sim.tiered.faults import UNCLEAN, TieredFaults
 from tests.sim.tiered.invariants import ArchiveJudge
-from tests.sim.tiered.plan import BLOCK_BYTES, OBJECT_BYTES, SEGMENT_BYTES
+from tests.sim.tiered.plan import BLOCK_BYTES, OBJECT_BYTES, RESERVE_BYTES, SEGMENT_BYTES
 from tests.sim.tiered.settling import unfinished_work
 from tests.sim.tiered.store import ADDRESS, Bucket, Fault, SimStore, Trouble
 from tests.sim.tiered.threads import SimThreads
@@ -93,6 +94,7 @@ class TieredWorld(World):
         if path == "/cluster/id":
             self.cluster_id = json.loads(data)["id"]
             self.bucket.files[store_file_key(self.cluster_id)] = b"{}"
+            self.bucket.files[reserve_key(self.cluster_id)] = bytes(RESERVE_BYTES)
         elif parent == znodes.CONFIG_TOPICS:
             self.archive_judge.on_settings(name)
         elif parent == "/admin/delete_topics" and name in self.judge.topic_ids:
@@ -100,6 +102,8 @@ class TieredWorld(World):
 
     def _on_store_changed(self, path: str, stored: bytes | None) -> None:
         self.trace_only("store", path, stored is None)
+        if path == reserve_key(self.cluster_id):
+            return
         try:
             self.archive_judge.on_change(path, stored)
         except Violation as error:
@@ -122,6 +126,7 @@ class TieredWorld(World):
         with (
             patch.multiple(store_calls, LazyThreads=SimThreads, open_store=lambda *_, **__: SimStore(self.bucket)),
             patch.object(uploading, "OBJECT_BYTES", OBJECT_BYTES),
+            patch.object(reserve, "RESERVE_BYTES", RESERVE_BYTES),
             patch.object(objects, "BLOCK_BYTES", BLOCK_BYTES),
             patch.object(Archive, "raise_alarm", report_alarm),
         ):
