@@ -256,6 +256,13 @@ class Search:
                 replica_id=replica_id,
             )
 
+        if archive is not None and replica_id >= 0:
+            archive.stuck_followers.on_bounds_request(
+                partition.require_leader(part.current_leader_epoch),
+                replica_id,
+                fetch_wait_ms=self.context.config.replica_fetch_wait_max_ms,
+                monotonic_ms=self.context.clock.monotonic_ms(),
+            )
         if archive is None or replica_id != CONSUMER:
             return search_log(wait)
         partition.check_epoch(part.current_leader_epoch)
