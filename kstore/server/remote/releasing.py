@@ -7,6 +7,8 @@ import logging
 from functools import partial
 
 from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.log.config import LogConfig
+from kstore.log.partition.retention import SegmentFacts
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.expiry import local_limits
 from kstore.remote.manifest import Manifest
@@ -18,6 +20,8 @@ logger = logging.getLogger(__name__)
 
 # One step checks about this many objects, so that a failure does not undo much work.
 OBJECTS_PER_STEP = 32
+# A quiet partition closes a tiny segment every hour, and would never reach its byte limit. It keeps a week of them.
+SMALL_SEGMENTS = 7 * 24
 
 
 def needs_space(archive: Archive, archived_offset: int) -> bool:
@@ -43,10 +47,19 @@ async def release(archive: Archive) -> int:
     segments = [each for each in segments if each.end_offset > archive.log.log_start_offset]
     now_ms, is_full = archive.context.clock.now_ms(), archive.may_have_full_disk
     offset = bound_offset if is_full else limits.first_kept_offset(segments, bound_offset, now_ms)
+    offset = max(offset, _end_of_surplus(segments, archive.log.config, bound_offset))
     if offset <= max(archive.log.log_start_offset, archive.start_offset):
         return limits.next_expiry_ms(segments, now_ms)
     await release_up_to(archive, offset)
     return AT_ONCE
+
+
+def _end_of_surplus(segments: list[SegmentFacts], config: LogConfig, bound_offset: int) -> int:
+    """`local.retention.bytes` also limits the number of segments. Those that close by size are at least half full."""
+    if config.local_retention_bytes < 0:
+        return 0
+    max_count = SMALL_SEGMENTS + 2 * config.local_retention_bytes // config.segment_bytes
+    return max((each.end_offset for each in segments[:-max_count] if each.end_offset <= bound_offset), default=0)
 
 
 async def release_up_to(archive: Archive, offset: int) -> None:
