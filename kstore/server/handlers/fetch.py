@@ -213,7 +213,9 @@ class CopyReads:
             return
         log, offset = partition.log, wanted.fetch_offset
         wait, self._has_tried = self._has_tried, True  # A thread has read the pages before the second attempt.
-        if log.damage_at(offset) is not None:
+        if (damaged := log.damage_at(offset)) is not None:
+            if not damaged.is_final and partition.leader is not None and log.config.remote_storage_enable:
+                raise AwaitsRepairError(f"offset {offset} of {log.topic_partition} may be intact in the archive")
             raise CorruptRecordError(f"offset {offset} of {log.topic_partition} is damaged")
         try:
             segment = log.segments.starting_from(log.read(offset, 1, wait=wait).segment_base_offset)[0]
@@ -241,7 +243,11 @@ class ReplicaSelector:
     def redirect(self, wanted: FetchPartition) -> FetchResult | None:
         """The result that names another replica, None if the partition is read here."""
         partition = self._context.replicas.partitions.get((wanted.topic or "", wanted.partition))
-        if partition is None or partition.leader is None or wanted.topic_id not in (None, partition.log.topic_id):
+        if partition is None or wanted.topic_id not in (None, partition.log.topic_id):
+            return None
+        if wanted.fetch_offset < partition.log.log_start_offset:
+            return self._back_to_leader(partition, wanted)
+        if partition.leader is None:
             return None
         if partition.archive is not None and partition.archive.holds_clients:
             return None
@@ -257,4 +263,22 @@ class ReplicaSelector:
             log.last_stable_offset,
             partition.start_offset,
             preferred_read_replica=replica,
+        )
+
+    def _back_to_leader(self, partition: Partition, wanted: FetchPartition) -> FetchResult | None:
+        """Only the leader knows whether older records are archived.
+
+        An error is not enough: some clients, such as librdkafka 2.0, keep asking their follower after it.
+        """
+        if self._context.tiering is None or partition.leader is not None or partition.leader_id not in self._racks:
+            return None
+        partition.check_epoch(wanted.current_leader_epoch)
+        log = partition.log
+        return FetchResult(
+            wanted.partition,
+            NONE,
+            log.high_watermark,
+            log.last_stable_offset,
+            -1,
+            preferred_read_replica=partition.leader_id,
         )
