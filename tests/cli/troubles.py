@@ -8,7 +8,7 @@ from kstore.cluster.controller.controller_decisions import ControllerDecisions
 from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.stalls import DiskState, LoopState
 from kstore.server.access.actions import DESCRIBE_CLUSTER
-from kstore.server.healing.peer_replicas import NotNowError
+from kstore.server.healing.workers import NotNowError
 from tests.damage.cluster import Cluster
 from tests.damage.harm import FIELDS, batches_in, flip
 from tests.log.build import batch

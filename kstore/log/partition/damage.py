@@ -35,6 +35,11 @@ def request_check(log: LogState, offset: int | None = None) -> None:
         log.log_dir.request_check(log.topic_partition, segment.base_offset)
 
 
+def may_have_other_copy(log: LogState) -> bool:
+    """True if readers wait at damage, because the broker may repair it from another replica or from the archive."""
+    return log.log_dir.is_in_cluster or (log.log_dir.has_remote_storage and log.config.remote_storage_enable)
+
+
 def on_failed_read(log: LogState, offset: int, error: KafkaError) -> KafkaError:
     """Returns the error for the reader."""
     if isinstance(error, LostRecordsError):
@@ -45,7 +50,7 @@ def on_failed_read(log: LogState, offset: int, error: KafkaError) -> KafkaError:
             return error
         error = segment.corruption_error(error, error.position)
     request_check(log, offset)
-    return AwaitsRepairError(str(error)) if log.log_dir.is_in_cluster else error
+    return AwaitsRepairError(str(error)) if may_have_other_copy(log) else error
 
 
 def damage_at(log: LogState, offset: int) -> DamagedRange | None:
@@ -111,7 +116,7 @@ def check_gap(log: LogState, segment: Segment, offset: int, found: BatchPosition
     except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
         raise on_failed_read(log, segment.base_offset, segment.corruption_error(error)) from error
     is_unjudged = found is None and segment is not log._active and not segment.health.is_end_judged
-    if is_unjudged and log.log_dir.is_in_cluster and not may_have_gaps(log, segment):
+    if is_unjudged and may_have_other_copy(log) and not may_have_gaps(log, segment):
         if not segment.health.is_in_doubt:
             request_check(log, segment.base_offset)
         raise UnjudgedGapError(f"{log.topic_partition}: segment {segment.base_offset} ends before offset {offset}")

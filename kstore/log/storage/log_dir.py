@@ -110,6 +110,7 @@ class LogDir(LogDirCore):
         "files_to_unlink",
         "has_flush_interval",
         "has_lost_batches",
+        "has_remote_storage",
         "has_single_log",
         "is_in_cluster",
         "is_of_library",
@@ -133,6 +134,8 @@ class LogDir(LogDirCore):
         self.may_have_lost_pages = False
         # True if other brokers may have copies that repair damage.
         self.is_in_cluster = False
+        # True in a broker that can read the archives of its tiered logs.
+        self.has_remote_storage = False
         # True if a log or a store of the library owns it. All its logs may then get zeros (rule zeros-ahead).
         self.is_of_library = False
         # True if that owner is not a store. The files of queues and cursors may then lie in this directory too.

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from kstore._native.system import calls
 from kstore.log.checks.direct_file import PIECE, Pace, is_any_readable
 from kstore.log.checks.scan import SegmentInfo, scan
+from kstore.log.partition.damage import may_have_other_copy
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.health import ScanResult
 from kstore.log.segment.segment import Segment
@@ -73,8 +74,10 @@ class Healer:
         try:
             try:
                 found = await self._scan(info, pace, SCRUB_CHUNK if rate else PIECE)
-            finally:
+            except Exception:  # Not `finally`: OutdatedError must not replace the cancellation at a stop.
                 pace(0)
+                raise
+            pace(0)
             if found.is_missing and not self._is_damage(log, segment, info):
                 return False
         except OutdatedError:
@@ -123,7 +126,7 @@ class Healer:
         new = health.on_scan(
             found,
             is_sealed=is_sealed,
-            is_alone=not log.log_dir.is_in_cluster,
+            is_alone=not may_have_other_copy(log),
             now_ms=context.clock.now_ms(),
             monotonic_ms=context.clock.monotonic_ms(),
         )

@@ -17,19 +17,8 @@ from kstore.log.repair.log_replacement import LogReplacement
 from kstore.log.storage.cleaner_notes import NO_NOTES
 from kstore.log.storage.disk_space import FileSystemSize
 from kstore.server.context import Context
-from kstore.server.healing.peer_replicas import NotNowError, PeerReplicas
-from kstore.server.healing.workers import Workers
-
-POLL_S = 0.1
-WAIT_S = 30
-
-
-async def wait_until(is_true: Callable[[], bool], otherwise: str) -> None:
-    for _ in range(int(WAIT_S / POLL_S)):
-        if is_true():
-            return
-        await sleep(POLL_S)
-    raise NotNowError(otherwise)
+from kstore.server.healing.peer_replicas import PeerReplicas
+from kstore.server.healing.workers import POLL_S, NotNowError, Workers, wait_until
 
 
 class HistoryCopy:

@@ -18,11 +18,11 @@ from kstore.log.segment.health import ScanResult, Step, range_of
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import TXN_INDEX_SUFFIX
 from kstore.server.context import Context
-from kstore.server.healing.history import HistoryCopy, wait_until
-from kstore.server.healing.peer_replicas import NotNowError, PeerReplicas
+from kstore.server.healing.history import HistoryCopy
+from kstore.server.healing.peer_replicas import PeerReplicas
 from kstore.server.healing.reports import report_damage, report_repair
 from kstore.server.healing.segment_repair import Refusals, SegmentRepair, seal
-from kstore.server.healing.workers import OutdatedError, Workers, info_of
+from kstore.server.healing.workers import NotNowError, OutdatedError, Workers, info_of, wait_until
 
 logger = logging.getLogger(__name__)
 
@@ -156,7 +156,7 @@ class LogRepair:
         if await repair.fill(damaged, refusals):
             report_repair(self._context, self._log, damaged)
             return True
-        may_copy = refusals.has_other_batches and repair.may_have_gaps
+        may_copy = refusals.has_other_batches and repair.may_have_gaps and bool(self._peers.ids())
         self._needs_history |= may_copy
         is_final = not may_copy and not refusals.retriable
         segment.health.on_refused(damaged, is_final=is_final)

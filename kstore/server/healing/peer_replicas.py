@@ -1,9 +1,9 @@
-"""The other replicas of a partition, as sources of sound batches."""
+"""The other replicas of a partition and its archive, as sources of sound batches."""
 
 from kstore._native.batches.batch import RecordBatch
 from kstore.cluster.image import PartitionImage
 from kstore.error_names import error_name
-from kstore.errors import BrokerUnreachableError, CorruptRecordError, InvalidRequestError, KstoreError
+from kstore.errors import BrokerUnreachableError, CorruptRecordError, InvalidRequestError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.protocol.messages.fetch import FetchResponse
 from kstore.replica.peer_questions import (
@@ -16,11 +16,11 @@ from kstore.replica.peer_questions import (
     sound_batches,
 )
 from kstore.server.context import Context
-from kstore.server.healing.workers import Workers
+from kstore.server.healing.archived_copy import read_archived
+from kstore.server.healing.workers import NotNowError, Workers
 
-
-class NotNowError(KstoreError):
-    """A later attempt may succeed."""
+# It takes the place of a broker id.
+ARCHIVE = -1
 
 
 class PeerReplicas:
@@ -39,15 +39,25 @@ class PeerReplicas:
         found = dict.fromkeys([*state.isr, *(() if only_in_sync else state.replicas)])
         return [each for each in found if each != self._context.node_id]
 
+    def sources(self) -> list[int]:
+        """A follower needs no archive, because its leader is repaired from there. Raises NotNowError."""
+        partition = self._context.replicas.partitions.get(self._log.topic_partition)
+        is_follower = partition is not None and partition.leader is None
+        return self.ids() if is_follower or not self._log.config.remote_storage_enable else [*self.ids(), ARCHIVE]
+
     def is_in_sync(self, peer: int) -> bool:
         state = self._context.topics.image.partition(self._log.topic_partition)
-        return state is None or peer in state.isr
+        return state is None or peer in (*state.isr, ARCHIVE)
 
     async def read(self, peer: int, offset: int, end_offset: int) -> list[RecordBatch]:
         """Committed batches from `offset` on, or none if compaction has left none up to `end_offset`.
 
         Raises CorruptRecordError if the peer has no sound batch there, and NotNowError.
         """
+        if peer == ARCHIVE:
+            partition = self._context.replicas.partitions.get(self._log.topic_partition)
+            records = await read_archived(None if partition is None else partition.archive, offset)
+            return await self._workers.run(sound_batches, records, offset)
         if self._ends_before(peer, offset):
             raise CorruptRecordError(f"broker {peer} has yet to fetch offset {offset} from here")
         result = await self._ask(peer, offset, READ_RACK)

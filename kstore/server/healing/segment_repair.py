@@ -20,9 +20,8 @@ from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import CLEANED_SUFFIX
 from kstore.server.context import Context
-from kstore.server.healing.history import wait_until
-from kstore.server.healing.peer_replicas import NotNowError, PeerReplicas
-from kstore.server.healing.workers import Workers, info_of
+from kstore.server.healing.peer_replicas import PeerReplicas
+from kstore.server.healing.workers import NotNowError, Workers, info_of, wait_until
 
 
 class Refusals:
@@ -93,7 +92,7 @@ class SegmentRepair:
 
     async def _first_batches(self, offset: int, end_offset: int) -> list[RecordBatch]:
         batches, refusals = [], Refusals()
-        for peer in self._peers.ids():
+        for peer in self._peers.sources():
             try:
                 with suppress(CorruptRecordError):
                     batches += (await self._peers.read(peer, offset, end_offset))[:1]
@@ -153,7 +152,7 @@ class SegmentRepair:
 
     async def _find_patch(self, damaged: DamagedRange, refusals: Refusals) -> Patch | None:
         """Batches with all their records are the same on each replica, so those may come from several."""
-        log, peers = self._log, self._peers.ids()
+        log, peers = self._log, self._peers.sources()
         info, may_have_gaps = info_of(log, self._segment), self.may_have_gaps
         has_bytes = damaged.size and not self._segment.health.is_missing
         for sources, is_dense in [(peers, True), *(([peer], False) for peer in peers if has_bytes)]:

@@ -3,9 +3,11 @@
 import asyncio
 import threading
 import time
+from asyncio.tasks import sleep
 from collections.abc import Callable, Coroutine
 from typing import TypeVar
 
+from kstore.errors import KstoreError
 from kstore.log.checks.direct_file import Pace
 from kstore.log.checks.scan import SegmentInfo
 from kstore.log.partition.partition_log import PartitionLog
@@ -17,10 +19,24 @@ Result = TypeVar("Result")
 
 # Besides one for the scrub of each directory.
 THREADS = 3
+POLL_S = 0.1
+WAIT_S = 30
 
 
 class OutdatedError(Exception):
     """The work is void, because its segment has changed or the broker stops."""
+
+
+class NotNowError(KstoreError):
+    """A later attempt may succeed."""
+
+
+async def wait_until(is_true: Callable[[], bool], otherwise: str) -> None:
+    for _ in range(int(WAIT_S / POLL_S)):
+        if is_true():
+            return
+        await sleep(POLL_S)
+    raise NotNowError(otherwise)
 
 
 class Workers:
