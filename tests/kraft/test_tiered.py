@@ -5,9 +5,11 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaException
+from confluent_kafka.admin import NewTopic
 
 from kstore.client.stores.directory import DirectoryStore
 from kstore.client.stores.initializing import initialize
+from kstore.server.metadata.tiered import KAFKAS_TOPIC
 from tests.fix_tiered import TIERED
 from tests.judge.java import wait_until
 from tests.kraft.kraft_brokers import StartQuorum, admin_of, errors_of, kstore_member, running, set_topic_config
@@ -41,6 +43,14 @@ def test_archive_outlasts_its_leader_and_ends_with_its_topic(start_quorum: Start
         wait_for_isr(members, "t", {1, 2})
         ledger = Ledger(members, "t", **{"enable.idempotence": True})
         write_until_released(ledger, first, second)
+
+        admin = admin_of(third)
+        marked = NewTopic(KAFKAS_TOPIC, 1, config={"remote.storage.enable": "false"})
+        for others in ([], [NewTopic("other", 1, replica_assignment=[[3]])]):
+            results = admin.create_topics([marked, *others])
+            assert "Apache Kafka" in str(results.pop(KAFKAS_TOPIC).exception(30))
+            assert not any(each.exception(30) for each in results.values())
+        create_topic(members, KAFKAS_TOPIC, [[3]])
 
         first.kill()
         wait_for_leader([third], "t", 2)

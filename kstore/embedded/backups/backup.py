@@ -108,7 +108,7 @@ def _check_complete(source: Source, content: Content, cluster: ClusterImage) -> 
     assert source.owner is not None
     names = {log.name for log in content.logs}
     for topic, image in cluster.topics.items():
-        if tiered.is_tiered(cluster, topic) and tiered.KAFKAS_TOPIC in cluster.topics:
+        if tiered.is_tiered(cluster, topic) and tiered.has_kafkas_archives(cluster):
             raise BackupError(f"topic {topic} has {tiered.KEY}=true, so a backup would lack Kafka's remote records")
         for number, partition in image.partitions.items():
             name = TopicPartition(topic, number)

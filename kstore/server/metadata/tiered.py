@@ -63,9 +63,23 @@ def for_tail(config: LogConfig, own_keys: Container[str]) -> LogConfig:
     return config._replace(cleanup_policy=("delete",) if config.delete else ())
 
 
+def has_kafkas_archives(image: ClusterImage) -> bool:
+    """The name alone proves nothing, because any client may create the topic by asking for it.
+
+    Kafka creates it with `remote.storage.enable=false` (TopicBasedRemoteLogMetadataManager.java).
+    """
+    return KEY in image.topic_config(KAFKAS_TOPIC)
+
+
+def check_not_kafkas(topic: str, keys: Container[str]) -> None:
+    """Raises InvalidConfigError for settings after which a broker with a store would refuse its own archives."""
+    if topic == KAFKAS_TOPIC and KEY in keys:
+        raise InvalidConfigError(f"{KEY}: on {topic}, this key would mark all archives as those of Apache Kafka")
+
+
 def obstacle(config: ServerConfig, image: ClusterImage) -> str | None:
     """Why this broker cannot serve tiered topics, or None if it can."""
-    if KAFKAS_TOPIC in image.topics or (TOPIC_RESOURCE, KAFKAS_TOPIC) in image.configs:
+    if has_kafkas_archives(image):
         return f"the topic {KAFKAS_TOPIC} shows that the remote storage is Apache Kafka's, which kstore cannot read"
     if config.remote_store is None:
         return "this broker has no remote storage (remote.log.storage.system.enable and rsm.config.url)"

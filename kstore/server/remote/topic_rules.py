@@ -11,7 +11,15 @@ from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.model import TopicPartition
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.server.core_context import CoreContext
-from kstore.server.metadata.tiered import DELETE_KEY, KEY, check_turning_off, is_true, is_turned_off, obstacle
+from kstore.server.metadata.tiered import (
+    DELETE_KEY,
+    KEY,
+    check_not_kafkas,
+    check_turning_off,
+    is_true,
+    is_turned_off,
+    obstacle,
+)
 from kstore.server.remote.closing import is_closed_or_missing, try_to_finish_deletion
 from kstore.server.remote.shared import PartitionCalls, Shared
 
@@ -25,6 +33,8 @@ Change = Callable[[Mapping[str, str]], Mapping[str, str]]
 def check_settings(name: str, before: Mapping[str, str], after: Mapping[str, str], context: CoreContext) -> None:
     """Raises InvalidConfigError."""
     check_turning_off(name, before, after)
+    if KEY not in before:
+        check_not_kafkas(name, after)
     if not is_true(after, KEY):
         return
     own = {key: TOPIC_KEYS[key].parse(text) for key, text in after.items() if key in TOPIC_KEYS}

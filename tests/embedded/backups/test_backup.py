@@ -306,7 +306,7 @@ def test_each_file_keeps_its_rights_and_the_owner_may_write(root, log):
 def test_topic_in_the_remote_storage_of_kafka_is_refused(root, monkeypatch):
     with kstore.LogStore.open(root / "source") as store:
         store.create("orders", preallocate=True, segment_bytes=1000)
-        store.create(tiered.KAFKAS_TOPIC)
+        store.create(tiered.KAFKAS_TOPIC, preallocate=False)
     monkeypatch.setattr(tiered, "KEY", "preallocate")  # Only a broker can set the real key.
     with pytest.raises(kstore.BackupError, match=r"orders .* remote records"):
         back_up(root)

@@ -2,5 +2,5 @@
 and has no vote.
 
 Files in dependency order: features, security, quorum, observer, lifecycle, directories, stores, replicas, losses,
-envelope, member, topics, backend, forwarding, forward_configs.
+envelope, member, topics, backend, forwarding, forward_configs, forward_topics.
 """

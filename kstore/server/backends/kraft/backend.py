@@ -57,7 +57,6 @@ PRODUCER_IDS_TIMEOUT_MS = 5000
 # because no client could log in to kstore with one.
 FORWARDED: dict[int, str] = dict.fromkeys(
     (
-        Api.CREATE_TOPICS,
         Api.DELETE_TOPICS,
         Api.CREATE_ACLS,
         Api.DELETE_ACLS,
@@ -76,6 +75,7 @@ FORWARDED: dict[int, str] = dict.fromkeys(
     ),
     "backends.kraft.forwarding",
 ) | dict.fromkeys((Api.ALTER_CONFIGS, Api.INCREMENTAL_ALTER_CONFIGS), "backends.kraft.forward_configs")
+FORWARDED[Api.CREATE_TOPICS] = "backends.kraft.forward_topics"
 
 
 class KraftBackend(ClusterBackend):

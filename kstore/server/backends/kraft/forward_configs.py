@@ -11,13 +11,12 @@ from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import KafkaError, RequestTimedOutError
 from kstore.protocol.api_keys import Api
-from kstore.protocol.headers import encode_response_header
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_TOPIC_CONFIGS
 from kstore.server.alter_configs import Wish, decide_one, with_tiering_checks
 from kstore.server.backends.kraft.backend import member_of
-from kstore.server.backends.kraft.forwarding import TIMEOUT_S, forward, refuse
+from kstore.server.backends.kraft.forwarding import TIMEOUT_S, forward_changed, refuse
 from kstore.server.backends.kraft.quorum import RETRY_S
 from kstore.server.config.dynamic_config import find_topic_key
 from kstore.server.context import Context
@@ -49,11 +48,7 @@ async def alter(context: Context, request: Request, asked: MessageStruct) -> Mes
         wishes = await with_current_checks(context, wishes)
     refusals = [(each, refusal_of(context, request, wish)) for each, wish in zip(asked.resources, wishes, strict=True)]
     asked.resources = [resource for resource, refusal in refusals if refusal is None]
-    response = kind()
-    if asked.resources:
-        data = await forward(context, request, asked.encode(request.api_version))
-        start = len(encode_response_header(request.api_key, request.api_version, request.correlation_id))
-        response = kind.decode(data, start, len(data), request.api_version)
+    response = await forward_changed(context, request, asked) if asked.resources else kind()
     response.responses += [
         kind.AlterConfigsResourceResponse(
             error_code=refusal.code,

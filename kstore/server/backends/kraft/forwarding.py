@@ -17,8 +17,9 @@ from kstore.errors import (
     error_of,
 )
 from kstore.protocol.error_responses.building import error_response
-from kstore.protocol.headers import encode_request_header
-from kstore.protocol.messages import declared_api_keys
+from kstore.protocol.headers import encode_request_header, encode_response_header
+from kstore.protocol.messages import declared_api_keys, schema
+from kstore.protocol.schema import MessageStruct
 from kstore.server.backends.kraft.backend import member_of
 from kstore.server.backends.kraft.envelope import VERSION, envelope
 from kstore.server.backends.kraft.quorum import RETRY_S
@@ -63,6 +64,13 @@ async def forward(context: Context, request: Request, body: bytes) -> bytes:
                 raise error_of(response.error_code, f"the controller refuses the forwarded request with {reason}")
         await sleep(RETRY_S)
     raise RequestTimedOutError(f"no response from the controller: {reason}")
+
+
+async def forward_changed(context: Context, request: Request, asked: MessageStruct) -> MessageStruct:
+    """Forwards `asked` in place of the client's request, and decodes the response. Raises KafkaError."""
+    data = await forward(context, request, asked.encode(request.api_version))
+    start = len(encode_response_header(request.api_key, request.api_version, request.correlation_id))
+    return schema(request.api_key)[1].decode(data, start, len(data), request.api_version)
 
 
 def refuse(request: Request, body: bytes, error: KafkaError) -> None:
