@@ -12,7 +12,7 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.habits import with_topic_key_hint
-from kstore.cli.terminal.places import ByTopic, Key, by_topic, require
+from kstore.cli.terminal.places import ByTopic, Key, by_topic, require, require_first_offsets
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
 from kstore.errors import TopicAlreadyExistsError
@@ -89,6 +89,7 @@ def empty(survey: Survey, keys: Collection[Key]) -> int:
     """Deletes all records, and returns the number of their offsets. Deletes nothing if a partition has no leader."""
     bounds = read_bounds(survey, keys)
     require(keys, bounds)
+    require_first_offsets(bounds)
 
     def request_for(topics: ByTopic) -> DeleteRecordsRequest:
         kind = DeleteRecordsRequest

@@ -5,12 +5,15 @@ import re
 import pytest
 
 from kstore.cli.clients.pool import Pool
+from kstore.cli.console.browsing import locate
+from kstore.cli.figures.archives import by_cause
 from kstore.cli.figures.monitor import Monitor
 from kstore.clock import ManualClock
-from kstore.server.remote import figures, reader, store_calls
+from kstore.protocol.problem_kinds import ProblemKind
+from kstore.server.remote import claiming, figures, reader, store_calls
 from tests.fix_broker import batch
 from tests.fix_metrics import collect
-from tests.fix_tiered import value_of
+from tests.fix_tiered import TIERED, value_of
 from tests.judge.java import wait_until
 
 SIZE = len(batch(value_of(0)))
@@ -68,14 +71,77 @@ def test_outage_that_only_a_consumer_meets_is_reported(status, tiered, monkeypat
     assert "Remote storage fails: t-0" in status().out
 
 
-def test_topic_is_described_while_its_new_leader_lacks_the_store(kstore, tiered):
-    tiered.create().fill(13).settle().store.go_down()
-    ran = kstore("topics", "describe", "t", "-b", f"127.0.0.1:{tiered.start().broker.port}")
-    assert (ran.status, "remote.storage.enable=true" in ran.out, "needs the remote storage" in ran.err) == (
-        1,
-        True,
-        True,
-    )
+def test_outage_is_one_problem_that_fails_the_status_but_allows_a_restart(status, tiered):
+    tiered.client.create_topic("u", 2, **TIERED)
+    tiered.store.go_down()
+    tiered.start().settle().clock.advance(seconds=700)
+    ran = status("--json")
+    (problem,) = ran.rows[0]["problems"]
+    assert (ran.status, problem["partitions"]) == (3, [["t", 0], ["u", 0], ["u", 1]])
+    waited = status("--wait", "5")
+    assert (waited.status, "remote storage has a problem" in waited.err) == (0, True)
+    assert status("--wait", "0", "--json").status == 0  # as the playbooks ask
+
+
+def test_problems_with_different_causes_stay_apart():
+    def row(index, action, reason):
+        detail = f"cannot {action} s3://bucket/cluster/t.a-b_c/{index}/file{index}: {reason}"
+        same = {"kind": ProblemKind.FAILING_STORE, "topic": "t", "unreadable": False, "since": None, "left_out": 0}
+        return same | {"partition": index, "brokers": [index], "place": f"t-{index}", "detail": detail}
+
+    rows = by_cause([row(1, "read", "no response"), row(2, "write", "no response"), row(3, "read", "403 Forbidden")])
+    assert [(each["place"], each["brokers"]) for each in rows] == [("2 partitions of t", [1, 2]), ("t-3", [3])]
+
+
+@pytest.fixture
+def in_outage(kstore, tiered, monkeypatch):
+    """Runs a command after a restart without the store. The tail holds 10 to 12, and the group `g` is at 11."""
+
+    def run(*words):
+        return kstore(*words, "-b", f"127.0.0.1:{tiered.broker.port}")
+
+    monkeypatch.setattr(claiming, "HOLD_S", 0)
+    tiered.create(2).fill(13).settle()
+    assert run("groups", "reset-offsets", "g", "--topic", "t", "--to", "11", "--execute").status == 0
+    tiered.store.go_down()
+    tiered.start()
+    wait_until(lambda: tiered.list_offset(-1) == (0, 13), timeout=30, what="the end of the hold")
+    return run
+
+
+def test_tools_show_ends_and_lags_without_the_first_offset(in_outage):
+    ran = in_outage("topics", "describe", "t", "--json")
+    offsets = [(each["first_offset"], each["end_offset"]) for each in ran.rows[0]["partitions"]]
+    assert (ran.status, offsets[0], "remote storage" in ran.err) == (0, (None, 13), True)
+    assert in_outage("topics", "list", "--json").rows[0]["records"] is None
+    assert re.search(r"t +0 +11 +13 +2", in_outage("groups", "describe", "g").out)
+    assert in_outage("groups", "list", "--json").rows[0]["lag"] == 2
+
+
+def test_tail_is_consumed_without_the_first_offset(in_outage):
+    for place, count in (("end", 0), ("11", 2), ("-3", 3)):
+        ran = in_outage("consume", "t", f"--from={place}", "--exit-at-end")
+        assert (ran.status, len(ran.out.splitlines())) == (0, count), ran
+
+
+def test_commands_that_need_the_first_offset_name_the_store(in_outage):
+    reset = "groups", "reset-offsets", "g", "--topic", "t"
+    for words in (
+        (*reset, "--to=beginning"),
+        (*reset, "--by=-5"),
+        ("topics", "empty", "t"),
+        ("consume", "t", "--timeout=2"),
+    ):
+        ran = in_outage(*words)
+        assert (ran.status, "remote storage" in ran.err) == (1, True), ran
+    assert in_outage(*reset, "--to=end").status == 0
+    assert "deletes up to 10 records" in in_outage("topics", "alter", "t", "-c", "remote.storage.enable=false").err
+
+
+def test_console_shows_the_tail_and_blames_no_leader(in_outage, tiered):
+    with Pool(f"127.0.0.1:{tiered.broker.port}", 30) as pool:
+        found = locate(pool, {"topic": "t", "partition": 0, "from": "beginning"})
+    assert (found["ranges"], found["unreachable"], found["without_archive"]) == ([[0, 10, 13]], [], [0])
 
 
 def test_backup_says_that_it_lacks_the_archives(kstore, tiered, tmp_path):

@@ -18,6 +18,7 @@ from kstore.cli.clients.options import (
 )
 from kstore.cli.clients.refusals import NO_SUCH_TOPIC, no_broker_text, security_hint
 from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.places import ARCHIVE_HINT
 from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
@@ -154,6 +155,8 @@ class Connection:
             return self.unreachable()
         if error.code() == self.kafka.KafkaError._TIMED_OUT:
             return f"{self.bootstrap} did not respond within {self.timeout:g} s: try again, or use a longer --timeout"
+        if error.name() == "OFFSET_NOT_AVAILABLE":
+            return f"a leader does not know the offsets yet{ARCHIVE_HINT}"
         return str(error.str())
 
     def unreachable(self) -> str:

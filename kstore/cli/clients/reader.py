@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 from kstore.cli.clients.last_records import offsets_of_last
 from kstore.cli.clients.librdkafka import ClientConfig, Connection
-from kstore.cli.clients.offsets import offsets_at
+from kstore.cli.clients.offsets import lowest_offsets, offsets_at
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
+from kstore.model import LATEST_TIMESTAMP
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, Message
@@ -50,7 +50,7 @@ class Reader:
 
     def offsets_of_last(self, count: int, partitions: Collection[Key]) -> dict[Key, int]:
         """Changes the assignment of the consumer."""
-        first = offsets_at(self._connection, self._consumer, partitions, EARLIEST_TIMESTAMP)
+        first = lowest_offsets(self._connection, self._consumer, partitions)
         ends = offsets_at(self._connection, self._consumer, partitions, LATEST_TIMESTAMP)
         return offsets_of_last(count, {key: range(first[key], ends[key]) for key in partitions}, self._record_offsets)
 

@@ -18,7 +18,15 @@ from kstore.cli.commands.completers import complete_groups
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, print_json, print_table
-from kstore.cli.terminal.places import Key, parse_offset, parse_topic, resolve
+from kstore.cli.terminal.places import (
+    ARCHIVE_HINT,
+    Key,
+    parse_offset,
+    parse_topic,
+    require,
+    require_first_offsets,
+    resolve,
+)
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -347,7 +355,9 @@ def plan(
         new = resolve(known, options.to, partial(offsets_of_time, connection, admin, partitions))
     else:
         known = bounds(connection, admin, partitions)
+        require_first_offsets(known)
         new = {key: bound.within(committed.get(key, bound.first_offset) + options.by) for key, bound in known.items()}
+    require(partitions, new, ARCHIVE_HINT)
     return [Move(*key, committed.get(key), new[key]) for key in partitions]
 
 

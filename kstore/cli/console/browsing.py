@@ -24,7 +24,7 @@ from kstore.cli.figures.transactions import read_open_transactions
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key, RequestedOffset
 from kstore.cli.values.json_lines import export_line
-from kstore.model import EARLIEST_TIMESTAMP, READ_COMMITTED, JsonObject
+from kstore.model import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, READ_COMMITTED, JsonObject
 
 if TYPE_CHECKING:
     from kstore.cli.values.registry import Registry
@@ -48,6 +48,9 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
     survey = Survey(pool, [query.topic])
     keys = survey.chosen(query.topic, [] if partition is None else [partition])
     bounds = read_bounds(survey, keys)
+    without_archive = [key for key in keys if key in bounds and not bounds[key].is_first_known]
+    for key, local_start in offsets_at(survey, without_archive, EARLIEST_LOCAL_TIMESTAMP).items():
+        bounds[key] = bounds[key]._replace(first_offset=bounds[key].within(local_start), is_first_known=True)
     transactions = read_open_transactions(survey, bounds) if query.isolation == READ_COMMITTED else []
     for each in transactions:
         key = (query.topic, each["partition"])
@@ -61,6 +64,7 @@ def locate(pool: Pool, body: JsonObject) -> JsonObject:
     return {
         "ranges": [[key[1], starts[key], each.end_offset] for key, each in sorted(bounds.items())],
         "unreachable": [key[1] for key in keys if key not in bounds],
+        "without_archive": [number for _, number in without_archive],
         "transactions": transactions,
     }
 

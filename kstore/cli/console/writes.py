@@ -12,7 +12,7 @@ from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.figures.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, size_text
-from kstore.cli.terminal.places import require
+from kstore.cli.terminal.places import require, require_first_offsets
 from kstore.model import JsonObject
 from kstore.units import without_units
 
@@ -64,7 +64,8 @@ def empty(pool: Pool, body: JsonObject) -> Plan:
     topic = arguments.text(body, "topic")
     survey = Survey(pool, [topic])
     keys = survey.chosen(topic, [])
-    count = sum(each.end_offset - each.first_offset for each in read_bounds(survey, keys).values())
+    require_first_offsets(bounds := read_bounds(survey, keys))
+    count = sum(each.end_offset - each.first_offset for each in bounds.values())
     return Plan(
         f"Delete all records of {topic} ({count_text(count, 'offset')})? This cannot be undone.",
         lambda: f"Emptied {topic}: {count_text(changes.empty(survey, keys), 'offset')} deleted.",

@@ -61,6 +61,8 @@ class Group:
     def lag_of(self, key: Key, bounds: Mapping[Key, Bounds]) -> int | None:
         if self.committed is None or key not in bounds:
             return None
+        if key not in self.committed and not bounds[key].is_first_known:
+            return None
         lag = bounds[key].lag(self.committed.get(key))
         return min(lag, self.share_lags.get(key, lag))  # The coordinator also counts deleted records.
 

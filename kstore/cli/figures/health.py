@@ -45,11 +45,11 @@ class Status(NamedTuple):
             return UNREADABLE
         if self.problems.has_bad_disk:
             return UNAVAILABLE
-        return UNDER_REPLICATED if self.problems.has_broker_out_of_touch else 0
+        return UNDER_REPLICATED if self.problems.has_broker_out_of_touch or self.problems.has_bad_archive else 0
 
     @property
     def wait_status(self) -> int:
-        """0 if a broker may be stopped. Disks and damage do not count, because a restart may be their remedy.
+        """0 if a broker may be stopped. Disks, damage and remote storage do not count: a restart may be their remedy.
 
         The ISRs alone are not enough: they stay as they are until the session of a dead broker has expired, and for as
         long as ZooKeeper is down. Moves have to end first, because they change the replicas that a partition relies on.

@@ -4,10 +4,12 @@ from collections.abc import Collection, Iterable
 
 from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.places import Bounds, ByTopic, Key
-from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED
-from kstore.protocol.messages.list_offsets import ListOffsetsRequest
+from kstore.errors import NONE, OffsetNotAvailableError
+from kstore.model import EARLIEST_LOCAL_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, READ_UNCOMMITTED
+from kstore.protocol.messages.list_offsets import ListOffsetsRequest, ListOffsetsResponse
 
 VERSIONS = range(2, 6)
+LOCAL_START_VERSIONS = range(8, 10)
 CONSUMER = -1
 # Followers respond to this replica id too (ListOffsetsRequest.DEBUGGING_REPLICA_ID).
 ANY_REPLICA = -2
@@ -17,7 +19,12 @@ def offsets_at(
     survey: Survey, keys: Iterable[Key], timestamp: int, isolation: int = READ_UNCOMMITTED
 ) -> dict[Key, int]:
     """Leaves out partitions with an error. The offset is -1 if no record is as late as `timestamp`."""
+    return {key: each.offset for key, each in _ask(survey, keys, timestamp, isolation).items() if not each.error_code}
 
+
+def _ask(
+    survey: Survey, keys: Iterable[Key], timestamp: int, isolation: int = READ_UNCOMMITTED
+) -> dict[Key, ListOffsetsResponse.ListOffsetsPartitionResponse]:
     def request_for(topics: ByTopic) -> ListOffsetsRequest:
         kind = ListOffsetsRequest
         asked = [
@@ -29,19 +36,23 @@ def offsets_at(
         ]
         return kind(replica_id=CONSUMER, isolation_level=isolation, topics=asked)
 
+    versions = LOCAL_START_VERSIONS if timestamp == EARLIEST_LOCAL_TIMESTAMP else VERSIONS
     return {
-        (topic.name, each.partition_index): each.offset
-        for response in survey.ask_leaders(keys, request_for, VERSIONS)
+        (topic.name, each.partition_index): each
+        for response in survey.ask_leaders(keys, request_for, versions)
         for topic in response.topics
         for each in topic.partitions
-        if not each.error_code
     }
 
 
 def read_bounds(survey: Survey, keys: Collection[Key], isolation: int = READ_UNCOMMITTED) -> dict[Key, Bounds]:
-    first = offsets_at(survey, keys, EARLIEST_TIMESTAMP)
+    first = _ask(survey, keys, EARLIEST_TIMESTAMP)
     ends = offsets_at(survey, keys, LATEST_TIMESTAMP, isolation)
-    return {key: Bounds(min(first[key], end), end) for key, end in ends.items() if key in first}
+    return {
+        key: Bounds(0, end, is_first_known=False) if first[key].error_code else Bounds(min(first[key].offset, end), end)
+        for key, end in ends.items()
+        if key in first and first[key].error_code in (NONE, OffsetNotAvailableError.code)
+    }
 
 
 def replica_offsets(survey: Survey, topic: str, timestamp: int) -> dict[tuple[int, int], int]:

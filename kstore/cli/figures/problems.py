@@ -6,7 +6,7 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.archives import Archives, archive_rows
+from kstore.cli.figures.archives import Archives, archive_rows, by_cause
 from kstore.cli.figures.retention import read_defaults
 from kstore.cli.terminal.output import brokers_text
 from kstore.cli.terminal.progress import duration_text
@@ -218,6 +218,10 @@ class Problems(NamedTuple):
         return self._has(ProblemKind.FULL_DISK, ProblemKind.HUNG_DISK, ProblemKind.FAILED_DISK)
 
     @property
+    def has_bad_archive(self) -> bool:
+        return self._has(ProblemKind.FAILING_STORE, ProblemKind.STOPPED_UPLOADS, ProblemKind.DAMAGED_ARCHIVE)
+
+    @property
     def has_broker_out_of_touch(self) -> bool:
         return self._has(SILENT_BROKER, ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER)
 
@@ -278,7 +282,7 @@ def read_problems(survey: Survey) -> Problems:
     versions |= {broker: KAFKA for broker, reason in unknown.items() if reason == NOT_REPORTED}
     stores = {broker: responses[broker].store_address or NO_STORE for broker in versions.keys() & responses.keys()}
     archives = {(each.topic, each.partition): each for broker in reported for each in responses[broker].archives}
-    problems = Problems(_merged(rows + clocks), unknown, versions=versions, stores=stores, archives=archives)
+    problems = Problems(_merged(by_cause(rows) + clocks), unknown, versions=versions, stores=stores, archives=archives)
     return problems._replace(has_failed_check=bool(problems.failures))
 
 

@@ -11,7 +11,7 @@ from kstore.cli.clients.last_records import offsets_of_last
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import offsets_at, read_bounds
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.places import Bounds, ByTopic, Key, RequestedOffset, resolve
+from kstore.cli.terminal.places import ARCHIVE_HINT, Bounds, ByTopic, Key, RequestedOffset, resolve
 from kstore.error_names import error_codes, error_name
 from kstore.errors import KstoreError, OffsetOutOfRangeError
 from kstore.model import READ_COMMITTED
@@ -132,7 +132,7 @@ class RangeReader:
             if rest := self._rest(chunk, wanted):
                 self.unread[chunk.key] = rest
         if self.unread == before:
-            raise CommandError("no leader has sent the records of {}-{}".format(*min(before)))
+            raise CommandError("no leader has sent the records of {}-{}".format(*min(before)) + ARCHIVE_HINT)
 
     def _rest(self, chunk: Chunk, wanted: range) -> range:
         if not chunk.is_out_of_range:

@@ -27,7 +27,7 @@ def topic_row(
         "partitions": len(partitions),
         "replicas": max((len(each.replicas) for each in partitions), default=0),
         "internal": is_internal(name),
-        "records": total(bounds[key].end_offset - bounds[key].first_offset if key in bounds else None for key in keys),
+        "records": total(bounds[key].offset_count if key in bounds else None for key in keys),
         "size": total(map(sizes.get, keys)),
     }
 
@@ -41,6 +41,6 @@ def partition_row(partition: Partition, bounds: Mapping[Key, Bounds]) -> JsonObj
         "leader_epoch": known and known.leader_epoch,
         "replicas": partition.replicas,
         "isr": partition.isr,
-        "first_offset": known and known.first_offset,
+        "first_offset": known.first_offset if known and known.is_first_known else None,
         "end_offset": known and known.end_offset,
     }

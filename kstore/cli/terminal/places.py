@@ -23,6 +23,7 @@ ByTopic = dict[str, list[int]]
 BEGINNING = "beginning"
 END = "end"
 NAMES = {"beginning": BEGINNING, "earliest": BEGINNING, "end": END, "latest": END}
+ARCHIVE_HINT = ". A tiered topic may be waiting for its remote storage; see `kstore cluster status`"
 
 
 class RequestedOffset(NamedTuple):
@@ -66,6 +67,12 @@ class Bounds(NamedTuple):
     first_offset: int
     end_offset: int
     leader_epoch: int | None = None
+    # False while the leader waits for its remote storage. `first_offset` is 0 then.
+    is_first_known: bool = True
+
+    @property
+    def offset_count(self) -> int | None:
+        return self.end_offset - self.first_offset if self.is_first_known else None
 
     def within(self, offset: int) -> int:
         return min(max(offset, self.first_offset), self.end_offset)
@@ -79,16 +86,29 @@ def resolve(
     bounds: Mapping[Key, Bounds], requested: RequestedOffset, offsets_at: Callable[[int], Mapping[Key, int]]
 ) -> dict[Key, int]:
     """The requested offset within each of `bounds`. `offsets_at` asks the leaders for a time. Raises CommandError."""
+    if requested.kind != END:
+        require_first_offsets(bounds)
     at_time = offsets_at(requested.number) if requested.kind == "time" else dict.fromkeys(bounds, -1)
-    require(bounds, at_time)
+    require(bounds, at_time, ARCHIVE_HINT)
     return {key: _offset_in(each, requested, at_time[key]) for key, each in bounds.items()}
 
 
-def require(keys: Iterable[Key], found: Collection[Key]) -> None:
+def require(keys: Iterable[Key], found: Collection[Key], hint: str = "") -> None:
     """Raises CommandError unless all `keys` were found."""
     if missing := [f"{topic}-{number}" for topic, number in keys if (topic, number) not in found]:
         more = f" and {len(missing) - 10} more" if missing[10:] else ""
-        raise CommandError(f"no leader has sent the offsets of {', '.join(missing[:10])}{more}")
+        raise CommandError(f"no leader has sent the offsets of {', '.join(missing[:10])}{more}{hint}")
+
+
+def require_first_offsets(bounds: Mapping[Key, Bounds]) -> None:
+    """Raises CommandError."""
+    if keys := [key for key, each in bounds.items() if not each.is_first_known]:
+        raise CommandError(unknown_start_text(keys))
+
+
+def unknown_start_text(keys: Iterable[Key]) -> str:
+    topics = ", ".join(sorted({topic for topic, _ in keys}))
+    return f"the first offsets of {topics} are unknown until the remote storage responds; see `kstore cluster status`"
 
 
 def _offset_in(bound: Bounds, requested: RequestedOffset, offset_at_time: int) -> int:

@@ -92,9 +92,10 @@ def add_status(group: Commands) -> None:
             "Shows the state of the cluster's brokers and partitions. The exit status is:\n"
             "  0  the cluster is healthy\n"
             "  1  no broker responds\n"
-            "  3  replicas are out of sync, or a broker does not respond or has lost ZooKeeper or its controller\n"
+            "  3  replicas are out of sync, a broker does not respond or has lost ZooKeeper or its controller,\n"
+            "     or remote storage fails\n"
             "  4  partitions are offline or below min.insync.replicas, or a disk is full, hung or has failed\n"
-            "  5  records cannot be read\nWith --wait, disk problems and unreadable records do not count,"
+            "  5  records cannot be read\nWith --wait, disks, remote storage and unreadable records do not count,"
             " but a move that is still copying gives 3."
         ),
         examples=EXAMPLES,
@@ -146,6 +147,8 @@ def run_status(options: argparse.Namespace) -> int:
     if options.wait and status.wait_status:
         state = "is still moving replicas" if status.moving and not status.exit_status else "is not healthy"
         warn(f"the cluster {state} after {options.wait:g} s")
+    elif options.wait and status.problems is not None and status.problems.has_bad_archive:
+        warn("remote storage has a problem, so more clients may wait after a restart (docs/failures/remote-storage.md)")
     return status.exit_status if options.wait is None else status.wait_status
 
 

@@ -3,6 +3,7 @@
 import argparse
 import sys
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
@@ -17,7 +18,7 @@ from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
-from kstore.cli.terminal.places import parse_topic
+from kstore.cli.terminal.places import parse_topic, unknown_start_text
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.units import without_units
 
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
 
     from confluent_kafka.admin import AdminClient
 
+TIERED = "remote.storage.enable"
 LIST_COLUMNS = (
     Column("TOPIC", "topic"),
     Column("PARTITIONS", "partitions", right=True),
@@ -181,17 +183,14 @@ def run_describe(options: argparse.Namespace) -> int:
     from kstore.cli.figures.topics import is_internal, partition_row
 
     connection = Connection(options)
-    admin, status = connection.admin(), 0
+    admin = connection.admin()
     for number, name in enumerate(options.topics):
         found = partitions_of(connection.metadata(admin, name).topics[name])
         configs = own_configs(connection, admin, name)
-        try:
-            offsets = bounds(connection, admin, [(name, each.number) for each in found if each.leader is not None])
-        except CommandError as error:
-            if configs.get("remote.storage.enable") != "true":
-                raise
-            warn(f"{name}: {error}. A new leader needs the remote storage for the offsets; see `kstore cluster status`")
-            offsets, status = {}, FAILED
+        led = [(name, each.number) for each in found if each.leader is not None]
+        offsets = bounds(connection, admin, led)
+        if is_tiered(configs) and any(key not in offsets or not offsets[key].is_first_known for key in led):
+            warn(unknown_start_text(led))
         partitions = [partition_row(each, offsets) for each in found]
         if options.json:
             row = {"topic": name, "internal": is_internal(name), "configs": configs, "partitions": partitions}
@@ -203,7 +202,11 @@ def run_describe(options: argparse.Namespace) -> int:
         for key, value in configs.items():
             print(one_line(f"{key}={value}"))
         print_table(PARTITION_COLUMNS, partitions)
-    return status
+    return 0
+
+
+def is_tiered(configs: Mapping[str, str]) -> bool:
+    return configs.get(TIERED, "").strip().lower() == "true"
 
 
 def own_configs(connection: Connection, admin: "AdminClient", topic: str) -> dict[str, str]:
@@ -228,6 +231,10 @@ def run_create(options: argparse.Namespace) -> int:
         for name in options.topics
     ]
     admin = connected_admin(connection)
+    if is_tiered(configs) and not connection.metadata(admin).topics.keys() >= set(options.topics):
+        from kstore.cli.commands.topics.tiering import check_stores
+
+        check_stores(options, None)
     with connection.errors():
         futures = admin.create_topics(topics, request_timeout=connection.timeout, operation_timeout=connection.timeout)
     exists = connection.kafka.KafkaError.TOPIC_ALREADY_EXISTS if options.if_not_exists else None
@@ -322,6 +329,8 @@ def run_alter(options: argparse.Namespace) -> int:
     connection = Connection(options)
     admin = connection.admin()
     connection.metadata(admin, options.topic)
+    if options.partitions is not None or TIERED in (*configs, *options.delete_config):
+        check_tiering(connection, admin, options, configs)
     if options.partitions is not None:
         new = connection.kafka.admin.NewPartitions(options.topic, options.partitions)
         wait(connection, options.topic, lambda: admin.create_partitions([new], request_timeout=connection.timeout))
@@ -337,6 +346,24 @@ def run_alter(options: argparse.Namespace) -> int:
     if MIN_ISR in (*configs, *options.delete_config):
         check_min_isr(connection, admin, [options.topic], configs.get(MIN_ISR))
     return 0
+
+
+def check_tiering(
+    connection: Connection, admin: "AdminClient", options: argparse.Namespace, configs: Mapping[str, str]
+) -> None:
+    """Raises CommandError. The number of deleted records is also shown if the broker then asks for a confirmation."""
+    from kstore.cli.commands.topics.tiering import check_stores, describe_turning_off
+
+    before: dict[str, str] = {}
+    with suppress(CommandError):  # A user who may add partitions may not be allowed to read the settings.
+        before = own_configs(connection, admin, options.topic)
+    after = {key: text for key, text in {**before, **configs}.items() if key not in options.delete_config}
+    if is_tiered(after) and options.partitions is not None:
+        check_stores(options, None)
+    elif is_tiered(after) and not is_tiered(before):
+        check_stores(options, options.topic)
+    elif is_tiered(before) and not is_tiered(after):
+        warn(describe_turning_off(options, options.topic))
 
 
 def alter_configs(

@@ -42,12 +42,13 @@ function Transaction({ transactional_id, producer_id, started_ms, partition, fir
 
 /** `openNow` has the present transactions of the topic, for a reading that follows. */
 function Notices({ reading, openNow }) {
-  const { query, error, unreachable, undecoded } = reading;
+  const { query, error, unreachable, withoutArchive, undecoded } = reading;
   const transactions = query.follow && !query.uncommitted ? openNow.filter((each) => reading.ranges?.has(each.partition)) : reading.transactions;
   const more = transactions.length - SHOWN_TRANSACTIONS;
   return html`
     ${error && html`<p class="banner bad" role="alert">${error}</p>`}
     ${unreachable.length > 0 && html`<p class="banner warn">The records of ${named("partition", unreachable)} are missing, because ${unreachable.length > 1 ? "they have" : "it has"} no leader that responds.</p>`}
+    ${withoutArchive.length > 0 && html`<p class="banner warn">The archived records of ${named("partition", withoutArchive)} are missing until the remote storage responds.</p>`}
     ${undecoded && html`<p class="banner warn">Matches may be missing, because some records are not decoded: ${undecoded}</p>`}
     ${query.uncommitted && html`<p class="banner">Records of open and of aborted transactions are included.</p>`}
     ${transactions.length > 0 && html`

@@ -11,6 +11,7 @@ export const newestFirst = (one, other) => other.timestamp - one.timestamp || ot
 export class Reading {
   records = [];
   unreachable = [];
+  withoutArchive = [];
   transactions = [];
   undecoded = null;
   isRunning = false;
@@ -78,8 +79,8 @@ export class Reading {
   }
 
   async locate() {
-    const { ranges, unreachable, transactions } = await this.ask("locate", { from: this.from });
+    const { ranges, unreachable, without_archive, transactions } = await this.ask("locate", { from: this.from });
     this.ranges = new Map(ranges.map(([partition, start, end]) => [partition, { partition, ...this.newRange(start, end) }]));
-    [this.unreachable, this.transactions] = [unreachable, transactions];
+    [this.unreachable, this.withoutArchive, this.transactions] = [unreachable, without_archive, transactions];
   }
 }
