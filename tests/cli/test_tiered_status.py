@@ -124,6 +124,7 @@ def test_tail_is_consumed_without_the_first_offset(in_outage):
         assert (ran.status, len(ran.out.splitlines())) == (0, count), ran
 
 
+@pytest.mark.extended
 def test_commands_that_need_the_first_offset_name_the_store(in_outage):
     reset = "groups", "reset-offsets", "g", "--topic", "t"
     for words in (

@@ -48,8 +48,8 @@ def test_archive_outlasts_its_leader_and_ends_with_its_topic(start_quorum: Start
         marked = NewTopic(KAFKAS_TOPIC, 1, config={"remote.storage.enable": "false"})
         for others in ([], [NewTopic("other", 1, replica_assignment=[[3]])]):
             results = admin.create_topics([marked, *others])
-            assert "Apache Kafka" in str(results.pop(KAFKAS_TOPIC).exception(30))
-            assert not any(each.exception(30) for each in results.values())
+            assert "Apache Kafka" in str(results[KAFKAS_TOPIC].exception(30))
+            assert not any(results[each.topic].exception(30) for each in others)
         create_topic(members, KAFKAS_TOPIC, [[3]])
 
         first.kill()

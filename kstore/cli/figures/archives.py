@@ -11,7 +11,12 @@ from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind
 
 # One cause usually gives many partitions such a problem.
-SHARED_KINDS = (ProblemKind.FAILING_STORE, ProblemKind.STOPPED_UPLOADS, ProblemKind.LATE_UPLOADS)
+SHARED_KINDS = (
+    ProblemKind.WAITING_ARCHIVE,
+    ProblemKind.FAILING_STORE,
+    ProblemKind.STOPPED_UPLOADS,
+    ProblemKind.LATE_UPLOADS,
+)
 
 Archives = Mapping[Key, DescribeClusterResponse.PartitionArchive]
 

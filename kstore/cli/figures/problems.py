@@ -219,7 +219,12 @@ class Problems(NamedTuple):
 
     @property
     def has_bad_archive(self) -> bool:
-        return self._has(ProblemKind.FAILING_STORE, ProblemKind.STOPPED_UPLOADS, ProblemKind.DAMAGED_ARCHIVE)
+        return self._has(
+            ProblemKind.FAILING_STORE,
+            ProblemKind.WAITING_ARCHIVE,
+            ProblemKind.STOPPED_UPLOADS,
+            ProblemKind.DAMAGED_ARCHIVE,
+        )
 
     @property
     def has_broker_out_of_touch(self) -> bool:
