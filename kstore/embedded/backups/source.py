@@ -209,8 +209,8 @@ def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
         # The first producer snapshot knows the producers whose records are deleted.
         log.small_files |= _read_files(log.path, [*PARTITION_FILES, file_name(base_offset, SNAPSHOT_SUFFIX)])
         # The times in the cleaner's notes may be newer than the pinned files, so only its offset is kept.
-        clean_offset = min(read_notes(DiskDirectory(log.path)).clean_offset, log.pins[-1].base_offset)
-        if clean_offset > log.clean_offset:
+        clean_offset = read_notes(DiskDirectory(log.path)).clean_offset
+        if clean_offset >= 0:
             log.small_files[CLEANER_NOTES_FILE] = CleanerNotes(clean_offset=clean_offset).encode()
     return logs
 

@@ -103,11 +103,11 @@ class MaintainedLogs(LogManager):
             recovery_point=stored[RECOVERY_POINT_CHECKPOINT].get(name, 0),
             clean_shutdown=False,
             now_ms=now_ms,
+            first_dirty_offset=stored[CLEANER_OFFSET_CHECKPOINT].get(name, -1),
         )
         if log.log_end_offset != end.offset:
             raise CorruptRecordError(f"{directory.path} ends at offset {log.log_end_offset}, not at {end.offset}")
         directory.is_loading = False
-        log.first_dirty_offset = stored[CLEANER_OFFSET_CHECKPOINT].get(name, -1)
         deleted_head.note(log, now_ms)
         return cast("MaintainedLog", log)
 

@@ -226,6 +226,7 @@ class LogDirLoader:
             producer_id_expiration_ms=self._producer_id_expiration_ms,
             is_durable=found.clean_shutdown,
             marks_gap=marks_gap,
+            first_dirty_offset=found.first_dirty_offset,
         )
 
     def _open_and_check(self, found: PartitionDir) -> PartitionLog:
@@ -287,8 +288,6 @@ class LogDirLoader:
             self.offline[key] = str(error)
             return
         log.update_high_watermark(found.high_watermark)
-        if found.first_dirty_offset <= log.log_end_offset:
-            log.first_dirty_offset = found.first_dirty_offset
         with self._lock:
             self._add(log)
 

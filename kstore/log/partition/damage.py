@@ -16,7 +16,7 @@ from kstore.errors import (
 )
 from kstore.log.partition.log_state import LogState
 from kstore.log.segment.damaged_range import AwaitsRepairError, DamagedRange, LostRecordsError, UnjudgedGapError
-from kstore.log.segment.gap_verdict import Gap, GapFacts, gap_warning, judge_gap
+from kstore.log.segment.gap_verdict import Gap, GapFacts, collect_facts, gap_warning, judge_gap
 from kstore.log.segment.page_cache_warmup import WarmupSegments
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segment_reader import BatchPosition
@@ -67,12 +67,15 @@ def end_of(log: LogState, segment: Segment) -> int:
 
 def may_have_gaps(log: LogState, segment: Segment, *, has_inner_gaps: bool = False) -> bool:
     """True if compaction is known to explain missing offsets. A copy of a log that was once compacted has them too."""
-    return not judge_gap(segment.base_offset, _gap_facts(log)._replace(has_inner_gaps=has_inner_gaps)).is_damage
+    first_offset = max(segment.base_offset, log.log_start_offset)
+    return not judge_gap(first_offset, _gap_facts(log)._replace(has_inner_gaps=has_inner_gaps)).is_damage
 
 
 def _gap_facts(log: LogState) -> GapFacts:
-    clean_offset = max(log.first_dirty_offset, log.cleaner_notes.clean_offset)
-    return GapFacts(clean_offset=clean_offset, is_compacted=log.config.compact or None)
+    """A running log need not guess at a compaction beyond the recorded one, because it can ask the other replicas."""
+    policy = log.config.compact or None
+    facts = collect_facts(log.log_start_offset, log.first_dirty_offset, log.cleaner_notes, is_compacted=policy)
+    return facts._replace(is_compacted=policy)
 
 
 def on_missing_file(log: LogState, records: RecordsFile) -> None:

@@ -29,3 +29,5 @@ class LoadOptions(NamedTuple):
     is_durable: bool = False
     # True if other replicas can replace a segment that was removed (`gaps`).
     marks_gap: bool = False
+    # The entry in the cleaner's checkpoint, or -1.
+    first_dirty_offset: int = -1

@@ -60,6 +60,7 @@ class LoadedLog(NamedTuple):
     leader_epochs: LeaderEpochCache
     producer_state: ProducerState
     cleaner_notes: CleanerNotes
+    first_dirty_offset: int
     log_start_offset: int
     log_end_offset: int
     recovery_point: int
@@ -118,16 +119,16 @@ def _load_once(options: LoadOptions) -> LoadedLog:
 
     if is_tiered and is_new:
         mark_partial()
+    log_start_offset = log_end_offset = options.log_start_offset if is_new else _check_log_start(options, segments)
     epochs = _load_leader_epochs(options, segments)
     if not (removed or is_new) and (head := removed_head(options, epochs.entries, segments.first.base_offset)):
         gap_offset = find_gap(options, found, head)
-    recovery = Recovery(options, segments, state, epochs)
+    notes = read_notes(directory) if CLEANER_NOTES_FILE in names else NO_NOTES
+    recovery = Recovery(options, segments, state, epochs, notes, log_start_offset)
 
-    log_start_offset = log_end_offset = options.log_start_offset
     clean_shutdown = options.clean_shutdown
     if not is_new:
-        log_start_offset = _check_log_start(options, segments)
-        log_end_offset = _recover_segments(options, recovery, damaged, log_start_offset)
+        log_end_offset = _recover_segments(options, recovery, damaged)
     if reindexed:
         end_reindex(directory, reindexed)
     if log_end_offset < log_start_offset:
@@ -167,7 +168,8 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         segments,
         epochs,
         state,
-        read_notes(directory) if CLEANER_NOTES_FILE in names else NO_NOTES,
+        notes,
+        options.first_dirty_offset if options.first_dirty_offset <= log_end_offset else -1,
         log_start_offset,
         log_end_offset,
         log_end_offset if clean_shutdown else min(options.recovery_point, log_end_offset),
@@ -199,14 +201,14 @@ def _rebuild_without_snapshot(
         state.truncate_fully_and_start_at(log_end_offset)
 
 
-def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Segment], log_start_offset: int) -> int:
+def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Segment]) -> int:
     """Rebuilds the indexes of `damaged` segments and recovers what was not flushed. Returns the log end offset."""
     for segment in damaged:
         if not options.clean_shutdown and segment.base_offset >= options.recovery_point:
             continue  # `recover` rebuilds them, and the segments before it may be incomplete until then.
-        recovery.rebuild_indexes(segment, log_start_offset)
+        recovery.rebuild_indexes(segment)
     if not options.clean_shutdown:
-        recovery.recover(log_start_offset, options.recovery_point)
+        recovery.recover(options.recovery_point)
 
     segments = recovery.segments
     segments.active.become_writable()  # before its indexes are opened read-only
@@ -216,12 +218,12 @@ def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Se
     if end_position != segments.active.size or is_shortened:
         # Recover the active segment even after a clean shutdown, because nothing may be appended behind bytes that are
         # not a batch. And the indexes of a segment that was shortened by hand would describe the next records.
-        recovery.recover(log_start_offset, segments.active.base_offset)
+        recovery.recover(segments.active.base_offset)
         log_end_offset, _ = segments.active.read_end()
     elif options.is_durable and 0 < options.recovery_point < log_end_offset:
         # A clean stop has stored the log end, so the offsets of the last batch may be damaged.
         restore_last_offset(options.directory, segments.active, options.recovery_point)
-        recovery.recover(log_start_offset, options.recovery_point - 1)
+        recovery.recover(options.recovery_point - 1)
         if recovery.doubtful_gaps:
             logger.error("%s: the offset of the last batch may be damaged", options.topic_partition)
             options.log_dir.record_lost_batches()

@@ -91,7 +91,7 @@ class LogState(LogCore):
         self._truncations = 0
         # Held while a compaction publishes a finished segment, and while a truncation discards such segments.
         self.rewrite_lock = Lock()
-        self._first_dirty_offset = -1
+        self._first_dirty_offset = loaded.first_dirty_offset
         # Changed by `store_cleaner_notes`.
         self.cleaner_notes = loaded.cleaner_notes
         # Base offsets of the segments in which the last run of retention found a timestamp from the future.

@@ -119,6 +119,7 @@ class PartitionLog(LogState):
         producer_id_expiration_ms: int = 24 * 60 * 60 * 1000,
         is_durable: bool = False,
         marks_gap: bool = False,
+        first_dirty_offset: int = -1,
     ) -> "PartitionLog":
         """Loads the log in `directory`, with recovery unless `clean_shutdown`. An empty directory becomes an empty log.
 
@@ -142,10 +143,11 @@ class PartitionLog(LogState):
             producer_id_expiration_ms,
             is_durable,
             marks_gap,
+            first_dirty_offset,
         )
         loaded = load(options)
         log = cls(options, loaded)
-        log._lower_cleaner_notes()
+        log._cut_cleaner_notes(first_dirty_offset)
         if loaded.is_new or loaded.recovered_from_crash:
             # A process that was killed may not have synced the files that it created.
             log.sync_before_append(Change.OWN_NAME)
@@ -333,9 +335,9 @@ class PartitionLog(LogState):
             self.note_change()
             write_notes(self.directory, notes)
 
-    def _lower_cleaner_notes(self) -> None:
-        """After a truncation or a recovery, the notes must not excuse a gap among the records that follow."""
-        if self.cleaner_notes.clean_offset > self.log_end_offset:
+    def _cut_cleaner_notes(self, checkpoint: int = -1) -> None:
+        """After a cut into the compacted part, the notes excuse the gaps before the new end, and no later one."""
+        if max(self.cleaner_notes.clean_offset, checkpoint) > self.log_end_offset:
             self.store_cleaner_notes(self.cleaner_notes.with_clean_offset(self.log_end_offset))
 
     def replace_segments(self, base_offsets: list[int], new: list[Segment], *, now_ms: int) -> None:
@@ -682,6 +684,9 @@ class PartitionLog(LogState):
         except OSError as error:
             raise self.log_dir.io_error(f"truncating {self.topic_partition}", error) from error
         last = self.segments.floor(end_offset)
+        if last is not None and self.first_dirty_offset > max(self.cleaner_notes.clean_offset, last.base_offset):
+            # Kafka's cleaner writes no notes, and the lowered checkpoint no longer covers the gaps in the last segment.
+            self.store_cleaner_notes(self.cleaner_notes.with_clean_offset(self.first_dirty_offset))
         limits = {
             RECOVERY_POINT_CHECKPOINT: end_offset,
             # Lower the checkpointed high watermark to the new log end (rule watermark-checkpoint).
@@ -709,7 +714,7 @@ class PartitionLog(LogState):
                 if int(self.directory.read_file(REMOVED_TOMBSTONE_FILE) or b"") >= end_offset:
                     self.directory.delete(REMOVED_TOMBSTONE_FILE)
         self.first_dirty_offset = min(self.first_dirty_offset, self._active.base_offset)
-        self._lower_cleaner_notes()
+        self._cut_cleaner_notes()
         self.leader_epoch_cache.truncate_from_end(end_offset)
         try:
             rebuild_producer_state(self.producer_state, self.segments, log_start_offset, end_offset, now_ms=now_ms)

@@ -22,10 +22,11 @@ from kstore.log.producers.producer_replay import load_state, take_snapshot
 from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.damaged_end import keep_damaged_end, keep_segment
 from kstore.log.segment.end_verdict import EndState, Writer, flushed_offset_of, judge_end
-from kstore.log.segment.gap_verdict import GapFacts, judge_gap
+from kstore.log.segment.gap_verdict import collect_facts, judge_gap
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
 from kstore.log.segment.torn_writes import Rest
+from kstore.log.storage.cleaner_notes import CleanerNotes
 from kstore.log.storage.delay import Delay
 from kstore.log.storage.directory import DELETED_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
@@ -56,7 +57,13 @@ class Recovery:
     """
 
     def __init__(
-        self, options: LoadOptions, segments: Segments, state: ProducerState, epochs: LeaderEpochCache
+        self,
+        options: LoadOptions,
+        segments: Segments,
+        state: ProducerState,
+        epochs: LeaderEpochCache,
+        notes: CleanerNotes,
+        log_start_offset: int,
     ) -> None:
         self.directory = options.directory
         self.log_dir = options.log_dir
@@ -77,18 +84,25 @@ class Recovery:
         self._has_gaps = False
         # The offsets between unflushed segments that compaction or a crash has removed, or before a damaged offset.
         self.doubtful_gaps: tuple[range, ...] = ()
-        self._log_start_offset = options.log_start_offset
+        self._log_start_offset = log_start_offset
+        self._gap_facts = collect_facts(
+            log_start_offset,
+            options.first_dirty_offset,
+            notes,
+            is_compacted=self.config.compact or None,
+            is_replica=options.marks_gap,
+        )
 
     @cached_property
     def _flushed_offset(self) -> int:
         return flushed_offset_of(self.directory.path, self.recovery_point, self._writer)
 
-    def rebuild_indexes(self, segment: Segment, log_start_offset: int) -> None:
+    def rebuild_indexes(self, segment: Segment) -> None:
         """Rebuilds missing or damaged indexes of a segment, up to its first damaged batch."""
         self.has_run = True
         # Use a temporary producer state to rebuild the transaction index. The log's own comes from its latest snapshot.
         state = ProducerState(self.topic_partition, self.directory)
-        load_state(state, self.segments, segment.base_offset, log_start_offset, now_ms=self.now_ms)
+        load_state(state, self.segments, segment.base_offset, self._log_start_offset, now_ms=self.now_ms)
         segment.become_writable()
         # Only the end of the log is truncated. Damage before it stays, and reads report it.
         self._read_segment(segment, segment.base_offset, state, truncate=segment is self.segments.active)
@@ -96,7 +110,7 @@ class Recovery:
         segment.flush_indexes()
         segment.become_sealed()
 
-    def recover(self, log_start_offset: int, recovery_point: int) -> None:
+    def recover(self, recovery_point: int) -> None:
         """Checks all batches from the recovery point on, and truncates the log at the first damaged one.
 
         A damaged batch in a segment below the log start does not truncate the log. Its segment and those before it are
@@ -106,7 +120,7 @@ class Recovery:
         unflushed = self.segments.starting_from(recovery_point)
         first_offset = max(recovery_point, unflushed[0].base_offset)
         self.state.snapshots.distrust_after(first_offset)
-        load_state(self.state, self.segments, first_offset, log_start_offset, now_ms=self.now_ms)
+        load_state(self.state, self.segments, first_offset, self._log_start_offset, now_ms=self.now_ms)
         before = self.segments.lower(first_offset)
         if before is not None and unflushed[0].base_offset == first_offset:
             # Complete the indexes of the previous segment. If it was sealed after the last flush, its batches are
@@ -133,7 +147,7 @@ class Recovery:
             following = unflushed[index + 1 :]
             if not removed and not self._has_lost_records(end_offset, following):
                 continue
-            if following and following[0].base_offset <= log_start_offset:
+            if following and following[0].base_offset <= self._log_start_offset:
                 # Remove the segments up to the gap and go on, because the missing records are below the log start.
                 self._remove(self.segments.between(0, following[0].base_offset), keep_files=False)
                 continue
@@ -163,12 +177,12 @@ class Recovery:
     def _has_lost_records(self, end_offset: int, following: list[Segment]) -> bool:
         """True if records are missing between `end_offset` and the next segment.
 
-        A power loss may keep the name of a segment and lose the records before it. Compaction also removes offsets, but
-        then within segments too.
+        A power loss may keep the name of a segment and lose the records before it. Compaction also removes offsets, even
+        if the log has another policy by now.
         """
         if not following or following[0].base_offset <= end_offset:
             return False
-        facts = GapFacts(is_compacted=self.config.compact or None, has_inner_gaps=self._has_gaps)
+        facts = self._gap_facts._replace(has_inner_gaps=self._has_gaps)
         if not judge_gap(following[0].base_offset - 1, facts).is_damage:
             if self.log_dir.may_have_lost_pages:
                 self.doubtful_gaps += (range(end_offset, following[0].base_offset),)

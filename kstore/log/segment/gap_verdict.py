@@ -20,7 +20,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.recoveries import read_recoveries
 from kstore.log.storage.cached_file import stored_offset
-from kstore.log.storage.cleaner_notes import read_notes
+from kstore.log.storage.cleaner_notes import CleanerNotes, read_notes
 from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX, DiskDirectory, offset_of, shell_word
 
 
@@ -57,6 +57,21 @@ class GapFacts(NamedTuple):
     has_known_history: bool = False
 
 
+def collect_facts(
+    start_offset: int, checkpoint: int, notes: CleanerNotes, *, is_compacted: bool | None, is_replica: bool = False
+) -> GapFacts:
+    """Every judgement starts here, with the entry in the cleaner's checkpoint (or -1) and the cleaner's notes.
+
+    `is_compacted` is today's policy, or None if that is unknown. Its absence never overrides a recorded compaction.
+    """
+    # Only the notes are written before a cleaning. So gaps may lie above a checkpoint that is ahead of them.
+    if checkpoint > notes.clean_offset or (checkpoint >= 0 and is_replica):
+        is_compacted = True
+    elif notes.clean_offset >= 0:
+        is_compacted = is_compacted or None
+    return GapFacts(start_offset, max(checkpoint, notes.clean_offset), is_compacted, is_replica=is_replica)
+
+
 def judge_gap(offset: int, facts: GapFacts) -> Gap:
     """`offset` is the last missing one."""
     if offset < max(facts.start_offset, facts.clean_offset) or (facts.is_compacted and facts.is_replica):
@@ -73,11 +88,12 @@ def judge_stored_gap(
 ) -> Gap:
     """`judge_gap` with the facts in the files of a partition, and those that its reader has found."""
     checkpoint = stored_offset(directory, CLEANER_OFFSET_CHECKPOINT)
-    facts = GapFacts(
+    facts = collect_facts(
         stored_offset(directory, LOG_START_OFFSET_CHECKPOINT),
-        max(checkpoint, read_notes(DiskDirectory(directory)).clean_offset),
-        checkpoint >= 0 or is_compacted,
-        has_inner_gaps,
+        checkpoint,
+        read_notes(DiskDirectory(directory)),
+        # The files do not show a policy that comes from a program's options or from a broker's default.
+        is_compacted=checkpoint >= 0 or is_compacted,
         is_replica=os.path.exists(f"{directory}/../{INCARNATION_FILE}"),
     )
     if judge_gap(offset, facts) is Gap.LEGITIMATE:  # This saves listing the segments.
