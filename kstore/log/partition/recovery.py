@@ -2,7 +2,8 @@
 
 Batches below the recovery point were fsynced and are trusted. From there on the CRC of every batch is checked, and the
 log is truncated at the first batch that is torn or damaged. If that batch had been flushed, a crash cannot explain the
-damage, so the removed bytes are kept beside the log (`damaged_end`).
+damage, so the removed bytes are kept beside the log (`damaged_end`). A log without other replicas always keeps the
+segments after the cut there.
 
 The same pass rebuilds indexes, leader epochs, transaction index and producer state from the batch headers. A batch is
 never read into memory as a whole, because a damaged header may claim the rest of the segment as its size
@@ -25,10 +26,10 @@ from kstore.log.segment.end_verdict import EndState, Writer, flushed_offset_of, 
 from kstore.log.segment.gap_verdict import collect_facts, judge_gap
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
-from kstore.log.segment.torn_writes import Rest
+from kstore.log.segment.torn_writes import Rest, start_of_zeros
 from kstore.log.storage.cleaner_notes import CleanerNotes
 from kstore.log.storage.delay import Delay
-from kstore.log.storage.directory import DELETED_SUFFIX
+from kstore.log.storage.directory import DELETED_SUFFIX, FUTURE_DIR_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Header
 from kstore.log.storage.log_dir import DeletedFiles
@@ -71,6 +72,7 @@ class Recovery:
         self.config = options.config
         self.recovery_point = options.recovery_point
         self._writer = Writer.CLOSED if options.clean_shutdown else Writer.CRASHED
+        self._is_only_copy = not (options.marks_gap or self.directory.path.endswith(FUTURE_DIR_SUFFIX))
         self.now_ms = options.now_ms
         self.segments = segments
         self.state = state
@@ -151,7 +153,7 @@ class Recovery:
                 # Remove the segments up to the gap and go on, because the missing records are below the log start.
                 self._remove(self.segments.between(0, following[0].base_offset), keep_files=False)
                 continue
-            self.remove(following, keep_files=end_offset < self._flushed_offset)
+            self.remove(following, keep_files=self._is_only_copy or end_offset < self._flushed_offset)
             break
         self.epochs.flush_if_space()
 
@@ -306,7 +308,7 @@ class Recovery:
         for segment in segments:
             logger.warning("%s: removing segment %d", self.topic_partition, segment.base_offset)
             self.segments.remove(segment)
-            if keep_files:
+            if keep_files and start_of_zeros(segment.records) > 0:
                 keep_segment(self.directory, segment)
             for name in segment.file_names():
                 if self.directory.rename(name, name + DELETED_SUFFIX):

@@ -1,10 +1,10 @@
-"""Keeps damaged records that recovery removes from a log although they had been flushed.
+"""Keeps the records that recovery removes from a log, if a person may still want them.
 
 Recovery truncates a log at the first damaged batch, because nothing can be appended after it. A crash does not damage
 flushed records, so the disk or a person has changed them, and whole batches may follow the damage. Therefore the
 removed bytes are first copied to `<base offset>.<position>.log.damaged` beside the segment, and later segments are
-renamed to `<base offset>.log.damaged`. Kafka and kstore ignore these files, `kstore log verify` lists them, and `kstore
-log dump` reads them.
+renamed to `<base offset>.log.damaged`. A log without other replicas keeps later segments even if they were not flushed.
+Kafka and kstore ignore these files, `kstore log verify` lists them, and `kstore log dump` reads them.
 """
 
 import logging
@@ -87,7 +87,7 @@ def keep_segment(directory: Directory, segment: Segment) -> None:
     name = free_name(directory, file_name(segment.base_offset, ""))
     directory.rename(file_name(segment.base_offset, LOG_SUFFIX), name)
     logger.error(
-        "%s: removing segment %d after damaged records, although it had been flushed; renamed it to %s",
+        "%s: removing segment %d after damaged or missing records; renamed it to %s",
         directory.path,
         segment.base_offset,
         name,
