@@ -22,6 +22,8 @@ class LoadedLog(NamedTuple):
 
     latest_epoch: int
     is_unclean: bool
+    # True for a single log that becomes a topic now. It has raised its epoch without a metadata log.
+    is_adopted: bool = False
 
 
 def claim_leadership(
@@ -47,7 +49,8 @@ def claim_leadership(
             is_behind = partition.leader_epoch < loaded.latest_epoch
             if is_behind:
                 message = "%s: the metadata log is older than the records, leader_epoch=%d epoch_in_log=%d"
-                log.warning(message, key, partition.leader_epoch, loaded.latest_epoch)
+                level = logging.INFO if loaded.is_adopted else logging.WARNING
+                log.log(level, message, key, partition.leader_epoch, loaded.latest_epoch)
                 records.append(partition_record(topic.id, index, partition._replace(leader_epoch=loaded.latest_epoch)))
             is_ours = partition.leader == broker_id and partition.isr == (broker_id,)
             if not is_ours or is_behind or loaded.is_unclean:

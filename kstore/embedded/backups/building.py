@@ -19,7 +19,9 @@ from kstore.errors import BackupError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
 from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT
+from kstore.log.partition.leader_epoch import LeaderEpochCache
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from kstore.log.storage.directory import (
     INDEX_SUFFIXES,
     LOG_SUFFIX,
@@ -130,7 +132,10 @@ class Building:
         for pin in log.pins[count:]:
             for suffix in (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX):
                 Path(self._target.new, str(log.name), file_name(pin.base_offset, suffix)).touch()
-        return log.pins[count].base_offset if count else 0
+        if not count:
+            return 0
+        _cut_epochs(f"{self._target.new}/{log.name}", log.pins[count].base_offset)
+        return log.pins[count].base_offset
 
     def _recover(self, source: SourceLog, directory: str, recovery_point: int, config: LogConfig) -> None:
         now_ms = SystemClock().now_ms()
@@ -159,6 +164,15 @@ class Building:
 
 def _name_of(log: SourceLog, pin: Pin) -> str:
     return f"{log.name}/{file_name(pin.base_offset, LOG_SUFFIX)}"
+
+
+def _cut_epochs(directory: str, end_offset: int) -> None:
+    """The previous backup may name an epoch that never got a record, and recovery would not replace it."""
+    epochs = LeaderEpochCache(DiskDirectory(directory))
+    with suppress(CorruptCheckpointError):  # Recovery rebuilds the file.
+        epochs.load(is_durable=True)
+        epochs.truncate_from_end(end_offset)
+        epochs.flush()
 
 
 def _write_files(directory: str, files: Mapping[str, bytes]) -> None:

@@ -225,12 +225,15 @@ class LeaderEpochCache(LeaderEpochCacheCore):
     def has_changed_below(self, log_end_offset: int) -> bool:
         """True if the file lacks a change that matters to the next start.
 
-        Loading the log removes epochs without records, which start at the log end.
+        Loading the log removes epochs without records, which start at the log end. One that starts after the end is
+        left from a truncation, and would look like a sign of lost records.
         """
         if not self.dirty and not self._writes:
             return False
         entries = _below(self.entries, log_end_offset)
-        return any(_below(each, log_end_offset) != entries for each in self._contents())
+        return any(
+            [entry for entry in each if entry.start_offset != log_end_offset] != entries for each in self._contents()
+        )
 
     def _on_stored(self, *, is_durable: bool) -> None:
         self._stored = self.entries

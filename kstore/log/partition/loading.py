@@ -9,6 +9,7 @@ A log that was closed cleanly costs one look at its last segment (LogLoader.scal
 """
 
 import logging
+from contextlib import suppress
 from typing import NamedTuple
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
@@ -120,7 +121,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     if is_tiered and is_new:
         mark_partial()
     log_start_offset = log_end_offset = options.log_start_offset if is_new else _check_log_start(options, segments)
-    epochs = _load_leader_epochs(options, segments)
+    epochs = _load_leader_epochs(options, segments, log_start_offset)
     if not (removed or is_new) and (head := removed_head(options, epochs.entries, segments.first.base_offset)):
         gap_offset = find_gap(options, found, head)
     notes = read_notes(directory) if CLEANER_NOTES_FILE in names else NO_NOTES
@@ -154,6 +155,9 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     epochs.truncate_from_end(log_end_offset)
     log_start_offset = max(log_start_offset, segments.first.base_offset)
     epochs.truncate_from_start(log_start_offset)
+    if not (epochs.entries or options.marks_gap) and (last_epoch := _last_epoch(segments)) >= 0:
+        # All records are deleted. No controller knows their epoch, and the next batch must not get a lower one.
+        epochs.assign(last_epoch, log_start_offset)
     state.snapshots.delete_strays(segments.base_offsets)
     if clean_shutdown and not state.snapshots.offsets:
         _rebuild_without_snapshot(state, segments, log_start_offset, log_end_offset, now_ms)
@@ -309,11 +313,11 @@ def _load_segments(
     return segments, damaged
 
 
-def _load_leader_epochs(options: LoadOptions, segments: Segments) -> LeaderEpochCache:
+def _load_leader_epochs(options: LoadOptions, segments: Segments, log_start_offset: int) -> LeaderEpochCache:
     """The leader epochs from their checkpoint, or from the batch headers if the checkpoint is damaged."""
     directory = options.directory
-    # A log that was never flushed may have no checkpoint yet. Recovery reads all its batches and adds their epochs.
-    was_flushed = options.clean_shutdown or options.recovery_point > 0
+    # A log without flushed records may have no epochs yet. Recovery reads all its batches and adds their epochs.
+    was_flushed = options.clean_shutdown or options.recovery_point > max([log_start_offset, *segments.base_offsets[:1]])
     epochs, level = LeaderEpochCache(directory), logging.WARNING
     try:
         epochs.load(is_durable=options.is_durable)
@@ -329,7 +333,8 @@ def _load_leader_epochs(options: LoadOptions, segments: Segments) -> LeaderEpoch
         try:
             for segment in segments:
                 for header in segment.records.batch_headers(0, segment.size):
-                    found.add(header)
+                    if header.last_offset >= log_start_offset:
+                        found.add(header)
         except (CorruptRecordError, UnsupportedForMessageFormatError) as damage:
             logger.warning("%s: leader epochs behind a damaged batch are unknown: %s", directory.path, damage)
         epochs.flush_if_space()
@@ -344,6 +349,15 @@ def _first_epoch(segments: Segments) -> int:
                 return header.partition_leader_epoch
         except (CorruptRecordError, UnsupportedForMessageFormatError):
             return -1  # Recovery or a later read reports it.
+    return -1
+
+
+def _last_epoch(segments: Segments) -> int:
+    """The leader epoch of the last batch, or -1 if there is none."""
+    with suppress(CorruptRecordError, UnsupportedForMessageFormatError):  # The scrub reports it.
+        for segment in reversed(list(segments)):
+            if (header := segment.batch_before(LONG_MAX)) is not None:
+                return header.partition_leader_epoch
     return -1
 
 

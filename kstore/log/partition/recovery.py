@@ -78,8 +78,8 @@ class Recovery:
         self.state = state
         self.epochs = epochs
         self._found_epochs = FoundEpochs(epochs)
-        # The file has the epochs below this offset (rule epoch-before-recovery-point).
-        self._epochs_known_offset = options.recovery_point if epochs.entries else 0
+        # The file has the epochs below the recovery point (rule epoch-before-recovery-point). Deleted records need none.
+        self._epochs_known_offset = max(log_start_offset, options.recovery_point if epochs.entries else 0)
         # True once files may have changed.
         self.has_run = False
         # True once offsets are missing within a segment, as compaction leaves them.

@@ -37,6 +37,7 @@ class Segment(SegmentFiles):
     first_batch_timestamp = segment_reader.first_batch_timestamp
     holds_old_message = segment_reader.holds_old_message
     largest_timestamp = segment_reader.largest_timestamp
+    batch_before = segment_reader.batch_before
     read_end = segment_reader.read_end
     sound_end = segment_reader.sound_end
     translate_offset = segment_reader.translate_offset

@@ -4,7 +4,9 @@ An index entry is only used if it leads to the batch for which it was written. O
 """
 
 import logging
+from collections import deque
 from contextlib import suppress
+from itertools import takewhile
 from typing import NamedTuple
 
 from kstore._native.batches.batch import LOG_OVERHEAD
@@ -12,7 +14,7 @@ from kstore._native.checksum import crc32c
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_files import NOT_LOADED, SegmentFiles
 from kstore.log.storage.directory import LOG_SUFFIX
-from kstore.log.storage.files import RecordsFile
+from kstore.log.storage.files import Header, RecordsFile
 from kstore.model import LONG_MAX, NO_PARTITION_LEADER_EPOCH, NO_TIMESTAMP
 
 logger = logging.getLogger(__name__)
@@ -170,6 +172,17 @@ def _read_end_from(segment: SegmentFiles, position: int) -> tuple[int, int]:
     except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
         logger.warning("%s: segment %d: %s", segment._directory.path, segment.base_offset, error)
     return next_offset, position
+
+
+def batch_before(segment: SegmentFiles, offset: int) -> Header | None:
+    """The last batch that ends before `offset`, if there is one. Raises CorruptRecordError, OSError."""
+    if not segment.size or offset <= segment.base_offset:
+        return None
+    for position in (segment.offset_index.lookup(offset - 1)[1], 0):  # The index entry may be wrong.
+        headers = segment.records.batch_headers(position, segment.size)
+        if last := deque(takewhile(lambda header: header.last_offset < offset, headers), maxlen=1):
+            return last[0]
+    return None
 
 
 def first_batch_timestamp(segment: SegmentFiles) -> int:

@@ -262,12 +262,12 @@ class PartitionCheck:
                 findings.damaged(label, "epochs", text)
                 return
         if entries and entries[-1][1] > self.log.end_offset >= 0 and not self.is_live:
-            report = findings.damaged if self.situation.is_clean else findings.note
-            report(
+            # Up to release 0.6 a truncation left such an entry. The checkpoints show whether records are missing.
+            findings.note(
                 label,
                 "epochs",
                 f"epoch {entries[-1][0]} begins at offset {entries[-1][1]}, after the end of the log,"
-                f" {self.log.end_offset}",
+                f" {self.log.end_offset}; the next start removes it",
             )
         start_offset = max(self.log.first_offset, self.situation.log_start_offset)
         if self.situation.is_clean and entries and self.log.epochs and entries[0][1] > start_offset:
@@ -280,7 +280,7 @@ class PartitionCheck:
                 continue  # The next flush or start adds it (rule epoch-before-recovery-point).
             # Skip offsets before the first entry, because the epochs of logically deleted records may be removed before
             # their segment.
-            first = max(run.first_offset, entries[0][1] if entries else 0)
+            first = max(run.first_offset, entries[0][1] if entries else 0, self.situation.log_start_offset)
             if first > run.last_offset:
                 continue
             known = {epoch_at(entries, at) for at in (first, run.last_offset)}

@@ -209,6 +209,8 @@ class SegmentCheck:
         epoch, runs = batch.partition_leader_epoch, self.log.epochs
         if epoch == -1 and not runs:
             return  # written before leader epochs existed
+        if runs and 0 <= epoch < runs[-1].epoch and runs[-1].last_offset < self.log.situation.log_start_offset:
+            runs.clear()  # Up to release 0.6, the library began at epoch 0 again once all records were deleted.
         if epoch < (runs[-1].epoch if runs else 0):
             before = f"but the batch before it has epoch {runs[-1].epoch}" if runs else "which no leader has"
             self.findings.damaged(

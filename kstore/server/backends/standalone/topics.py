@@ -84,7 +84,7 @@ class Topics(Catalog):
     def first_records(self, image: ClusterImage) -> list[Message]:
         """The records to write at the start, after the logs are loaded."""
         loaded = {
-            key: LoadedLog(each.leader_epoch_cache.latest_epoch, each.recovered_from_crash)
+            key: LoadedLog(each.latest_epoch, each.recovered_from_crash, is_adopted=each.topic_id is None)
             for key, each in self._replicas.logs.logs.items()
         }
         missing = set(lost_logs(self._replicas.logs, image.topics.values()))
