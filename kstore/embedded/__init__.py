@@ -1,3 +1,3 @@
-"""The library. Its modules in dependency order: options, message, partitioner, process, paths, compacting, tending,
-host, batch, reading, queues, readonly, archives, single, writable, shared, log, metadata_creation, standalone,
+"""The library. Its modules in dependency order: options, message, partitioner, process, paths, compacting, truncating,
+tending, host, batch, reading, queues, readonly, archives, single, writable, shared, log, metadata_creation, standalone,
 store, backups, aio, broker_host, broker."""

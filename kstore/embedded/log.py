@@ -41,6 +41,7 @@ from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
 from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.single import open_single
+from kstore.embedded.truncating import truncate_log
 from kstore.embedded.writable import WritableLog, has_ended
 from kstore.errors import ClosedError, DirectoryInUseError, KafkaStorageError, NotCachedError
 from kstore.late_imports import load
@@ -49,7 +50,6 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.dirs.dir_lock import is_replaced_directory
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.recoveries import note_truncation
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
 from kstore.replica.partition import Partition
@@ -420,16 +420,7 @@ class Log(WritableLog):
         def truncate() -> int:
             log = self._partition.log
             reader.check_range(self._topic_partition, offset, log.log_start_offset, log.log_end_offset)
-            try:
-                end_offset = _batch_boundary(log, offset)
-                if end_offset < log.log_end_offset:
-                    note_truncation(self.path, end_offset)
-            except OSError as error:
-                raise log.log_dir.io_error(f"looking up offset {offset} of {self._topic_partition}", error) from error
-            if end_offset < log.log_start_offset:
-                log.truncate_fully_and_start_at(log.log_start_offset, now_ms=now_ms)
-            else:
-                log.truncate_to(end_offset, now_ms=now_ms)
+            truncate_log(log, offset, now_ms)
             host.truncations[self._topic_partition].append(log.log_end_offset)
             return log.log_end_offset
 
@@ -520,13 +511,6 @@ class OpenLogs:
 
 def _check(log: PartitionLog, condition: KeyCondition) -> None:
     condition.check(lambda offset, max_bytes: log.read(offset, max_bytes, LOG_END).records, log.log_end_offset)
-
-
-def _batch_boundary(log: PartitionLog, offset: int) -> int:
-    """Base offset of the batch with `offset`, or `offset` if there is none."""
-    segment = log.segments.floor(offset)
-    found = None if segment is None else segment.translate_offset(offset)
-    return offset if found is None else min(offset, found.base_offset)
 
 
 class _Closed:

@@ -134,16 +134,16 @@ def note_recovery(directory: str, end_offset: int, latest_epoch: int, *, has_los
     elif known:
         _add(directory, known, Kind.LOSS if has_lost_flushed else Kind.CRASH, end_offset, known[-1].leader_epoch + 1)
     if has_lost_flushed:
-        _lower_flushed_offset(directory, end_offset)
+        lower_flushed_offset(directory, end_offset)
 
 
 def note_truncation(directory: str, end_offset: int) -> None:
     if known := read_recoveries(directory):
         _add(directory, known, Kind.LOSS, end_offset, known[-1].leader_epoch)
-    _lower_flushed_offset(directory, end_offset)
+    lower_flushed_offset(directory, end_offset)
 
 
-def _lower_flushed_offset(directory: str, end_offset: int) -> None:
+def lower_flushed_offset(directory: str, end_offset: int) -> None:
     if end_offset < read_flushed_offset(directory):
         _overwrite(directory, FLUSHED % end_offset, 0)
 

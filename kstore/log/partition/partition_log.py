@@ -625,6 +625,19 @@ class PartitionLog(LogState):
             wait_for_disk(self, wait)
         return True
 
+    def truncate_in_gap(self, offset: int, stored_end: int, *, now_ms: int) -> None:
+        """As `truncate_to`, if compaction has removed the offsets from `stored_end` to `offset`.
+
+        No batch shows such an end to the next start, so an empty segment does. A crash in between ends the log at
+        `stored_end`, which must not look like a loss.
+        """
+        self._prepare_truncation(stored_end, self.log_start_offset, wait=True)
+        self.truncate_to(offset, now_ms=now_ms)
+        with self.log_dir.space.loan():
+            self.roll(now_ms=now_ms)
+        self.sync_before_append(Change.NAMES)
+        wait_for_disk(self, wait=True)
+
     def _truncate(self, offset: int, now_ms: int) -> None:
         """Ends the log at `offset`, in its last segment."""
         active = self._active = self.segments.active
