@@ -8,6 +8,7 @@ It has no meta.properties and no metadata log. `LogStore.open` adds them, and th
 store.
 """
 
+import logging
 import os
 from collections.abc import Mapping
 from contextlib import ExitStack
@@ -34,6 +35,8 @@ from kstore.log.storage.directory import (
 from kstore.log.storage.disk_space import needs_space_for_empty_files
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
+
+logger = logging.getLogger(__name__)
 
 ONLY = TopicPartition("log", 0)
 NODE = 0
@@ -104,6 +107,8 @@ def lead_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
     """Opens or creates the single partition, and becomes its leader. Raises KafkaStorageError if it is damaged."""
     for topic_partition, reason in logs.offline.items():
         raise KafkaStorageError(f"{directory}: {topic_partition} cannot be opened: {reason}")
+    if logs.vanished and not logs.logs:
+        logger.error("%s: records are lost, because the directory %s was removed", directory, min(logs.vanished))
     log = logs.get_or_create(next(iter(logs.logs), ONLY), now_ms=now_ms)
     # A new epoch after a crash lets other readers detect lost records (KIP-320).
     epoch = max(log.latest_epoch, 0) + log.recovered_from_crash

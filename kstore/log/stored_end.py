@@ -14,12 +14,18 @@ from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.mapped_tail import PIECE_BYTES
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.dirs.dir_lock import is_locked
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, LOCK_FILE, META_PROPERTIES, RECOVERY_POINT_CHECKPOINT
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
+    LOCK_FILE,
+    LOG_START_OFFSET_CHECKPOINT,
+    META_PROPERTIES,
+    RECOVERY_POINT_CHECKPOINT,
+)
 from kstore.log.segment.end_verdict import EndState, EndVerdict, Writer, flushed_offset_of, judge_end
 from kstore.log.segment.segment_reader import BatchPosition
 from kstore.log.segment.torn_writes import Rest, start_of_zeros
 from kstore.log.storage.cached_file import stored_offset
-from kstore.log.storage.directory import LOG_SUFFIX, offset_of
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
 
 # Most searches meet zeros within the smaller chunk.
 CHUNK_BYTES, LARGE_CHUNK_BYTES = 16 * 1024, 1024 * 1024
@@ -95,6 +101,18 @@ def find_end(records: FileRecords, writer: Writer, position: int | None = None) 
     if verdict.state is EndState.DAMAGED:
         end = end._replace(position=_end_of_damage(records, end.position))
     return end._replace(verdict=verdict)
+
+
+def loss_of_all_segments(directory: str) -> str | None:
+    """Describes the flushed records of a partition that has no segment, if it had any. Raises OSError."""
+    writer = writer_of(os.path.dirname(os.path.abspath(directory)))
+    start_offset = max(stored_offset(directory, LOG_START_OFFSET_CHECKPOINT), 0)
+    flushed_offset = stored_flushed_offset(directory, writer)
+    # A writer that empties its log renames the old segments before it creates the new one.
+    suffixes = (LOG_SUFFIX, LOG_SUFFIX + DELETED_SUFFIX) if writer is Writer.LIVE else LOG_SUFFIX
+    if flushed_offset <= start_offset or any(name.endswith(suffixes) for name in os.listdir(directory)):
+        return None
+    return f"the log has no segment, but was flushed up to offset {flushed_offset}: records are lost"
 
 
 def hide_unused_bytes(records: FileRecords, end: End, writer: Writer) -> None:

@@ -413,6 +413,7 @@ def run_dump(options: argparse.Namespace) -> int:
             for file in find_files(path):
                 if options.only is None or file.kind in options.only:
                     dump.file(file)
+            dump.report_emptied_partitions(path)
     except BrokenPipeError:
         raise
     except OSError as error:

@@ -10,13 +10,23 @@ row too, and the dump continues after it.
 
 import os
 from collections.abc import Iterator
+from contextlib import suppress
 from functools import lru_cache
 from itertools import pairwise
 from typing import NamedTuple, TextIO
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.files import KRAFT_SNAPSHOT, OFFSET_INDEX, SEGMENT, TIME_INDEX, LogFile
+from kstore.cli.logs.files import (
+    KRAFT_SNAPSHOT,
+    OFFSET_INDEX,
+    SEGMENT,
+    TIME_INDEX,
+    LogFile,
+    describe_file,
+    directory_names,
+    is_partition_dir,
+)
 from kstore.cli.logs.rows import (
     BATCH_TITLE,
     batch_line,
@@ -34,7 +44,7 @@ from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
 from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
 from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
-from kstore.log.stored_end import End, find_end, has_log_dir_files, hide_unused_bytes, writer_of
+from kstore.log.stored_end import End, find_end, has_log_dir_files, hide_unused_bytes, loss_of_all_segments, writer_of
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
 BATCH_FILES = (SEGMENT, KRAFT_SNAPSHOT)
@@ -79,6 +89,15 @@ class Dump:
             raise
         except (KstoreError, OSError) as error:
             self._damage(file, None, Damage(0, str(error), True))
+
+    def report_emptied_partitions(self, path: str) -> None:
+        """A partition that has lost all its segments has no file that could show the loss. Raises OSError."""
+        if not os.path.isdir(path):
+            return
+        for directory in [path] if is_partition_dir(path) else [f"{path}/{name}" for name in directory_names(path)]:
+            with suppress(FileNotFoundError):  # The topic was deleted meanwhile.
+                if loss := loss_of_all_segments(directory):
+                    self._damage(describe_file(directory, directory), None, Damage(0, f"{directory}: {loss}", True))
 
     def _begin(self, file: LogFile, size: int) -> None:
         if self.options.as_json:

@@ -5,6 +5,7 @@ end. So segments may be created, deleted and compacted during a read. A compacte
 renamed is read as `.swap`. Records above the high watermark are read, too, because the files do not show it.
 """
 
+import logging
 import os
 import time
 from bisect import bisect_right
@@ -51,6 +52,7 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
     partition_dir_name,
 )
+from kstore.log.stored_end import loss_of_all_segments
 from kstore.model import LONG_MAX, METADATA_TOPIC, TopicPartition
 
 # Number of times that an operation is tried if the names of the files change meanwhile.
@@ -87,6 +89,7 @@ class LogInFiles(QueueSource, Closable):
         self._root = root
         self._path = os.path.join(root, partition_dir_name(topic_partition))
         self._is_closed = False
+        self._is_loss_reported = False
         self._lookup: FileLookup | None = None
         # The result of `_read_version`, which holds while these files are unchanged.
         self._known_version: tuple[FileTimes, object] = (FileTimes(is_settled), None)
@@ -181,6 +184,9 @@ class LogInFiles(QueueSource, Closable):
     def _bounds_of(self, names: Names) -> tuple[int, int]:
         start = self._start(names)
         if not names.bases:
+            if not self._is_loss_reported and (loss := loss_of_all_segments(self._path)):
+                self._is_loss_reported = True
+                logging.getLogger(__name__).error("%s: %s", self._path, loss)
             return start, start
         return start, max(start, OpenSegment(self._paths_of(names, names.bases[-1]), is_last=True).end_offset())
 

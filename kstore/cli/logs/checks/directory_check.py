@@ -210,7 +210,9 @@ class DirectoriesCheck:
         topic = image.topics.get(partition.topic) if image is not None else None
         if is_live or offset == 0:
             return
-        if topic is not None and partition.partition in topic.partitions:
+        root = os.path.dirname(label)
+        is_only_log = root not in self._owners and not directory_names(root)
+        if is_only_log or (topic is not None and partition.partition in topic.partitions):
             text = f"has offset {offset} of {partition}, which has no directory here"
             self._findings.damaged(label, "checkpoint", text)
         else:

@@ -45,7 +45,7 @@ from kstore.log.storage.directory import (
     file_name,
     parse_partition_metadata,
 )
-from kstore.log.stored_end import SETTLE_SECONDS, SETTLE_STEP
+from kstore.log.stored_end import SETTLE_SECONDS, SETTLE_STEP, loss_of_all_segments
 from kstore.model import LONG_MAX, uuid_to_text
 
 T = TypeVar("T")
@@ -88,6 +88,8 @@ class PartitionCheck:
         for file, following in zip_longest(segments, segments[1:]):
             if not self._existing(file, partial(self._segment, file, following)) and following is not None:
                 self.log.end_offset, self.log.producers.has_gaps = following.base_offset, True
+        if not segments and (loss := loss_of_all_segments(self.path)):
+            self.findings.damaged(self.label, "torn", loss)
         self._check_stray_files(segments)
         for snapshot in self._files.get(PRODUCER_SNAPSHOT, {}).values():
             self._existing(snapshot, partial(self._late_snapshot, snapshot))

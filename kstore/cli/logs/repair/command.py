@@ -14,7 +14,7 @@ from kstore.errors import DirectoryInUseError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.file_table import LOCK_FILE
 from kstore.log.storage.directory import SWAP_SUFFIX
-from kstore.log.stored_end import has_log_dir_files
+from kstore.log.stored_end import has_log_dir_files, loss_of_all_segments
 from kstore.model import METADATA_TOPIC
 
 
@@ -46,6 +46,11 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
             for name, log in logs.items()
             for base_offset in log.lost_segments()
             if not any(plan.log is log and plan.covers(base_offset) for plan in plans)
+        ]
+        lost += [
+            f"{name}: {loss}; restore the whole partition"
+            for name, log in logs.items()
+            if not log.segments and (loss := loss_of_all_segments(log.directory.path))
         ]
         for plan in plans:
             _show(plan)
