@@ -3,7 +3,7 @@
     append (any thread) -> the batch being filled -> waiting batches -> the writer: compress, append to the log
 
 A batch is written when it is full, when its first record has waited for `linger_ms`, or at a flush. While the writer is
-busy, the next batch fills. Records keep the order of their appends. The number of waiting batches is limited: an append
+busy, the next batch fills. Records keep the order of their appends. The size of all waiting batches is limited: an append
 then waits for the writer. At the exit the writer ends, and each later append writes its own record, unless a `with`
 block will do that. Under gevent each append does, because the locks cannot tell green threads apart.
 
@@ -130,7 +130,7 @@ class Batch(BatchCore):
         self._largest_batch = largest_batch
         self._surely_fits = _before_compression(largest_batch)
         self._limit = min(batch_bytes, self._surely_fits)
-        self._max_waiting = min(max(1, buffer_bytes // self._limit), sys.maxsize)
+        self._buffer_bytes = min(max(buffer_bytes, self._limit), sys.maxsize)
         self._holds_values = encoder.compression == NONE or buffer_bytes >= LARGE_BUFFER_BYTES
         # `BatchCore` adds records to it, and starts the next one, without the lock.
         self._filling: Filling | None = None
@@ -139,8 +139,8 @@ class Batch(BatchCore):
         # Those of them that no thread has begun to build.
         self._unbuilt: deque[Filling] = deque()
         self._writing: Filling | None = None
-        # The writer notifies the appends that wait for room when only so many full batches are left.
-        self._awaited_count = -1
+        # The writer notifies the appends that wait for room when the full batches are down to this size.
+        self._awaited_bytes = -1
         self._has_ended = False
         self._error = None
         self._writer: threading.Thread | None = None
@@ -191,13 +191,13 @@ class Batch(BatchCore):
     def _wait_for_room(self) -> None:
         """A writer that compresses alone wakes the append for each batch, so that both work at the same time."""
         if self._encoder.compression == NONE or self._helper is not None:
-            self._guard.wait_until(lambda: self._is_down_to(self._max_waiting // 2), ROOM_WAIT_S)
-        self._guard.wait_until(lambda: self._is_down_to(self._max_waiting))
+            self._guard.wait_until(lambda: self._is_down_to(self._buffer_bytes // 2), ROOM_WAIT_S)
+        self._guard.wait_until(lambda: self._is_down_to(self._buffer_bytes))
 
-    def _is_down_to(self, count: int) -> bool:
-        """Also asks the writer to notify the waiting threads once only `count` full batches are left."""
-        self._awaited_count = max(self._awaited_count, count)
-        return self._count_full() <= count or self._guard.refusal is not None or self._error is not None
+    def _is_down_to(self, size: int) -> bool:
+        """Also asks the writer to notify the waiting threads once the full batches are down to `size` bytes."""
+        self._awaited_bytes = max(self._awaited_bytes, size)
+        return self._full_bytes <= size or self._guard.refusal is not None or self._error is not None
 
     @property
     def is_closed(self) -> bool:
@@ -287,7 +287,7 @@ class Batch(BatchCore):
 
     def _next(self) -> Filling | None:
         """Waits for the next batch to write. None after `close` and at the exit. The lock is held."""
-        while self._writing is not None or not self._count_full():
+        while self._writing is not None or not self._full_bytes:
             self._guard.wait_until(
                 lambda: self._writing is None and (self._unwritten or self._guard.refusal or self._has_no_writer())
             )
@@ -309,14 +309,14 @@ class Batch(BatchCore):
         if filling.error is not None and self._error is None:
             self._error = filling.error
             self._unbuilt.clear()
-        self._unwritten.popleft()
+        self._drop_first()
         self._writing = filling.data = None
         filling.done = True
         self._progress.notify_all()
         # A thread that wakes up in vain takes the GIL from the writer.
-        is_awaited = filling.is_awaited or self._count_full() <= self._awaited_count
+        is_awaited = filling.is_awaited or self._full_bytes <= self._awaited_bytes
         if is_awaited or self._error is not None or not self._unwritten or self._has_no_writer():
-            self._awaited_count = -1
+            self._awaited_bytes = -1
             self._guard.notify_all()
         callbacks, filling.callbacks = filling.callbacks, {}
         for callback in list(callbacks):
@@ -343,7 +343,7 @@ class Batch(BatchCore):
 
     def _data_of(self, filling: Filling) -> bytearray:
         """Builds the first batch. While the helper is doing that, this thread builds later ones."""
-        if self._may_use_helper and filling.data is None and len(self._unbuilt) > HELPER_BACKLOG:
+        if self._may_use_helper and filling.data is None and self._has_backlog():
             self._start_helper()
         while filling.data is None:
             if filling.error is not None:
@@ -351,6 +351,10 @@ class Batch(BatchCore):
             if not (self._may_build_ahead() and self._build_next()):
                 self._progress.wait_without_lock(lambda: filling.data is not None or filling.error is not None)
         return filling.data
+
+    def _has_backlog(self) -> bool:
+        """The buffer holds only a few batches of very large records."""
+        return len(self._unbuilt) > (1 if self._full_bytes > LARGE_BUFFER_BYTES else HELPER_BACKLOG)
 
     def _start_helper(self) -> None:
         """With one core, or if no thread can be started, the writer continues alone."""

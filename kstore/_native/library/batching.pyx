@@ -44,6 +44,8 @@ cdef class Filling:
     # The built batch, until it is written.
     cdef public bytearray data
     cdef readonly double due
+    # Its size before compression, from the moment that it is full.
+    cdef Py_ssize_t full_bytes
     cdef public bint done, is_awaited, is_urgent
     cdef public int64_t first_offset
     cdef public object error
@@ -85,17 +87,16 @@ cdef class BatchCore:
     cdef public bint _holds_values
     cdef Py_ssize_t _kept_in_a_row
     cdef public double _linger_s
-    cdef public Py_ssize_t _limit, _surely_fits, _max_waiting
+    cdef public Py_ssize_t _limit, _surely_fits, _buffer_bytes
+    # The size of the full batches in `_unwritten`.
+    cdef readonly Py_ssize_t _full_bytes
     cdef public type _pending_type
     # The result of the last append. Most programs drop it, and the next append then uses it again.
     cdef public PendingCore _last_pending
 
-    cpdef Py_ssize_t _count_full(self) except? -1:
-        return len(self._unwritten) - (self._filling is not None)
-
     cpdef bint _has_room(self) except -1:
-        """The first full batch does not count as waiting, because it is being written."""
-        return BatchCore._count_full(self) <= self._max_waiting
+        """The size of the next record plays no part, so one that is larger than the buffer gets in too."""
+        return self._full_bytes <= self._buffer_bytes
 
     cdef BatchBuilder builder_with(self, int64_t timestamp, bytes key, bytes value, list headers):
         cdef BatchBuilder builder = self._encoder.new_builder()
@@ -135,14 +136,25 @@ cdef class BatchCore:
             filling.builder.reserve(self._limit - filling.builder._size)
         self._unbuilt.append(filling)
         self._unwritten.append(filling)
-        self._filling = filling if batch_size_of(filling) < self._limit else None
+        BatchCore._end_filling(self, full)
+        self._filling = filling
+        if batch_size_of(filling) >= self._limit:
+            BatchCore._end_filling(self, filling)
         self._guard.notify_all()
         return True
 
-    def _end_filling(self, Filling filling):
+    cpdef int _end_filling(self, Filling filling) except -1:
         """Adds no more records to `filling`, which then counts as full."""
-        if self._filling is filling:
+        if filling is not None and self._filling is filling:
             self._filling = None
+            filling.full_bytes = batch_size_of(filling)
+            self._full_bytes += filling.full_bytes
+        return 0
+
+    def _drop_first(self):
+        """Frees the room of the first batch, which is written or has failed."""
+        cdef Filling filling = self._unwritten.popleft()
+        self._full_bytes -= filling.full_bytes
 
     def _build_next(self):
         """Gives the next full batch its `data` or an `error`. False if there is none. Threads may call it together."""
