@@ -32,7 +32,7 @@ from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
 from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.guard import Guard
-from kstore.embedded.process.threads import is_exiting, join, start_thread
+from kstore.embedded.process.threads import is_exiting, join, note_progress, start_thread
 from kstore.errors import KstoreError, MessageTooLargeError, ReentrantCallError
 from kstore.times import Duration, seconds_of
 
@@ -141,6 +141,8 @@ class Batch(BatchCore):
         self._writing: Filling | None = None
         # The writer notifies the appends that wait for room when the full batches are down to this size.
         self._awaited_bytes = -1
+        # The number of batches that were unwritten when the exit began, and still are.
+        self._awaited_by_exit = 0
         self._has_ended = False
         self._error = None
         self._writer: threading.Thread | None = None
@@ -253,7 +255,12 @@ class Batch(BatchCore):
 
     def _start_writer(self) -> None:
         """A second writer, after an interrupt, does no harm, because only one batch is `_writing` at a time."""
-        self._writer = start_thread("kstore-batch", self._run, self._guard.notify_all, awaited_by=self._host)
+        self._writer = start_thread("kstore-batch", self._run, self._on_exit, awaited_by=self._host)
+
+    def _on_exit(self) -> None:
+        """Later batches do not prolong the exit, because a daemon thread may never stop appending."""
+        self._awaited_by_exit = len(self._unwritten)
+        self._guard.notify_all()
 
     def _drain(self) -> None:
         """Waits until all batches so far are written."""
@@ -312,6 +319,9 @@ class Batch(BatchCore):
         self._drop_first()
         self._writing = filling.data = None
         filling.done = True
+        if self._awaited_by_exit:
+            self._awaited_by_exit -= 1
+            note_progress()
         self._progress.notify_all()
         # A thread that wakes up in vain takes the GIL from the writer.
         is_awaited = filling.is_awaited or self._full_bytes <= self._awaited_bytes

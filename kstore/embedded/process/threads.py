@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from kstore.embedded.process.green_threads import has_green_threads
 
-# The exit waits so long for threads that a disk or another process holds up.
+# The exit gives up after so long without progress, because a disk or another process may hold a thread up.
 EXIT_WAIT_S = 5
 
 
@@ -36,6 +36,7 @@ def is_in_exit_hook() -> bool:
 
 # A hook of the program may load this module. Python does not call a hook that is registered then.
 _is_exiting = is_in_exit_hook()
+_exit_deadline = 0.0
 
 
 def is_exiting() -> bool:
@@ -93,17 +94,25 @@ def join(thread: threading.Thread | None, timeout_s: float | None = None) -> Non
         thread.join(timeout_s)
 
 
+def note_progress() -> None:
+    """Lets the exit wait for another EXIT_WAIT_S."""
+    global _exit_deadline
+    _exit_deadline = monotonic() + EXIT_WAIT_S
+
+
 def _end_threads() -> None:
     global _is_exiting
-    _is_exiting, deadline = True, monotonic() + EXIT_WAIT_S
+    _is_exiting = True
+    note_progress()
     threads = _running.copy()
     for running in threads.values():
         running.ask_to_end()
-    for thread, running in threads.items():
-        join(thread, max(0, deadline - monotonic()))
-        if thread.is_alive() and running.awaited_by is not None:
-            line = "the exit has waited %d s for a disk or another process, so records of an open batch may be lost"
-            logging.getLogger(__name__).warning(line, EXIT_WAIT_S)
+    for thread in threads:
+        while thread.is_alive() and (left_s := _exit_deadline - monotonic()) > 0:
+            join(thread, left_s)
+    if any(thread.is_alive() and running.awaited_by is not None for thread, running in threads.items()):
+        line = "the exit has waited %d s without any progress, so records of an open batch may be lost"
+        logging.getLogger(__name__).warning(line, EXIT_WAIT_S)
 
 
 atexit.register(_end_threads)
