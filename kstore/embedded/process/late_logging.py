@@ -2,13 +2,17 @@
 
 A logging handler of the program may append to a log, which is refused in the middle of a change. The filter is on each
 of kstore's loggers, because `logging` does not apply the filters of a parent.
+
+The threads of a batch pass their records to another thread, because a handler may hold its lock and wait for the batch.
 """
 
 import logging
+from contextlib import suppress
 from functools import partial
 from weakref import WeakValueDictionary
 
 from kstore._native.monitor import Monitor
+from kstore.embedded.process.threads import is_this_thread_awaited_by, start_thread
 
 # The `extra` of a record about a step that may never end.
 AT_ONCE = {"is_at_once": True}
@@ -29,5 +33,10 @@ def _is_outside_steps(record: logging.LogRecord) -> bool:
         return True
     handle = partial(logging.getLogger(record.name).handle, record)
     # `valuerefs` makes a copy, so other threads may open logs meanwhile.
-    hosts = (reference() for reference in _hosts.valuerefs())
-    return not any(host is not None and host.postpone(handle) for host in hosts)
+    hosts = [host for reference in _hosts.valuerefs() if (host := reference()) is not None]
+    if any(host.postpone(handle) for host in hosts):
+        return False
+    if any(map(is_this_thread_awaited_by, hosts)):
+        with suppress(RuntimeError):
+            return start_thread("kstore-log", handle, lambda: None) is None
+    return True
