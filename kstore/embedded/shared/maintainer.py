@@ -69,6 +69,7 @@ class PublishedDirectory(DiskDirectory):
 class MaintainedLog(PartitionLog):
     """It leaves each roll to an appender."""
 
+    rolls_itself = False
     wants_roll = False
 
     def postpone_roll(self) -> bool:

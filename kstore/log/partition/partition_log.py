@@ -70,6 +70,9 @@ __all__ = [
 class PartitionLog(LogState):
     __slots__ = ()
 
+    # False in a shared log, which leaves each roll to an appender.
+    rolls_itself = True
+
     aborted_in = log_reader.aborted_in
     attach_read_warmup = log_reader.attach_read_warmup
     offset_for_timestamp = log_reader.offset_for_timestamp
@@ -467,7 +470,7 @@ class PartitionLog(LogState):
         if sealed:
             self.maybe_increment_log_start_offset(ends[sealed - 1])
             self._remove_segments(segments[:sealed], now_ms)
-        if sealed < verdict.segments and not wait and self.postpone_roll():
+        if sealed < verdict.segments and not (wait and self.rolls_itself) and self.postpone_roll():
             return sealed
         if sealed < verdict.segments:
             # Roll and delete the active segment last, because rolling needs space, which a full disk may have only now.

@@ -78,7 +78,7 @@ class Recovery:
         self.state = state
         self.epochs = epochs
         self._found_epochs = FoundEpochs(epochs)
-        # The file has the epochs below the recovery point (rule epoch-before-recovery-point). Deleted records need none.
+        # Below this offset, records are deleted or the file has their epochs (rule epoch-before-recovery-point).
         self._epochs_known_offset = max(log_start_offset, options.recovery_point if epochs.entries else 0)
         # True once files may have changed.
         self.has_run = False
@@ -179,8 +179,8 @@ class Recovery:
     def _has_lost_records(self, end_offset: int, following: list[Segment]) -> bool:
         """True if records are missing between `end_offset` and the next segment.
 
-        A power loss may keep the name of a segment and lose the records before it. Compaction also removes offsets, even
-        if the log has another policy by now.
+        A power loss may keep the name of a segment and lose the records before it. Compaction also removes offsets,
+        even if the log has another policy by now.
         """
         if not following or following[0].base_offset <= end_offset:
             return False
