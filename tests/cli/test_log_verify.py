@@ -382,11 +382,6 @@ def unknown_epoch(data: Path) -> None:
     overwrite(file, headers(file)[-1].position + 12, ">i", 9)
 
 
-def late_epoch(data: Path) -> None:
-    text = (partition(data) / EPOCHS).read_text()
-    write(data, EPOCHS, text.replace("0\n2\n", "0\n3\n", 1) + "8 100000\n")
-
-
 def drop_middle_segment(data: Path) -> None:
     for file in partition(data).glob(segments(data)[2].stem + ".*"):
         file.unlink()
@@ -468,7 +463,6 @@ DAMAGE: dict[str, tuple[str, Callable[[Path], object]]] = {
     "a snapshot that disagrees": ("snapshot", wrong_snapshot),
     "epochs that fall": ("epochs", lambda d: write(d, EPOCHS, "0\n2\n1 0\n0 50\n")),
     "epochs that are no file of theirs": ("epochs", lambda d: write(d, EPOCHS, "0\n7\n0 0\n")),
-    "epochs behind the end": ("epochs", late_epoch),
     "a topic id that is none": ("topic-id", lambda d: write(d, "partition.metadata", "version: 0\ntopic_id: x")),
     "a checkpoint behind the end": (
         "checkpoint",

@@ -286,7 +286,7 @@ class PartitionCheck:
             if first > run.last_offset:
                 continue
             known = {epoch_at(entries, at) for at in (first, run.last_offset)}
-            if known != {run.epoch}:
+            if known != {run.epoch} and not self._was_reset(run.epoch, entries):
                 said = " and ".join(f"epoch {epoch}" if epoch >= 0 else "no epoch" for epoch in sorted(known))
                 findings.damaged(
                     label,
@@ -294,6 +294,14 @@ class PartitionCheck:
                     f"the batches from offset {run.first_offset} to {run.last_offset} have epoch {run.epoch}, but the"
                     f" file says {said}",
                 )
+
+    def _was_reset(self, epoch: int, entries: list[EpochEntry]) -> bool:
+        """Up to release 0.6, a log of `Log.open` began at epoch 0 again once all its records were deleted.
+
+        A recovery or a backup then stored the epoch of the deleted records for the new ones. That does no harm.
+        """
+        is_single = os.path.basename(self.path) == "log-0"
+        return is_single and any(first.start_offset > 0 and epoch < first.epoch for first in entries[:1])
 
     # --- the rest ---
 
