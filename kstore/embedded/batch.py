@@ -3,7 +3,7 @@
     append (any thread) -> the batch being filled -> waiting batches -> the writer: compress, append to the log
 
 A batch is written when it is full, when its first record has waited for `linger_ms`, or at a flush. While the writer is
-busy, the next batch fills. Records keep the order of their appends. The size of all waiting batches is limited: an append
+busy, the next batch fills. Records keep the order of their appends. The size of waiting batches is limited: an append
 then waits for the writer. At the exit the writer ends, and each later append writes its own record, unless a `with`
 block will do that. Under gevent each append does, because the locks cannot tell green threads apart.
 

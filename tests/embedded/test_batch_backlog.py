@@ -96,18 +96,47 @@ def test_program_may_change_its_buffer_after_the_append(log: kstore.Log) -> None
 
 def test_append_waits_only_until_one_batch_has_room(tmp_path: Path) -> None:
     writes = threading.Semaphore(0)
-    with kstore.Log.open(tmp_path) as log, log.batch(buffer_bytes=8 * len(VALUES[0])) as batch:
+    with kstore.Log.open(tmp_path) as log, log.batch(buffer_bytes=(size := 9 * len(VALUES[0]))) as batch:
         before_each_write(batch, lambda: writes.acquire(timeout=30))
         for value in VALUES[:9]:
             batch.append(value)
         with ThreadPoolExecutor(1) as thread:
             appended = thread.submit(batch.append, VALUES[9])
-            wait_for(lambda: batch._awaited_count == 8)
+            wait_for(lambda: batch._awaited_bytes == size)
             assert not appended.done()
             writes.release()
             appended.result(20)
         assert log.end_offset == 1
         writes.release(9)
+
+
+@pytest.mark.parametrize(("value_bytes", "count"), [(200_000, 3), (900_000, 1)])
+def test_buffer_counts_the_bytes_of_large_records(log: kstore.Log, value_bytes: int, count: int) -> None:
+    pendings = []
+    with log.batch(buffer_bytes=600_000) as batch, ThreadPoolExecutor(1) as thread, stalled(batch):
+        thread.submit(pendings.extend, (batch.append(bytes(value_bytes)) for _ in range(9)))
+        wait_for(lambda: batch._awaited_bytes > 0)
+        assert len(pendings) == count
+    assert (log.end_offset, batch._full_bytes) == (10, 0)
+
+
+WAITING_HANDLER = """
+import logging, resource, sys, kstore
+batch = kstore.Log.open(sys.argv[1]).batch(linger_ms=0)
+class Handler(logging.Handler):
+    def emit(self, record):
+        try:
+            batch.append(record.getMessage()).result()
+        except kstore.KstoreError:
+            print(record.name.partition(".")[0])
+logging.basicConfig(handlers=[Handler()])
+resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
+logging.warning("x" * 200_000)
+"""
+
+
+def test_handler_that_waits_for_a_failing_write_gets_its_error_and_the_warning(tmp_path: Path) -> None:
+    assert run_program(WAITING_HANDLER, tmp_path).stdout.split()[:2] == ["root", "kstore"]
 
 
 def test_helper_keeps_the_order_and_stops_when_idle(log: kstore.Log, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -61,7 +61,7 @@ def interrupted_in(function: str) -> Iterator[None]:
 
 def test_interrupt_in_the_wait_for_a_full_batch_leaves_it_usable(writer: kstore.Log) -> None:
     may_write = threading.Event()
-    with writer.batch(batch_bytes=1, buffer_bytes=1) as batch:
+    with writer.batch(batch_bytes=1, buffer_bytes=100) as batch:
         write = batch._write
         batch._write = lambda *arguments: may_write.wait(30) and write(*arguments)
         returned = [batch.append("writing"), batch.append("waiting")]

@@ -115,6 +115,34 @@ def test_open_batch_of_a_hook_that_loads_the_library_is_written(tmp_path):
     assert kstore.Log.open(tmp_path, readonly=True).end_offset == 1
 
 
+SLOW_WRITER = """
+from kstore.embedded.process import threads
+log = open_log()
+batch = log.batch(batch_bytes=1)
+# Each write takes 3 s of the hook's time, and begins when the hook waits.
+write, join, turns, now_s = batch._write, threads.join, threading.Semaphore(0), 0
+batch._write = lambda *arguments: turns.acquire() and write(*arguments)
+def wait(thread, timeout_s):
+    global now_s
+    if thread is not batch._writer or not pendings:
+        return join(thread)
+    now_s += 3
+    if log.end_offset < int(sys.argv[3]):
+        turns.release()
+        pending = pendings.pop(0)
+        batch._guard.wait_until(pending.done)
+threads.monotonic, threads.join = lambda: now_s, wait
+pendings = [batch.append("value") for _ in range(6)]
+"""
+
+
+@pytest.mark.parametrize(("writes", "warnings"), [(6, 0), (4, 1)])
+def test_exit_gives_up_only_without_progress(tmp_path, writes, warnings):
+    done = run_program(OPEN + SLOW_WRITER, tmp_path, False, writes)
+    assert done.stderr.count("without any progress") == warnings
+    assert kstore.Log.open(tmp_path, readonly=True).end_offset == writes
+
+
 GREEN_THREADS = """
 import gevent, signal
 from gevent import monkey
