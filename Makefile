@@ -127,7 +127,7 @@ test-python: ## the tests of the library, the fixtures and TLS on each Python fr
 	    copy=build/$$($$python -c 'import sys; print(sys.implementation.cache_tag)') && $(call copy_to,$$copy) && \
 	    $(MAKE) -C $$copy PYTHON=$$python $(VENV)/.test && \
 	    (cd $$copy && $(PARALLEL_PYTEST) -m "not (slow or kafka or kcat)" tests/embedded tests/testing tests/docs/test_readme.py \
-	        tests/server/authentication/test_secured_listeners.py tests/server/test_app.py) || exit; \
+	        tests/docs/test_library.py tests/server/authentication/test_secured_listeners.py tests/server/test_app.py) || exit; \
 	done
 
 test-portable: $(VENV)/.test ## links the portable build for macOS, and tests it here under some rules of macOS
@@ -204,6 +204,9 @@ sim: $(VENV)/.test ## clusters in virtual time: SEEDS=a:b, TIERED=1
 
 year: $(VENV)/.test ## logs, brokers and clusters grow old in virtual time: SEEDS=a:b
 	KSTORE_YEAR_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 2 --dist worksteal tests/aging
+
+ordinary: $(VENV)/.test ## ordinary use of logs, stores and brokers with changing settings: SEEDS=a:b
+	KSTORE_ORDINARY_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 3 --dist worksteal tests/ordinary/test_life.py
 
 heal: $(VENV)/.test ## damages replicas, and kills them during the repair: SEEDS=a:b
 	KSTORE_HEAL_SEEDS=$(SEEDS) $(BIN)/pytest -q -n 3 --dist worksteal tests/damage/test_seeds.py

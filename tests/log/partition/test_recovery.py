@@ -90,7 +90,8 @@ def test_every_flipped_byte_above_the_recovery_point_ends_the_log(tmp_path: Path
     assert offsets_of(batches_of(log)) == [0, 1]
 
 
-def test_segments_behind_damage_are_removed(tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_replicas", [False, True])
+def test_segments_behind_damage_are_removed(tmp_path: Path, has_replicas: bool) -> None:
     directory = tmp_path / "topic-0"
     crash(write(directory, 18))
     path = directory / "00000000000000000005.log"
@@ -98,9 +99,10 @@ def test_segments_behind_damage_are_removed(tmp_path: Path) -> None:
     content[2 * SIZE + 30] ^= 1
     path.write_bytes(content)
     log_dir = LogDir(str(tmp_path))
-    log = recover(directory, small(), log_dir=log_dir)
+    log = recover(directory, small(), log_dir=log_dir, marks_gap=has_replicas)
     assert (log.log_end_offset, [s.base_offset for s in log.segments]) == (7, [0, 5])
-    assert len(log_dir.files_to_unlink[0].names) >= 6
+    counts = len(log_dir.files_to_unlink[0].names), len(list(directory.glob("*.damaged")))
+    assert counts == ((6, 0) if has_replicas else (4, 2))
     assert offsets_of(batches_of(log)) == list(range(7))
 
 

@@ -1,0 +1,190 @@
+"""Short cases of ordinary use that once lost records or raised a false alarm, and real losses that look like them."""
+
+import shutil
+
+import pytest
+
+import kstore
+from kstore.cli.main import main
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
+    CLEANER_NOTES_FILE,
+    CLEANER_OFFSET_CHECKPOINT,
+    LEADER_EPOCH_CHECKPOINT,
+    RECOVERY_POINT_CHECKPOINT,
+)
+from kstore.log.partition import loading
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.checkpoint_file import replace_file
+from tests.embedded.logs import fill, offsets, open_log
+from tests.ordinary.life import no_warnings
+
+KEPT = [0, 1, 2, *range(14, 30)]
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "data"
+
+
+def kill(log):
+    log._host.close_handles()
+    log._host.closed()
+
+
+def assert_intact(path):
+    with no_warnings():
+        kstore.backup(path, backup := path.with_name("backup"))
+    assert [main(["log", "verify", str(each)]) for each in (path, backup)] == [0, 0]
+    shutil.rmtree(backup)
+
+
+def write_compacted(path):
+    """Segments have five records, so the first gap lies at the end of one."""
+    with open_log(path, cleanup_policy="compact", segment_bytes=400) as log:
+        for offset in range(30):
+            log.append("value", key=str(offset if offset in KEPT else 14))
+        log.compact()
+        assert offsets(log) == KEPT
+
+
+@pytest.mark.parametrize("shared", [False, True])
+@pytest.mark.parametrize("absent", [f"log-0/{CLEANER_NOTES_FILE}", CLEANER_OFFSET_CHECKPOINT])
+def test_recovery_believes_either_record_of_a_compaction(path, absent, shared):
+    write_compacted(path)
+    for name in (absent, CLEAN_SHUTDOWN_FILE, RECOVERY_POINT_CHECKPOINT):
+        (path / name).unlink()
+    with no_warnings(), open_log(path, shared=shared) as log:
+        log.tend()
+        assert offsets(log) == KEPT
+    assert_intact(path)
+
+
+def test_loss_after_the_compacted_part_sets_later_segments_aside(path, caplog):
+    write_compacted(path)
+    fill(log := open_log(path, segment_bytes=400), 15)
+    kill(log)
+    emptied, last = sorted(path.glob("*/*.log"))[-2:]
+    emptied.write_bytes(b"")
+    content = last.read_bytes()
+    with open_log(path, file_delete_delay_ms=0) as log:
+        log.tend()
+        assert log.end_offset == 35
+    assert last.with_suffix(".log.damaged").read_bytes() == content
+    assert f"renamed it to {last.name}.damaged" in caplog.text
+
+
+@pytest.mark.parametrize("has_notes", [False, True])
+@pytest.mark.parametrize("offset", [4, 12, 14, 15])
+def test_truncation_in_a_compacted_log_keeps_its_end(path, offset, has_notes):
+    write_compacted(path)
+    if not has_notes:
+        (path / "log-0" / CLEANER_NOTES_FILE).unlink()
+    with open_log(path) as log:
+        assert log.truncate_to(offset) == offset
+    assert_intact(path)
+    with no_warnings(), open_log(path) as log:
+        assert log.append("next") == offset
+
+
+def test_kill_during_a_truncation_into_a_gap_is_no_loss(path, monkeypatch):
+    write_compacted(path)
+    killed, roll = path.with_name("killed"), PartitionLog.roll
+    monkeypatch.setattr(PartitionLog, "roll", lambda log, **times: shutil.copytree(path, killed) and roll(log, **times))
+    with open_log(path) as log:
+        log.truncate_to(4)
+    assert_intact(killed)
+    with open_log(killed) as log:
+        assert offsets(log) == [0, 1, 2]
+
+
+def write_emptied(path):
+    """The deleted records have epoch 1."""
+    kill(open_log(path))
+    with open_log(path) as log:
+        fill(log, 3)
+        log.delete_before(3)
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_emptied_log_keeps_its_leader_epoch(path, shared):
+    write_emptied(path)
+    with no_warnings(), open_log(path, shared=shared) as log:
+        fill(log, 1)
+        assert [batch.partition_leader_epoch for batch in log.read_batches(3)] == [1]
+    assert_intact(path)
+
+
+def write_reset_epoch(path, monkeypatch):
+    """As releases up to 0.6 did."""
+    write_emptied(path)
+    with monkeypatch.context() as patch:
+        patch.setattr(loading, "_last_epoch", lambda _: -1)
+        with open_log(path) as log:
+            fill(log, 2)
+            assert [batch.partition_leader_epoch for batch in log.read_batches(3)] == [0, 0]
+
+
+@pytest.mark.parametrize("stored_epoch", [0, 1])
+def test_epoch_that_an_earlier_release_has_reset_is_no_damage(path, monkeypatch, stored_epoch):
+    """A recovery or a backup by that release has stored the epoch of the deleted records."""
+    write_reset_epoch(path, monkeypatch)
+    replace_file(f"{path}/log-0/{LEADER_EPOCH_CHECKPOINT}", b"0\n1\n%d 3\n" % stored_epoch)
+    assert_intact(path)
+    with open_log(path) as log:
+        fill(log, 1)
+        log._host.clock.advance(days=30)
+        log.tend()  # This removes the deleted records from the segment.
+    assert_intact(path)
+
+
+def test_truncation_removes_later_epochs_from_their_file(path):
+    fill(log := open_log(path), 10)
+    kill(log)
+    with open_log(path) as log:
+        fill(log, 10)
+    stale = (file := path / "log-0" / LEADER_EPOCH_CHECKPOINT).read_text()
+    with open_log(path) as log:
+        log.truncate_to(5)
+    assert file.read_text() == "0\n1\n0 0\n"
+    replace_file(str(file), stale.encode())  # as releases up to 0.6 left it
+    assert_intact(path)
+
+
+def test_single_log_that_has_crashed_becomes_a_store_without_a_warning(path):
+    write_emptied(path)
+    with no_warnings(), kstore.LogStore.open(path) as store:
+        fill(store.log("log"), 1)
+    assert_intact(path)
+
+
+def test_retention_empties_a_shared_log_with_readers_without_a_warning(path):
+    with no_warnings(), open_log(path, shared=True, retention_ms=1000, segment_ms=1000) as log:
+        log.cursor("audit")
+        fill(log, 3)
+        log._host.clock.advance(hours=1)
+        log.tend()
+        assert log.start_offset == 3
+
+
+@pytest.mark.parametrize("is_clean", [False, True])
+def test_all_readers_report_a_partition_without_files(path, is_clean, caplog, capsys):
+    with open_log(path) as log:
+        fill(log, 3)
+    for file in [*path.glob("log-0/*"), *([] if is_clean else [path / CLEAN_SHUTDOWN_FILE])]:
+        file.unlink()
+    for command in ("verify", "dump", "repair"):
+        assert [main(["log", command, str(each)]) for each in (path, path / "log-0")] == [1, 1]
+        assert capsys.readouterr().out.count("flushed up to offset 3: records are lost") == 2
+    with kstore.Log.open(path, readonly=True) as log:
+        assert (offsets(log), log.end_offset) == ([], 0)
+    assert caplog.text.count("records are lost") == 1
+
+
+def test_single_log_without_its_partition_is_reported(path, caplog):
+    with open_log(path) as log:
+        fill(log, 3)
+    shutil.rmtree(path / "log-0")
+    assert main(["log", "verify", str(path)]) == 1
+    open_log(path).close()
+    assert "records are lost" in caplog.text

@@ -1,0 +1,18 @@
+"""Seeded lives of each kind of log. A failure prints the steps that led to it."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.aging.seeds import seeds
+from tests.embedded.logs import quick_directory
+from tests.marks import amount
+from tests.ordinary.life import Life
+from tests.ordinary.program import KINDS
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("seed", seeds(amount(2, long=20), "KSTORE_ORDINARY_SEEDS"))
+def test_ordinary_use_loses_no_record_and_raises_no_alarm(seed, kind):
+    with quick_directory() as root:
+        Life(Path(root), kind, seed).run(steps=60)
