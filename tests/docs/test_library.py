@@ -5,10 +5,15 @@ The blocks of a page run one after another in an empty directory. A `text` block
 
 import contextlib
 import io
+import logging
 import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+
+import kstore
 
 GUIDES = Path(__file__).parents[2] / "docs" / "library"
 PAGES = sorted(page.name for page in GUIDES.iterdir() if page.suffix == ".md" and "```python" in page.read_text())
@@ -45,3 +50,34 @@ def test_the_examples_print_what_is_shown(
             exec(compile(source, page, "exec"), namespace)
         expected = shown if following == "text" else ""
         assert printed.getvalue().replace(str(tmp_path), "") == expected, source
+
+
+def run_first_example(page: str) -> dict:
+    namespace: dict = {}
+    exec(BLOCK.findall((GUIDES / page).read_text())[0][1], namespace)
+    return namespace
+
+
+@pytest.mark.parametrize("page", ["start.md", "queues.md"])
+def test_first_worker_survives_a_failing_job(page, tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    with kstore.Log.open("jobs") as log:
+        log.append("not JSON")
+    run_first_example(page)
+    printed = capsys.readouterr().out
+    assert (printed.count("job 0 failed"), printed.count("mail to ann")) == (5, 1)
+
+
+def test_logging_handler_lets_a_thread_log_while_another_waits_for_the_log(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    appended = []
+
+    def append(message):
+        if message == "request":
+            thread.submit(handler.handle, logging.makeLogRecord({"msg": "finalizer"})).result(30)
+        appended.append(message)
+
+    handler = run_first_example("shutdown.md")["LogHandler"](SimpleNamespace(append=append))
+    with ThreadPoolExecutor(1) as thread:
+        handler.handle(logging.makeLogRecord({"msg": "request"}))
+    assert appended == ["finalizer", "request"]

@@ -91,7 +91,7 @@ class JobRecord:
 
 class Job(JobRecord):
     """One delivery of a record to a worker. `with job:` accepts the job at the end of the block, and releases it if the
-    block raises an exception.
+    block raises an exception. It does not swallow that exception.
 
     Any thread may call its methods. They raise JobLostError if the job has already ended or returned to the queue.
     """
@@ -156,8 +156,11 @@ class Queue(Closable):
     """Hands out the records of a log as jobs to workers, which can be threads or processes. Created by `Log.queue`.
 
     for job in queue.follow():
-        with job:
-            work(job.value)
+        try:
+            with job:
+                work(job.value)
+        except Exception:
+            logging.exception("job %d failed", job.offset)
     """
 
     def __init__(self, log: Source, path: str, clock: Clock, settings: Settings) -> None:
