@@ -1,15 +1,18 @@
-"""The first example of docs/broker/tiered-storage.md prints what it shows, and frees the broker's disk."""
+"""The examples of docs/broker/tiered-storage.md do what they show."""
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from tests.cli.run import Kstore
 from tests.docs.test_readme import ROOT, commands
 from tests.fix_kstore import StartKstore
+from tests.fix_tiered import TieredBroker, value_of
 from tests.judge.java import wait_until
 
 GUIDE = (ROOT / "docs/broker/tiered-storage.md").read_text()
@@ -31,3 +34,24 @@ def test_example_with_a_directory_does_what_it_shows(start_kstore: StartKstore, 
         assert ran.stdout + ran.stderr == shown, command
     (partition,) = (tmp_path / "data").rglob("orders-0")
     wait_until(lambda: not (partition / f"{0:020}.log").exists(), timeout=60, what="the release of the first segment")
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("mistake", ["DeleteRecords", "turning off"])
+def test_earlier_state_of_the_folder_undoes_a_deletion(
+    tiered: TieredBroker, tmp_path: Path, capfd: pytest.CaptureFixture[str], mistake: str
+) -> None:
+    folder = tiered.create().fill(23).settle().objects[0].parent.parent
+    earlier = shutil.copytree(folder, tmp_path / "snapshot")
+    if mistake == "DeleteRecords":
+        tiered.delete_records(23)
+    else:
+        tiered.alter(remote_storage_enable="false", remote_log_delete_on_disable="true")
+    wait_until(lambda: not tiered.settle().objects, timeout=60, what="the deletion")
+    undo = shutil.copytree(earlier, folder.with_stem("undo"))
+    (words,) = re.findall(r"(?m)^kstore remote restore \S+ (undo .*)", GUIDE)
+    kstore, broker = Kstore(capfd), f"127.0.0.1:{tiered.settle().broker.port}"
+    assert kstore("remote", "restore", tiered.store.address, *words.split(), "-b", broker).status == 0
+    shutil.rmtree(undo)
+    values = kstore("consume", "orders-recovered", "--exit-at-end", "-b", broker).out.split()
+    assert values == [value_of(offset).decode() for offset in range(20)]

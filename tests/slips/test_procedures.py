@@ -1,5 +1,6 @@
-"""The recovery procedures of the manual, with compacted and transactional topics (`history.py`)."""
+"""The recovery procedures of the manual, with compacted, transactional and tiered topics (`history.py`)."""
 
+import json
 import shutil
 import signal
 from contextlib import ExitStack
@@ -12,9 +13,10 @@ from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small
 from tests.cli.run import Kstore
 from tests.judge.home import KAFKA_4
 from tests.judge.kraft import Quorum
-from tests.slips.cases import CLUSTERS, cases
+from tests.judge.tiered_kafka import ENABLED, kstore_settings
+from tests.slips.cases import ALL, CLUSTERS, cases
 from tests.slips.history import DELETED, History
-from tests.slips.site import ALONE, ZOOKEEPER
+from tests.slips.site import ALONE, ZOOKEEPER, Broker
 from tests.slips.slips import segments
 from tests.zk.admin_requests import znodes
 from tests.zk.zk_brokers import bootstrap, create_topic, eventually, log_bytes, partition_of, wait_for_isr
@@ -28,15 +30,15 @@ def kstore(capfd):
 @pytest.fixture
 def quorum(tmp_path):
     """A shared one would keep the internal topics of another test's brokers."""
-    with Quorum(KAFKA_4, tmp_path / "controllers") as started:
+    with Quorum(KAFKA_4, tmp_path / "controllers", overrides=ENABLED) as started:
         yield started
 
 
 @pytest.fixture
-def more_settings(kind):
+def more_settings(kind, tmp_path):
     copies = "1" if kind == ALONE else "3"
     factors = dict.fromkeys(("offsets.topic.replication.factor", "transaction.state.log.replication.factor"), copies)
-    return factors | {"log.cleaner.backoff.ms": "100"}
+    return factors | kstore_settings(tmp_path / "store") | {"log.cleaner.backoff.ms": "100"}
 
 
 def snapshot(broker):
@@ -54,6 +56,7 @@ def restore(broker):
 
 def server_config(broker):
     path = broker.log_file.with_name("operator.properties")
+    path.parent.mkdir(exist_ok=True)
     settings = {"listeners": f"PLAINTEXT://{broker.bootstrap}", **broker.overrides}
     path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
     return path
@@ -71,7 +74,7 @@ def let_victim_lead(history, kstore):
 
     def elect():
         kstore("topics", "elect", "preferred", "-b", bootstrap(site.running))
-        return {partition_of(site.running, topic).leader for topic in (history.table, history.events)}
+        return {partition_of(site.running, topic).leader for topic in history.topics}
 
     history.wait_until_in_sync()
     eventually(elect, wanted={site.victim.id}.__eq__)
@@ -100,12 +103,13 @@ def replace_machine(history, kstore):
 
 
 def replace_disk(history, kstore):
-    shutil.rmtree(disk := history.site.victim.partition_directory(history.table).parent)
-    disk.mkdir()
+    for disk in {history.site.victim.partition_directory(topic).parent for topic in (history.table, history.tiered)}:
+        shutil.rmtree(disk)
+        disk.mkdir()
 
 
 def remove_partitions(history, kstore):
-    for topic in (history.table, history.events):
+    for topic in history.topics:
         shutil.rmtree(history.site.victim.partition_directory(topic))
 
 
@@ -138,7 +142,7 @@ def test_broker_that_was_down_serves_no_deleted_key_and_no_aborted_record(site, 
     def move(brokers):
         ids = ",".join(str(each.id) for each in brokers)
         words = "--brokers", ids, "--copies", len(brokers), "--execute", "--wait", 60, "-b", bootstrap(site.running)
-        assert kstore("topics", "reassign", history.table, history.events, *words).status == 0
+        assert kstore("topics", "reassign", *history.topics, *words).status == 0
 
     history = History(site)
     history.write_first_part()
@@ -170,7 +174,7 @@ def test_unclean_election_returns_to_the_state_of_the_elected_replicas(site, kst
     victim.start(90)
     eventually(lambda: kstore("topics", "elect", "unclean", *topics, "-b", victim.bootstrap).status, wanted=(0).__eq__)
     site.start()
-    history.model = first_part
+    history.go_back_to(first_part)
     history.wait_until_in_sync()
     history.assert_served_as_in_model()
 
@@ -264,6 +268,85 @@ def lasting_znodes(client, path=""):
     return found
 
 
+@cases([ZOOKEEPER], ["archive"])
+def test_records_that_are_damaged_on_all_replicas_return_from_the_archive(site, kstore, name, tmp_path):
+    assert kstore("remote", "init", (tmp_path / "store").as_uri(), "-b", site.victim.bootstrap).status == 0
+    site.create_topic(remote_storage_enable="true")
+    site.write(40)
+
+    def archived_bytes():
+        return kstore("cluster", "status", "--json", "-b", site.victim.bootstrap).rows[0]["tiered_topics"][0][
+            "archived"
+        ]
+
+    eventually(archived_bytes, wanted=bool)
+    intact = log_bytes(site.victim, site.topic)
+    for broker in site.brokers:
+        damage(broker, site.topic, site.acknowledged[1])
+    for broker in site.brokers:
+        broker.signal(signal.SIGUSR1)
+    eventually(lambda: {log_bytes(each, site.topic) for each in site.brokers}, wanted={intact}.__eq__, timeout=60)
+    site.assert_all_replicas_have_all_records()
+
+
+# --- moves ---
+
+
+def move_between_log_directories(history, kstore, tmp_path):
+    site, partitions = history.site, []
+    for topic in history.topics:
+        targets = [
+            next(disk for disk in each.disks if disk != each.partition_directory(topic).parent) for each in site.brokers
+        ]
+        replicas = [each.id for each in site.brokers]
+        partitions.append({"topic": topic, "partition": 0, "replicas": replicas, "log_dirs": list(map(str, targets))})
+    (plan := tmp_path / "plan.json").write_text(json.dumps({"version": 1, "partitions": partitions}))
+    before = site.victim.partition_directory(history.tiered)
+    ran = kstore("topics", "reassign", "--file", plan, "--execute", "--wait", 60, "-b", bootstrap(site.running))
+    assert (ran.status, before.exists()) == (0, False), ran
+
+
+def move_store(history, kstore, tmp_path):
+    """The brokers lose the old store, and get the new address in a rolling restart."""
+    site, new = history.site, tmp_path / "new-store"
+    shutil.copytree((tmp_path / "store").rename(tmp_path / "old-store"), new)
+    assert kstore("log", "verify", new.as_uri()).status == 0
+    for broker in site.brokers:
+        assert kstore("cluster", "status", "--wait", 60, "-b", bootstrap(site.running)).status == 0
+        broker.stop()
+        broker.overrides |= kstore_settings(new)
+        broker.start(90)
+
+
+MOVES = {each.__name__: each for each in (move_between_log_directories, move_store)}
+
+
+@cases(ALL, MOVES)
+def test_move_changes_no_record(site, kstore, name, tmp_path):
+    history = History(site)
+    history.write_first_part()
+    MOVES[name](history, kstore, tmp_path)
+    history.write_second_part()
+    history.assert_served_as_in_model()
+
+
+@cases(CLUSTERS, ["drain"])
+def test_new_broker_takes_over_from_a_drained_one(site, kstore, name, tmp_path):
+    history, old, number = History(site), site.victim, site.brokers[-1].id + 1
+    history.write_first_part()
+    ids = {key: str(number) for key in ("broker.id", "node.id") if key in old.overrides}
+    site.brokers.append(Broker(tmp_path, number, old.overrides | ids))
+    site.start()
+    for words in (("rebalance",), ("drain", old.id)):
+        ran = kstore("cluster", *words, "--execute", "-b", bootstrap(site.running))
+        assert ran.status == 0, ran
+    old.stop()
+    site.brokers.remove(old)
+    history.wait_until_in_sync()
+    history.write_second_part()
+    history.assert_served_as_in_model()
+
+
 # --- a standalone broker, which is stopped ---
 
 
@@ -272,7 +355,9 @@ def restore_backup(history, kstore, backup):
     shutil.rmtree(broker.disks[0].parent)
     shutil.copytree(backup.path, broker.disks[0])
     del broker.overrides["metadata.log.dir"]
-    history.model = backup.model
+    ran = kstore("remote", "adopt", "--server-config", server_config(broker))
+    assert ran.status == 0, ran.err
+    history.go_back_to(backup.model)
 
 
 def restore_metadata_log(history, kstore, backup):

@@ -8,6 +8,8 @@ from confluent_kafka import Producer
 
 from kstore.cli.main import main
 from tests.fix_broker import Client
+from tests.fix_tiered import TIERED
+from tests.judge.tiered_kafka import kstore_settings
 from tests.server.handlers.test_produce import producer
 from tests.zk.zk_brokers import bootstrap, consumed, create_topic, eventually, kstore_member, partition_of, wait_for_isr
 
@@ -43,14 +45,16 @@ def new_producer_id(member):
 @pytest.mark.slow
 def test_restored_zookeeper_loses_no_record_and_repeats_no_producer_id(zookeeper_of_its_own, tmp_path, capsys):
     zookeeper = zookeeper_of_its_own
-    members = behind, ahead = [kstore_member(tmp_path, number, zookeeper, OVERRIDES) for number in (1, 2)]
+    settings = OVERRIDES | kstore_settings(tmp_path / "store")
+    members = behind, ahead = [kstore_member(tmp_path, number, zookeeper, settings) for number in (1, 2)]
     config = tmp_path / "server.properties"
     config.write_text(f"broker.id=1\nzookeeper.connect={zookeeper.connect}\n")
     after_restore = ["cluster", "after-restore", "--server-config", str(config)]
     with ExitStack() as running:
         for member in members:
             running.enter_context(member)
-        create_topic(members, "orders", [[1, 2]])
+        assert main(["remote", "init", settings["rsm.config.url"], "-b", bootstrap(members)]) == 0
+        create_topic(members, "orders", [[1, 2]], **TIERED | {"segment_bytes": "100"})
         wait_for_isr(members, "orders", {1, 2})
         commit(members, b"first")
         assert len(consumed(members, "orders", 1)) == 1
@@ -64,6 +68,8 @@ def test_restored_zookeeper_loses_no_record_and_repeats_no_producer_id(zookeeper
         ahead.start()
         commit([ahead], b"second")
         assert len(consumed([ahead], "orders", 2)) == 2
+        first_segment = ahead.partition_directory("orders") / f"{0:020}.log"
+        eventually(first_segment.exists, wanted=False.__eq__, what="the release of the first record")
         used_id = new_producer_id(ahead)
         ahead.stop()
 
