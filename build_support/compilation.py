@@ -16,7 +16,6 @@ import sys
 import tempfile
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import suppress
-from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -30,7 +29,7 @@ from build_support.prerequisites import check_packages
 from build_support.translation import Translation
 
 # The CPU time to translate and compile an average module, on a fast machine and on a small cloud machine.
-FAST_SECONDS, SLOW_SECONDS = 1.0, 3.0
+FAST_SECONDS, SLOW_SECONDS = 1.5, 4.5
 
 
 class Step(NamedTuple):
@@ -127,10 +126,10 @@ class BuildNative(build_ext):
 
     def compile_modules(self, steps: dict[Translation, Step]) -> None:
         with tempfile.TemporaryDirectory() as scratch:
-            if self.is_gcc:
-                for module, step in steps.items():
-                    command = self.compile_command(options.module_flags(module.name, is_gcc=True))
-                    step.command.extend(["-include", str(precompile_python_header(scratch, *command))])
+            if self.is_gcc and steps:
+                header = precompile_python_header(scratch, self.compile_command(options.module_flags(is_gcc=True)))
+                for step in steps.values():
+                    step.command.extend(["-include", str(header)])
             self.run_steps("compiled module", list(steps.values()))
 
     def compile_command(self, flags: list[str]) -> list[str]:
@@ -138,7 +137,7 @@ class BuildNative(build_ext):
         return [*self.compiler.compiler_so, *flags, *self.warnings, *includes]
 
     def plan_module(self, module: Translation) -> Step:
-        return self.plan_object(module.path, module.name, options.module_flags(module.name, self.is_gcc))
+        return self.plan_object(module.path, module.name, options.module_flags(self.is_gcc))
 
     def plan_object(self, source: Path, name: str, flags: list[str]) -> Step:
         # Python's version stands for its headers, because their directories differ between virtual environments.
@@ -171,13 +170,9 @@ def with_own_headers(source: Path) -> list[Path]:
     return files
 
 
-@cache
-def precompile_python_header(scratch: str, *command: str) -> Path:
-    """Returns a header with the first lines of each module. GCC reads its text if the compiled form is missing.
-
-    Each command needs its own. GCC accepts a header of another optimization level, and may then crash.
-    """
-    header = Path(tempfile.mkdtemp(dir=scratch), "python_header.h")
+def precompile_python_header(scratch: str, command: list[str]) -> Path:
+    """Returns a header with the first lines of each module. GCC reads its text if the compiled form is missing."""
+    header = Path(scratch, "python_header.h")
     header.write_text("#define PY_SSIZE_T_CLEAN\n#include <Python.h>\n")
     subprocess.run([*command, "-x", "c-header", header, "-o", f"{header}.gch"], check=False)
     return header

@@ -10,7 +10,6 @@ KSTORE_STRICT=1       warnings in our own C are errors (CI)
 import os
 import re
 import sys
-from fnmatch import fnmatch
 
 
 def is_on(name: str) -> bool:
@@ -36,84 +35,29 @@ CYTHON_DIRECTIVES = {
     "freethreading_compatible": False,
 }
 
-# The modules that work on each record, field or partition get -O2, like the C core. Most others spend their time in
-# libpython and in the kernel. They get -O1, which saves a third of the compiler's time.
-HOT_MODULES = (
-    "_cython_helpers",
-    "batches.*",
-    "buffer",
-    "codec.produce_fetch",
-    "codec.wire",
-    "decompression",
-    "library.appender",
-    "library.batching",
-    "library.columns",
-    "library.cursor_commit",
-    "library.encoder",
-    "library.file_lookup",
-    "library.host",
-    "library.key_offsets",
-    "library.log_calls",
-    "library.lookup",
-    "library.piece",
-    "library.shared_page",
-    "log.append_rules",
-    "log.log",
-    "log.segment",
-    "monitor",
-    "mutex",
-    "network.connection",
-    "network.send_queue",
-    "queues.deliveries",
-    "queues.journal",
-    "queues.workers",
-    "replica.*",
-    "requests.effects",
-    "requests.fetch*",
-    "requests.produce",
-    "requests.purgatory",
-    "storage.file_lock",
-    "storage.file_records",
-    "storage.zeros_ahead",
-)
-# These run once for a file or an error, or only pass their arguments to C code. -Og saves half of the time.
-COLD_MODULES = (
-    "library.directory_locks",
-    "storage.new_files",
-    "storage.plan",
-    "storage.writeback*",
-    "system.*",
-)
-
 SANITIZERS = ["-fsanitize=address,undefined", "-fno-sanitize-recover=undefined"] if is_on("sanitize") else []
 # These save GCC's time and change no code: no garbage collection below 256 MiB, and no analysis for warnings.
 QUICK_GCC = ["-pipe", "--param=ggc-min-heapsize=262144", "-ftrack-macro-expansion=0", "-Wno-all"]
-# Nearly all pointers of Cython's code escape to libpython, so these passes find little, for a tenth of the time.
-FEWER_GCC_PASSES = ["-fno-tree-pta", "-fno-dse", "-fno-tree-dse"]
 
 
-def common_flags(optimization: str) -> list[str]:
+def common_flags() -> list[str]:
     is_portable = sys.platform != "linux" or is_on("portable")
-    optimization = "-O0" if is_on("unoptimized") else "-O1" if SANITIZERS else optimization
+    optimization = "-O0" if is_on("unoptimized") else "-O1" if SANITIZERS else "-O2"
     debugging = ["-g", "-fno-omit-frame-pointer"] if SANITIZERS or is_on("profile") else ["-g0"]
     return ["-Isrc", "-D_GNU_SOURCE", f"-DKS_PORTABLE={int(is_portable)}", optimization, *debugging, *SANITIZERS]
 
 
 def core_flags() -> list[str]:
     warnings = ["-Wall", "-Wextra", "-Wconversion", *(["-Werror"] if is_on("strict") else [])]
-    return ["-std=c11", "-fvisibility=hidden", *common_flags("-O2"), *warnings]
+    return ["-std=c11", "-fvisibility=hidden", *common_flags(), *warnings]
 
 
-def module_flags(name: str, is_gcc: bool) -> list[str]:
-    def is_among(patterns: tuple[str, ...]) -> bool:
-        return any(fnmatch(name, f"kstore._native.{pattern}") for pattern in patterns)
-
-    optimization = "-O2" if is_among(HOT_MODULES) else "-Og" if is_among(COLD_MODULES) else "-O1"
-    flags = common_flags(optimization)
+def module_flags(is_gcc: bool) -> list[str]:
+    flags = common_flags()
     if sys.platform == "linux":
         flags.append("-fno-plt")  # Most of the time goes into short calls of libpython, which this makes direct.
     if is_gcc:
-        flags += QUICK_GCC if is_among(HOT_MODULES) else QUICK_GCC + FEWER_GCC_PASSES
+        flags += QUICK_GCC
     return flags
 
 
