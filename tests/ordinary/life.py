@@ -18,7 +18,7 @@ from tests.ordinary.model import HOUR_MS, Model, Settings
 from tests.ordinary.program import CURSOR, QUEUE, TOPIC, Program, Warnings, content_of
 
 # The manual announces these warnings for the steps below. Every other one fails the check.
-EXPECTED = re.compile("has missed tombstones|finished records are kept")
+EXPECTED = re.compile("has missed tombstones|finished records are kept|this cursor has never committed")
 # A single log may become a shared one and a store, and a broker may serve a store.
 NEXT_KINDS = {"single": ["shared", "store"], "shared": ["single"], "store": ["broker"], "broker": ["store"]}
 
@@ -49,12 +49,15 @@ class Life:
         self.now_ms = int(time.time() * 1000)
         self.settings = self.program = None
         self.story = []
+        # Each life leaves out some steps, because one of them may always repair the state that another one needs.
+        optional = [self.truncate, self.delete_before, self.finish_some, self.drain, self.pass_time, self.close]
+        self.left_out = [step for step in optional if self.random.random() < 0.4]
 
     def run(self, steps):
         try:
             self.start()
             for _ in range(steps):
-                weights = self.choices()
+                weights = self.choices() | dict.fromkeys(self.left_out, 0)
                 [step] = self.random.choices(list(weights), weights.values())
                 self.story.append(step.__name__)
                 step()
@@ -159,6 +162,8 @@ class Life:
             self.finish(reader, 10**6)
         if not self.settings.deletes_finished:
             self.model.delete_before(self.call("on_log", "delete_finished", QUEUE))
+        if self.random.random() < 0.5:  # A script ends when its work is done.
+            self.close()
 
     def pass_time(self):
         self.now_ms += (milliseconds := self.random.choice([20_000, 70_000, 3 * HOUR_MS, 30 * HOUR_MS]))
