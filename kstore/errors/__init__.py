@@ -3,19 +3,12 @@
 An exception is raised where the fault is found, with the facts in its message. The request handler returns its `code`.
 Kafka's clients retry after errors that are `retriable` (Errors.java and the exceptions that it names).
 
-Import all errors from this package. Those that a log never needs are defined in `broker`, which is loaded on first use,
-because creating its classes would slow down the start of each program that uses the library.
-
 In dependency order: broker.
 """
 
-from collections.abc import Callable, Sequence
-from functools import cache, partial
-from importlib import import_module
-from typing import TYPE_CHECKING, ClassVar
-
-if TYPE_CHECKING:
-    from kstore.errors.broker import *  # noqa: F403
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import ClassVar
 
 
 class KstoreError(Exception):
@@ -68,6 +61,18 @@ class OffsetConflictError(KstoreError):
         return partial(type(self), expected=self.expected, actual=self.actual), self.args
 
 
+class CorruptMetadataError(KstoreError):
+    """Metadata in ZooKeeper cannot be parsed. It is not overwritten."""
+
+
+class SessionLostError(KstoreError):
+    """No response from ZooKeeper. The change may have happened or not."""
+
+
+class BrokerUnreachableError(KstoreError):
+    """No response from another broker. It may have processed the request or not."""
+
+
 class CorruptIndexError(KstoreError):
     """An invalid index. It is rebuilt from the log."""
 
@@ -103,6 +108,10 @@ class KafkaError(KstoreError):
 
 
 NONE = 0
+
+
+class UnknownServerError(KafkaError):
+    """A violated invariant or an unexpected fault of the broker."""
 
 
 class RetriableError(KafkaError):
@@ -182,14 +191,44 @@ class UnknownTopicOrPartitionError(RetriableError):
     code = 3
 
 
+class LeaderNotAvailableError(RetriableError):
+    code = 5
+
+
 class NotLeaderOrFollowerError(RetriableError):
     code = 6
+
+
+class RequestTimedOutError(RetriableError):
+    code = 7
+
+
+class ReplicaNotAvailableError(RetriableError):
+    code = 9
 
 
 class MessageTooLargeError(KafkaError):
     """A batch is larger than `max.message.bytes`."""
 
     code = 10
+
+
+class OffsetMetadataTooLargeError(KafkaError):
+    """The metadata of a committed offset is longer than offset.metadata.max.bytes."""
+
+    code = 12
+
+
+class CoordinatorLoadInProgressError(RetriableError):
+    code = 14
+
+
+class CoordinatorNotAvailableError(RetriableError):
+    code = 15
+
+
+class NotCoordinatorError(RetriableError):
+    code = 16
 
 
 class InvalidTopicError(KafkaError):
@@ -206,9 +245,71 @@ class NotEnoughReplicasError(RetriableError):
     code = 19
 
 
+class NotEnoughReplicasAfterAppendError(RetriableError):
+    code = 20
+
+
+class InvalidRequiredAcksError(KafkaError):
+    code = 21
+
+
+class IllegalGenerationError(KafkaError):
+    code = 22
+
+
+class InconsistentGroupProtocolError(KafkaError):
+    code = 23
+
+
+class InvalidGroupIdError(KafkaError):
+    code = 24
+
+
+class UnknownMemberIdError(KafkaError):
+    code = 25
+
+
+class InvalidSessionTimeoutError(KafkaError):
+    code = 26
+
+
+class RebalanceInProgressError(KafkaError):
+    code = 27
+
+
+class InvalidCommitOffsetSizeError(KafkaError):
+    """The records of a commit are larger than a batch of the offsets topic may be."""
+
+    code = 28
+
+
+class TopicAuthorizationError(KafkaError):
+    code = 29
+
+
+class GroupAuthorizationError(KafkaError):
+    code = 30
+
+
+class ClusterAuthorizationError(KafkaError):
+    """A request between brokers that did not come from a broker."""
+
+    code = 31
+
+
 class InvalidTimestampError(KafkaError):
     code = 32
     record_errors: Sequence[tuple[int, str]] = ()  # index in the batch and message of each bad record (KIP-467)
+
+
+class UnsupportedSaslMechanismError(KafkaError):
+    code = 33
+
+
+class IllegalSaslStateError(KafkaError):
+    """A SASL request on a listener without SASL, or after the login."""
+
+    code = 34
 
 
 class UnsupportedVersionError(KafkaError):
@@ -225,10 +326,50 @@ class InvalidPartitionsError(KafkaError):
     code = 37
 
 
+class InvalidReplicationFactorError(KafkaError):
+    code = 38
+
+
+class InvalidReplicaAssignmentError(KafkaError):
+    code = 39
+
+
 class InvalidConfigError(KafkaError):
     """An option is unknown, or its value is invalid. The message says what is expected."""
 
     code = 40
+
+
+class StaleControllerEpochError(KafkaError):
+    """The request is from a controller that was replaced."""
+
+    code = 11
+
+
+class StaleBrokerEpochError(KafkaError):
+    """The broker epoch of the request is from an earlier registration of the broker."""
+
+    code = 77
+
+
+class InvalidUpdateVersionError(KafkaError):
+    code = 95
+
+
+class IneligibleReplicaError(KafkaError):
+    code = 107
+
+
+class NotControllerError(RetriableError):
+    code = 41
+
+
+class PartlyRefusedError(KafkaError):
+    """Some changes of a request were refused because of concurrent changes. The others succeeded."""
+
+    def __init__(self, refusals: Mapping[str, KafkaError]) -> None:
+        super().__init__("; ".join(map(str, refusals.values())))
+        self.refusals = refusals
 
 
 class InvalidRequestError(KafkaError):
@@ -248,6 +389,10 @@ class OutOfOrderSequenceError(KafkaError):
     code = 45
 
 
+class DuplicateSequenceError(KafkaError):
+    code = 46
+
+
 class InvalidProducerEpochError(KafkaError):
     code = 47
 
@@ -256,8 +401,40 @@ class InvalidTxnStateError(KafkaError):
     code = 48
 
 
+class InvalidProducerIdMappingError(KafkaError):
+    """No producer has been initialized with this transactional id."""
+
+    code = 49
+
+
+class InvalidTransactionTimeoutError(KafkaError):
+    code = 50
+
+
+class ConcurrentTransactionsError(RetriableError):
+    """The previous step of the transaction is still being written. The producer retries."""
+
+    code = 51
+
+
 class TransactionCoordinatorFencedError(KafkaError):
     code = 52
+
+
+class TransactionalIdAuthorizationError(KafkaError):
+    code = 53
+
+
+class SecurityDisabledError(KafkaError):
+    """A request about ACLs needs an authorizer, and none is configured."""
+
+    code = 54
+
+
+class OperationNotAttemptedError(KafkaError):
+    """This part of the request was valid, but another part was not."""
+
+    code = 55
 
 
 class KafkaStorageError(RetriableError):
@@ -268,6 +445,50 @@ class KafkaStorageError(RetriableError):
 
 class LogDirNotFoundError(KafkaError):
     code = 57
+
+
+class SaslAuthenticationError(KafkaError):
+    """A failed login. The message never contains a password or a token."""
+
+    code = 58
+
+
+class UnknownProducerIdError(KafkaError):
+    code = 59
+
+
+class ReassignmentInProgressError(KafkaError):
+    code = 60
+
+
+class DelegationTokenAuthDisabledError(KafkaError):
+    code = 61
+
+
+class DelegationTokenRequestNotAllowedError(KafkaError):
+    """Delegation tokens need an authenticated connection."""
+
+    code = 64
+
+
+class NonEmptyGroupError(KafkaError):
+    code = 68
+
+
+class GroupIdNotFoundError(KafkaError):
+    code = 69
+
+
+class FetchSessionIdNotFoundError(RetriableError):
+    code = 70
+
+
+class InvalidFetchSessionEpochError(RetriableError):
+    code = 71
+
+
+class TopicDeletionDisabledError(KafkaError):
+    code = 73
 
 
 class FencedLeaderEpochError(RetriableError):
@@ -286,6 +507,43 @@ class OffsetNotAvailableError(RetriableError):
     code = 78
 
 
+class MemberIdRequiredError(KafkaError):
+    """The member joined without an id. It has to join again with `member_id` (KIP-394)."""
+
+    code = 79
+    member_id: str = ""
+
+
+class GroupMaxSizeReachedError(KafkaError):
+    code = 81
+
+
+class PreferredLeaderNotAvailableError(RetriableError):
+    code = 80
+
+
+class FencedInstanceIdError(KafkaError):
+    """Another member has taken over the group.instance.id (KIP-345)."""
+
+    code = 82
+
+
+class EligibleLeadersNotAvailableError(RetriableError):
+    code = 83
+
+
+class ElectionNotNeededError(RetriableError):
+    code = 84
+
+
+class NoReassignmentInProgressError(KafkaError):
+    code = 85
+
+
+class GroupSubscribedToTopicError(KafkaError):
+    code = 86
+
+
 class InvalidRecordError(KafkaError):
     """The record or batch is undamaged, but violates a rule of its partition."""
 
@@ -299,8 +557,86 @@ class InvalidProduceError(InvalidRecordError):
     the partition."""
 
 
+class UnstableOffsetCommitError(RetriableError):
+    """The commit of this offset is in an open transaction (KIP-447)."""
+
+    code = 88
+
+
+class ThrottlingQuotaExceededError(RetriableError):
+    code = 89
+
+
+class ProducerFencedError(KafkaError):
+    """A newer producer with the same transactional id has taken over."""
+
+    code = 90
+
+
+class ResourceNotFoundError(KafkaError):
+    code = 91
+
+
+class DuplicateResourceError(KafkaError):
+    code = 92
+
+
+class UnacceptableCredentialError(KafkaError):
+    code = 93
+
+
+class UnknownTopicIdError(RetriableError):
+    code = 100
+
+
+class BrokerIdNotRegisteredError(KafkaError):
+    code = 102
+
+
 class InconsistentTopicIdError(RetriableError):
     code = 103
+
+
+class TransactionalIdNotFoundError(KafkaError):
+    code = 105
+
+
+class FetchSessionTopicIdError(RetriableError):
+    code = 106
+
+
+class FencedMemberEpochError(KafkaError):
+    """The member has to give up its partitions and join again."""
+
+    code = 110
+
+
+class UnreleasedInstanceIdError(KafkaError):
+    code = 111
+
+
+class UnsupportedAssignorError(KafkaError):
+    code = 112
+
+
+class StaleMemberEpochError(KafkaError):
+    """The member repeats the request with the epoch of its next heartbeat."""
+
+    code = 113
+
+
+class MismatchedEndpointTypeError(KafkaError):
+    code = 114
+
+
+class UnsupportedEndpointTypeError(KafkaError):
+    code = 115
+
+
+class TransactionAbortableError(KafkaError):
+    """The producer has to abort its transaction. It may start another one."""
+
+    code = 120
 
 
 class InvalidRecordStateError(KafkaError):
@@ -309,32 +645,37 @@ class InvalidRecordStateError(KafkaError):
     code = 121
 
 
-@cache
-def _all_errors() -> dict[str, type[KstoreError]]:
-    # `late_imports.load` could deadlock here, because other modules get here while they are being imported.
-    names = globals() | vars(import_module("kstore.errors.broker"))
-    return {name: kind for name, kind in names.items() if isinstance(kind, type) and issubclass(kind, KstoreError)}
+class ShareSessionNotFoundError(RetriableError):
+    code = 122
+
+
+class InvalidShareSessionEpochError(RetriableError):
+    code = 123
+
+
+class FencedStateEpochError(KafkaError):
+    """The state of a share group's partition was reset since its leader has read it."""
+
+    code = 124
+
+
+class InvalidRegularExpressionError(KafkaError):
+    code = 128
+
+
+class RebootstrapRequiredError(KafkaError):
+    """The client has reached another broker or cluster than it expected at this address."""
+
+    code = 129
+
+
+class ShareSessionLimitReachedError(RetriableError):
+    code = 133
 
 
 def error_of(code: int, message: str) -> KafkaError:
     """The error with this code, for a response of another broker. Some classes are reached only in this way."""
-    from kstore.errors.broker import UnknownServerError
-
-    for kind in _all_errors().values():
-        if issubclass(kind, KafkaError) and vars(kind).get("code") == code:
+    for kind in list(globals().values()):
+        if isinstance(kind, type) and issubclass(kind, KafkaError) and vars(kind).get("code") == code:
             return kind(message)
     return UnknownServerError(f"error {code}: {message}")
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *_all_errors()})
-
-
-if not TYPE_CHECKING:  # Hidden from type checkers, which would otherwise accept any name.
-
-    def __getattr__(name: str) -> object:
-        if name == "__all__":
-            return [*_all_errors(), "NONE", "error_of"]
-        if name.startswith("_") or name not in _all_errors():
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return _all_errors()[name]

@@ -24,7 +24,6 @@ NEVER_NEEDED = [
     *("crc32c", "datetime", "lz4", "snappy", "zstandard"),
     *("kstore.cluster", "kstore.protocol", "kstore.server", "kstore.embedded.backups", "kstore.embedded.store"),
     *("kstore.embedded.queues.queue", "kstore.embedded.queues.finished", "kstore.embedded.reading.views.scan"),
-    "kstore.errors.broker",
 ]
 ONLY_FOR_SHARED_LOGS = [
     *("kstore.embedded.readonly", "kstore.embedded.shared"),
@@ -39,33 +38,6 @@ def test_script_that_appends_loads_no_needless_module(tmp_path: Path, shared: bo
         loaded = run_program(SCRIPT, tmp_path, shared).stdout.split()
         assert "kstore.embedded.log" in loaded
         assert [name for name in loaded if f"{name}.".startswith(needless)] == []
-
-
-@pytest.mark.parametrize(
-    "program",
-    [
-        "from kstore.errors import NotControllerError as kind",
-        "from kstore.errors import *; kind = NotControllerError",
-        "from kstore.errors import error_of; kind = type(error_of(41, ''))",
-        "import inspect, kstore.errors; kind = dict(inspect.getmembers(kstore.errors))['NotControllerError']",
-        "import pickle; kind = pickle.loads(b'ckstore.errors\\nNotControllerError\\n.')",
-    ],
-    ids=["name", "star", "code", "dir", "pickle"],
-)
-def test_error_of_the_broker_is_loaded_on_first_use(program: str) -> None:
-    assert run_program(f"{program}; print(kind.__name__, kind.code)").stdout == "NotControllerError 41\n"
-
-
-def test_module_imports_an_error_of_the_broker_while_another_thread_is_in_a_late_import() -> None:
-    program = """
-import threading, kstore.late_imports
-thread = threading.Thread(target=__import__, args=["kstore.cluster.reassignment"])
-with kstore.late_imports._lock:
-    thread.start()
-    thread.join(20)
-    print(thread.is_alive())
-"""
-    assert run_program(program).stdout == "False\n"
 
 
 # It prints each module that any thread imports after `watch`, until the process has ended.
