@@ -2,17 +2,13 @@
 
 While a change is in flight the larger of both sets counts for the high watermark, because the controller may decide
 either way (rule maximal-isr, KIP-497; Partition.scala, PartitionState).
-
-The states are plain classes for the same reason as the effects (`effects.py`). They never change, because the leader
-copies values from them.
 """
 
-from typing import Final
+from typing import NamedTuple
 
 
-class Committed:
-    def __init__(self, isr: frozenset[int]) -> None:
-        self.isr: Final = isr
+class Committed(NamedTuple):
+    isr: frozenset[int]
 
     @property
     def maximal(self) -> frozenset[int]:
@@ -23,15 +19,14 @@ class Committed:
         return None
 
 
-class PendingExpand:
+class PendingExpand(NamedTuple):
     """An ISR expansion in flight.
 
     `joining` counts from the proposal on, because it may be elected as soon as the controller accepts.
     """
 
-    def __init__(self, isr: frozenset[int], joining: int) -> None:
-        self.isr: Final = isr
-        self.joining: Final = joining
+    isr: frozenset[int]
+    joining: int
 
     @property
     def maximal(self) -> frozenset[int]:
@@ -42,15 +37,14 @@ class PendingExpand:
         return self.isr | {self.joining}
 
 
-class PendingShrink:
+class PendingShrink(NamedTuple):
     """An ISR shrink in flight.
 
     The `lagging` replicas count until the controller accepts, because they may be elected until then.
     """
 
-    def __init__(self, isr: frozenset[int], lagging: frozenset[int]) -> None:
-        self.isr: Final = isr
-        self.lagging: Final = lagging
+    isr: frozenset[int]
+    lagging: frozenset[int]
 
     @property
     def maximal(self) -> frozenset[int]:
