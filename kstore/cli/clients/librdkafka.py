@@ -178,16 +178,26 @@ class Connection:
 
     def through_failover(self, client: "Client", ask: Callable[[], Made]) -> Made:
         """Calls `ask` until a new leader answers, for at most `failover_timeout`. Raises CommandError."""
-        deadline = time.monotonic() + self.failover_timeout
+        return self._repeat(ask, self.failover_timeout, client=client)
+
+    def at_coordinator(self, group: str, ask: Callable[[], Made]) -> Made:
+        """Calls `ask` again while the coordinator is being elected or loaded. Raises CommandError."""
+        return self._repeat(ask, self.timeout, subject=group)
+
+    def _repeat(
+        self, ask: Callable[[], Made], timeout: float, *, subject: str = "", client: "Client | None" = None
+    ) -> Made:
+        deadline = time.monotonic() + timeout
         while True:
-            with self.errors():
+            with self.errors(subject):
                 try:
                     return ask()
                 except self.kafka.KafkaException as error:
                     if not self.is_failover_error(error.args[0]) or time.monotonic() >= deadline:
                         raise
             time.sleep(RETRY_S)
-            self._is_answered(client)  # renews the client's metadata
+            if client is not None:
+                self._is_answered(client)  # renews the client's metadata
 
     def wait_for_broker(self, client: "Client") -> None:
         """Waits until a broker answers again, after all were down. Raises CommandError."""

@@ -2,14 +2,12 @@
 
 import argparse
 import sys
-import time
-from collections.abc import Callable
 from contextlib import closing
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
-from kstore.cli.clients.librdkafka import RETRY_S, Connection
+from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import bounds, chosen_partitions, offsets_of_time
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.partition import partitions_of
@@ -35,7 +33,6 @@ if TYPE_CHECKING:
 
     from kstore.cli.figures.groups import Member
 
-Value = TypeVar("Value")
 
 LIST_COLUMNS = (
     Column("GROUP", "group"),
@@ -232,24 +229,11 @@ def run_describe(options: argparse.Namespace) -> int:
     return 0
 
 
-def at_coordinator(connection: Connection, group: str, ask: Callable[[], Value]) -> Value:
-    """Repeats the request while the coordinator is being elected or loaded. Raises CommandError."""
-    deadline = time.monotonic() + connection.timeout
-    with connection.errors(group):
-        while True:
-            try:
-                return ask()
-            except connection.kafka.KafkaException as error:
-                if not connection.is_failover_error(error.args[0]) or time.monotonic() >= deadline:
-                    raise
-            time.sleep(RETRY_S)
-
-
 def describe(connection: Connection, admin: "AdminClient", name: str) -> "ConsumerGroupDescription":
     def ask() -> "ConsumerGroupDescription":
         return admin.describe_consumer_groups([name], request_timeout=connection.timeout)[name].result()
 
-    return at_coordinator(connection, name, ask)
+    return connection.at_coordinator(name, ask)
 
 
 def member_of(member: "MemberDescription") -> "Member":
@@ -276,9 +260,7 @@ def committed_offsets(connection: Connection, admin: "AdminClient", group: str) 
     # With read_committed it would wait for open transactions that have offsets of the group.
     config = {"group.id": group, "enable.auto.commit": False, "isolation.level": "read_uncommitted"}
     with closing(connection.consumer(config)) as consumer:
-        found = (
-            at_coordinator(connection, group, lambda: consumer.committed(asked, connection.timeout)) if asked else []
-        )
+        found = connection.at_coordinator(group, lambda: consumer.committed(asked, connection.timeout)) if asked else []
     for one in found:
         if one.error is not None and one.error.code() != connection.kafka.KafkaError.UNKNOWN_TOPIC_OR_PART:
             raise CommandError(f"{group}: the offset of {one.topic}-{one.partition}: {connection.explain(one.error)}")
@@ -378,7 +360,7 @@ def execute(connection: Connection, admin: "AdminClient", group: str, moves: lis
             if found.error is not None:
                 raise CommandError(f"{group}: {found.topic}-{found.partition}: {found.error.str()}")
 
-    at_coordinator(connection, group, commit)
+    connection.at_coordinator(group, commit)
 
 
 # --- delete ---
