@@ -30,6 +30,10 @@ class SilenceError(NoResponseError):
     """The broker has accepted the connection, but has not responded to the request."""
 
 
+def is_security_key(key: str) -> bool:
+    return "ssl." in key or key.startswith(("security.", "sasl."))
+
+
 class Pool:
     """`known` has the last address of each broker that was ever in the metadata."""
 
@@ -47,7 +51,7 @@ class Pool:
         properties = client_properties(options, is_for_librdkafka=False)
         own = key_values(getattr(options, "client_options", []), "-X")
         security: ClientSecurity | None
-        if any("ssl." in key or key.startswith(("security.", "sasl.")) for key in own):
+        if any(map(is_security_key, own)):
             from kstore.cli.clients.librdkafka_file import security_of_librdkafka
 
             security = security_of_librdkafka((properties.librdkafka_config() if properties else {}) | own, "-X")

@@ -160,12 +160,7 @@ class Monitor:
         self, survey: Survey, partitions: list[Partition], disks: Mapping[int, Disks], problems: Problems
     ) -> Status:
         """A broker without replicas stays for some minutes after it has left, because it may have failed."""
-        configs = read_topic_configs(survey, health.topics_out_of_sync(partitions), [MIN_ISR])
-        min_isr = {topic: int(each["value"] or 1) for topic, found in configs.items() for each in found}
-        nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
-        status = health.status_of(
-            survey.cluster_id, nodes, survey.controller_id, partitions, min_isr, problems.older_brokers
-        )
+        status = surveyed_status(survey, partitions, problems)
         rows = {row["broker"]: row for row in status.brokers}
         self._last_seen_s |= dict.fromkeys(survey.brokers, now_s := time.monotonic())
         self._racks |= survey.racks
@@ -187,3 +182,11 @@ class Monitor:
 def _known_lag(groups: Mapping[str, Group], bounds: Mapping[Key, Bounds]) -> int | None:
     lags = [lag for each in groups.values() for key in each.partitions if (lag := each.lag_of(key, bounds)) is not None]
     return sum(lags) if lags else None
+
+
+def surveyed_status(survey: Survey, partitions: list[Partition], problems: Problems) -> Status:
+    """Also reads `min.insync.replicas` of the topics that are out of sync."""
+    configs = read_topic_configs(survey, health.topics_out_of_sync(partitions), [MIN_ISR])
+    min_isr = {topic: int(each["value"] or 1) for topic, found in configs.items() for each in found}
+    nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
+    return health.status_of(survey.cluster_id, nodes, survey.controller_id, partitions, min_isr, problems.older_brokers)

@@ -6,39 +6,27 @@
 import argparse
 import sys
 import time
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
-from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.clients.options import DEFAULT_TIMEOUT, add_connection
-from kstore.cli.clients.partition import Partition, partitions_of
+from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.cluster.problems import print_problems
-from kstore.cli.commands.topics.min_isr import MIN_ISR, min_isr_of
+from kstore.cli.commands.topics.min_isr import MIN_ISR
 from kstore.cli.figures.health import (
     Status,
     as_json,
     partition_groups,
-    status_of,
     summary,
-    topics_out_of_sync,
-    with_problems,
-    with_quorum,
 )
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
 
 if TYPE_CHECKING:
-    from confluent_kafka.admin import AdminClient, ClusterMetadata
-
-    from kstore.cli.clients.pool import Pool
-    from kstore.cli.clients.survey import Survey
     from kstore.cli.figures.monitor import Figures
-    from kstore.cli.figures.problems import Problems
 
 POLL_S = 0.2
-RACKS_TIMEOUT_S = 2
 CLEAR_SCREEN = "\x1b[H\x1b[2J"
 # So many rows of partitions or problems fit on the screen of --watch.
 WATCHED_ROWS = 10
@@ -118,21 +106,10 @@ def add_status(group: Commands) -> None:
 def run_status(options: argparse.Namespace) -> int:
     if options.watch:
         return watch(options)
-    connection = Connection(options)
-    admin = connection.admin()
-    deadline, has_warned = time.monotonic() + (options.wait or 0), False
-    while True:
-        try:
-            status = look(connection, admin, options)
-            if status.wait_status == 0 or time.monotonic() >= deadline:
-                break
-        except CommandError as error:  # The only broker may be restarting.
-            if time.monotonic() >= deadline:
-                raise
-            if not has_warned:
-                warn(f"still waiting: {error}")
-                has_warned = True
-        time.sleep(POLL_S)
+    from kstore.cli.commands.cluster.status_clients import status_client
+
+    with status_client(options) as read_status:
+        status = wait_for_health(read_status, options.wait or 0)
     if unknown := sorted({row["topic"] for row in status.failing} - status.min_isr.keys()):
         warn(f"{MIN_ISR} of {count_text(len(unknown), 'topic')} cannot be read, so this command assumes 1")
     epochs = None if options.zookeeper is None else broker_epochs(options.zookeeper, options.timeout)
@@ -152,80 +129,21 @@ def run_status(options: argparse.Namespace) -> int:
     return status.exit_status if options.wait is None else status.wait_status
 
 
-def look(connection: Connection, admin: "AdminClient", options: argparse.Namespace) -> Status:
-    """Asks the brokers before it reads the ISRs. In the other order, a broker could restart in between, and the status
-    would combine its old place in the ISRs with the response of its new process."""
-    from kstore.cli.clients.broker_connection import Address
-    from kstore.cli.clients.pool import Pool
-    from kstore.cli.clients.survey import OPTIONAL_TIMEOUT_S, Survey
-    from kstore.cli.figures.problems import Problems, read_problems
-    from kstore.cli.figures.quorum import read_quorum
-
-    try:
-        brokers = connection.metadata(admin).brokers
-    except CommandError:
-        # librdkafka drops the bootstrap connection once it knows the advertised addresses, so it may not get another
-        # response behind a port forward.
-        if (connection.was_answered or connection.is_refused) and (status := forwarded_status(options)):
-            return status
-        raise
-    try:
-        pool = Pool.from_options(options)
-    except CommandError as error:  # Only librdkafka can use this login.
-        problems, silent = Problems([], dict.fromkeys(brokers, str(error))), silent_brokers(connection, admin, brokers)
-        return with_problems(read_status(connection, admin), problems, silent)
-    with pool:
-        # The bootstrap address may have died since librdkafka has learned the others.
-        pool.known |= {id: Address(each.host, each.port) for id, each in brokers.items()}
-        timeout, pool.timeout = pool.timeout, OPTIONAL_TIMEOUT_S if pool.timeout is DEFAULT_TIMEOUT else pool.timeout
+def wait_for_health(read_status: Callable[[], Status], wait_s: float) -> Status:
+    """Returns the last status if the time runs out. Raises CommandError."""
+    deadline, has_warned = time.monotonic() + wait_s, False
+    while True:
         try:
-            survey = Survey(pool, [])
-            problems, silent = read_problems(survey).with_differences(survey), set(survey.silent)
-            for_moves = None if problems.has_broker_out_of_touch else survey
-        except CommandError as error:
-            problems, silent = Problems([], dict.fromkeys(brokers, str(error)), has_failed_check=True), set()
-            for_moves = None
-        if problems.is_unreachable:
-            return unreachable_status(pool, problems, options.timeout)
-        status = read_status(connection, admin, for_moves, problems.older_brokers)
-        pool.timeout = timeout
-        return with_problems(with_quorum(status, read_quorum(pool)), problems, silent)
-
-
-def forwarded_status(options: argparse.Namespace) -> Status | None:
-    """None unless the bootstrap address responds, and none of the advertised addresses does."""
-    from kstore.cli.clients.survey import short_survey
-    from kstore.cli.figures.problems import read_problems
-
-    with suppress(CommandError), short_survey(options, []) as survey:
-        if (problems := read_problems(survey)).is_unreachable:
-            return unreachable_status(survey.pool, problems, options.timeout)
-    return None
-
-
-def unreachable_status(pool: "Pool", problems: "Problems", timeout: float) -> Status:
-    """What the broker at the bootstrap address knows."""
-    from kstore.cli.clients.survey import Survey
-    from kstore.cli.figures.quorum import read_quorum
-
-    pool.timeout = timeout  # The short one was only for finding silent brokers.
-    survey = Survey(pool)
-    nodes = {id: (str(address), survey.racks[id]) for id, address in survey.brokers.items()}
-    status = status_of(survey.cluster_id, nodes, survey.controller_id, list(survey.partitions.values()), {}, set())
-    return with_problems(with_quorum(status, read_quorum(pool)), problems)
-
-
-def silent_brokers(connection: Connection, admin: "AdminClient", brokers: Iterable[int]) -> set[int]:
-    """Sends each broker a request through librdkafka. A refusal counts as a response."""
-    kinds, silent = connection.kafka.admin, set()
-    for broker in brokers:
-        resource = kinds.ConfigResource(kinds.ConfigResource.Type.BROKER, str(broker))
-        try:
-            connection.result(admin.describe_configs([resource], request_timeout=connection.timeout)[resource])
-        except connection.kafka.KafkaException as error:
-            if error.args[0].code() < 0:  # The negative codes are the client's own.
-                silent.add(broker)
-    return silent
+            status = read_status()
+            if status.wait_status == 0 or time.monotonic() >= deadline:
+                return status
+        except CommandError as error:  # The only broker may be restarting.
+            if time.monotonic() >= deadline:
+                raise
+            if not has_warned:
+                warn(f"still waiting: {error}")
+                has_warned = True
+        time.sleep(POLL_S)
 
 
 def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
@@ -235,39 +153,6 @@ def broker_epochs(connect: str, timeout: float) -> dict[int, int]:
 
     brokers = in_session(lambda session: ClusterStore(session).brokers(), connect, timeout)
     return {broker.id: broker.epoch for broker in brokers.values()}
-
-
-def read_status(
-    connection: Connection,
-    admin: "AdminClient",
-    survey: "Survey | None" = None,
-    older_brokers: Set[int] = frozenset(),
-) -> Status:
-    """Without a `survey`, a replica that is being added counts as out of sync."""
-    from kstore.cli.figures.moves import read_moves, with_moves
-
-    metadata = connection.metadata(admin)
-    partitions = all_partitions(metadata)
-    if survey is not None and topics_out_of_sync(partitions):
-        earlier, metadata = read_moves(survey), connection.metadata(admin)
-        partitions = with_moves(all_partitions(metadata), earlier | read_moves(survey))
-    racks = racks_of(connection, admin)
-    min_isr = min_isr_of(connection, admin, topics_out_of_sync(partitions))
-    nodes = {node.id: (f"{node.host}:{node.port}", racks.get(node.id)) for node in metadata.brokers.values()}
-    return status_of(metadata.cluster_id, nodes, metadata.controller_id, partitions, min_isr, older_brokers)
-
-
-def all_partitions(metadata: "ClusterMetadata") -> list[Partition]:
-    return [each for _, topic in sorted(metadata.topics.items()) for each in partitions_of(topic)]
-
-
-def racks_of(connection: Connection, admin: "AdminClient") -> dict[int, str | None]:
-    """librdkafka asks the controller. The status goes without racks while that one is dead."""
-    try:
-        described = admin.describe_cluster(request_timeout=min(RACKS_TIMEOUT_S, connection.timeout)).result()
-    except connection.kafka.KafkaException:
-        return {}
-    return {node.id: node.rack for node in described.nodes}
 
 
 def print_status(status: Status, more_columns: Sequence[Column], most: int | None = None) -> None:
