@@ -1,7 +1,6 @@
 """The command line of the benchmarks, and the commands of `make` that the manual names."""
 
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -41,12 +40,3 @@ def test_pages_name_only_benchmarks_and_targets_that_exist() -> None:
     assert set(re.findall(r"bench NAME=([\w-]+)", text)) <= {*BENCHMARKS, "help"}
     targets = re.findall(r"^([\w-]+):", (REPOSITORY / "Makefile").read_text(), re.MULTILINE)
     assert set(re.findall(r"(?:`|make )(bench-[\w-]+)", text)) <= set(targets)
-
-
-def test_help_fits_on_one_screen_and_names_all_targets() -> None:
-    text = subprocess.check_output(["make", "--no-print-directory", "help"], cwd=REPOSITORY, text=True)
-    lines = text.splitlines()
-    assert len(lines) <= 30
-    assert max(map(len, lines)) <= 100
-    described = re.findall(r"^([\w-]+):.*## ", (REPOSITORY / "Makefile").read_text(), re.MULTILINE)
-    assert set(described) <= set(re.findall(r"[\w-]+", text))

@@ -14,8 +14,9 @@ from kstore.log.storage.directory import format_partition_metadata
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest as Reassignments
 from kstore.testing import EphemeralCluster
+from tests.chaos.cluster import eventually
 from tests.log.build import NOW, append, batch, marker, open_log
-from tests.zk.zk_brokers import create_topic, eventually
+from tests.zk.zk_brokers import create_topic
 
 COMPACT = {"cleanup_policy": "compact"}
 TOPICS = {

@@ -9,11 +9,12 @@ from typing import Any
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.cli.run import Kstore, Ran
 from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 from tests.marks import slow
-from tests.zk.zk_brokers import STILL, Ledger, Member, create_topic, eventually, kafka_member, kstore_member
+from tests.zk.zk_brokers import STILL, Ledger, Member, create_topic, kafka_member, kstore_member
 
 pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 

@@ -2,11 +2,12 @@
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 from tests.kraft.kraft_brokers import running
 from tests.server.access.scene import settings
-from tests.zk.zk_brokers import create_topic, eventually, kstore_member
+from tests.zk.zk_brokers import create_topic, kstore_member
 
 pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 

@@ -15,9 +15,9 @@ from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.handlers import describe_cluster, describe_log_dirs
 from kstore.testing import EphemeralCluster
 from kstore.testing.nodes import Nodes
+from tests.chaos.cluster import eventually
 from tests.cli.run import commit
 from tests.judge.java import free_port
-from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.extended
 

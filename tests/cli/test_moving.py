@@ -12,10 +12,10 @@ from kstore.cli.commands.topics import cluster_state, waiting
 from kstore.cli.commands.topics.throttle import throttled_topics
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.testing import EphemeralCluster
+from tests.chaos.cluster import eventually
 from tests.cli.run import commit
 from tests.judge.java import free_port
 from tests.server.access.scene import acl, create_acls, settings
-from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.extended
 

@@ -6,8 +6,8 @@ import pytest
 
 from kstore.cli.commands import offline
 from kstore.testing import TopicRecord
+from tests.chaos.cluster import eventually
 from tests.cli.run import commit
-from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.extended
 

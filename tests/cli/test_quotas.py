@@ -3,11 +3,11 @@
 import pytest
 
 from kstore.cli.commands.quotas import parse_rate, value_text
+from tests.chaos.cluster import eventually
 from tests.cli.run import Kstore
 from tests.cli.test_completion import completions
 from tests.fix_broker import StartBroker
 from tests.server.quotas.requests import set_quota
-from tests.zk.zk_brokers import eventually
 
 
 def test_quotas_are_set_listed_and_deleted(kstore: Kstore, bootstrap: str, topic: str) -> None:

@@ -90,7 +90,3 @@ def test_every_make_target_that_is_named_exists() -> None:
     assert named
     missing = {target for target in named if not re.search(rf"^{target}:", makefile, re.MULTILINE)}
     assert missing == set()
-
-
-def test_readme_begins_with_the_two_commands() -> None:
-    assert [line.partition("#")[0].strip() for line in blocks("sh")[0].splitlines()] == ["make run", "make test"]

@@ -3,7 +3,6 @@
 import json
 import os
 import tempfile
-import time
 from collections.abc import Callable
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Any
 
 import kstore
 from kstore._native.storage.zeros_ahead import set_min_small_flushes
+from tests.judge.java import wait_until
 
 NOW = 1_700_000_000_000
 
@@ -54,10 +54,7 @@ def zeros_of(log) -> int:
 
 
 def wait_for(condition) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.005)
+    wait_until(condition, timeout=60, what="the condition holds", interval=0.005)
 
 
 def in_a_child(do: Callable[[], dict[str, Any]]) -> dict[str, Any]:

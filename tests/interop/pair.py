@@ -144,10 +144,6 @@ def differing(kafka: Any, kstore: Any, path: str = "") -> list[tuple[str, Any, A
     return [] if kafka == kstore else [(path, kafka, kstore)]
 
 
-def is_table(value: Any) -> bool:
-    return isinstance(value, list) and all(isinstance(child, dict) for child in value)
-
-
 def by_label(children: list[dict[str, Any]]) -> dict[str, dict[str, Any]]:
     labelled: dict[str, dict[str, Any]] = {}
     for child in children:

@@ -4,7 +4,6 @@ admin client's view of groups."""
 import contextlib
 import queue
 import threading
-import time
 from collections.abc import Callable, Iterable
 from types import TracebackType
 from typing import Any, Self
@@ -23,6 +22,7 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient, NewPartitions
 
 from tests.interop import conftest
+from tests.judge.java import wait_until
 
 TIMEOUT_S = 40
 
@@ -110,10 +110,7 @@ class Member:
 
 
 def wait_for(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, what
-        time.sleep(0.01)
+    wait_until(condition, timeout=TIMEOUT_S, what=what)
 
 
 def committed(bootstrap: str, group: str, *partitions: tuple[str, int]) -> list[int]:

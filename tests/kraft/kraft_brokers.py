@@ -8,10 +8,11 @@ from typing import Any
 
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
+from tests.chaos.cluster import eventually
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
-from tests.zk.zk_brokers import Member, bootstrap, eventually
+from tests.zk.zk_brokers import Member, bootstrap
 
 QUICK = {
     "replica.lag.time.max.ms": "5000",

@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.judge.java import free_port
 from tests.judge.secured_listeners import Pki
 from tests.kraft.kraft_brokers import StartQuorum, errors_of, kstore_member, running
 from tests.zk.absent_replica import CLEANER, check_tombstone_waits, has_key
-from tests.zk.zk_brokers import eventually
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
 

@@ -5,9 +5,10 @@ from pathlib import Path
 import pytest
 
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client, batch
 from tests.kraft.kraft_brokers import StartQuorum, errors_of, kstore_member, running
-from tests.zk.zk_brokers import create_topic, eventually, partition_of, wait_for_isr
+from tests.zk.zk_brokers import create_topic, partition_of, wait_for_isr
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
 

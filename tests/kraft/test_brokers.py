@@ -12,6 +12,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions
 
+from tests.chaos.cluster import eventually
 from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port
 from tests.judge.kraft import Quorum
@@ -23,7 +24,6 @@ from tests.zk.zk_brokers import (
     bootstrap,
     consumed,
     create_topic,
-    eventually,
     partition_of,
     wait_for_isr,
     wait_for_leader,

@@ -18,6 +18,7 @@ from confluent_kafka.admin import (
 from kstore.errors import ConfigError
 from kstore.server.backends.kraft.features import check_features
 from kstore.server.config.cluster.controllers import ControllerAddress
+from tests.chaos.cluster import eventually
 from tests.judge.home import KAFKA_4
 from tests.judge.java import free_port
 from tests.judge.kraft import Controller, Quorum
@@ -30,7 +31,6 @@ from tests.zk.zk_brokers import (
     Member,
     consumed,
     create_topic,
-    eventually,
     wait_for_isr,
     wait_for_leader,
     wait_for_same_logs,

@@ -6,11 +6,12 @@ from contextlib import ExitStack
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small_disk
 from tests.judge.home import KAFKA_4
 from tests.kraft.kraft_brokers import admin_of, errors_of, kstore_member, running
 from tests.zk.test_full_disk import HANDOVER_S, written
-from tests.zk.zk_brokers import consumed, create_topic, eventually, partition_of, wait_for_isr, wait_for_leader
+from tests.zk.zk_brokers import consumed, create_topic, partition_of, wait_for_isr, wait_for_leader
 
 pytestmark = [
     pytest.mark.kafka,

@@ -7,10 +7,11 @@ import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from kstore.log.file_table import COPY_FILE
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client, batch
 from tests.judge.tools import KafkaTools
 from tests.kraft.kraft_brokers import StartQuorum, admin_of, errors_of, kstore_member, running
-from tests.zk.zk_brokers import create_topic, eventually, log_bytes, wait_for_isr, wait_for_leader, wait_for_same_logs
+from tests.zk.zk_brokers import create_topic, log_bytes, wait_for_isr, wait_for_leader, wait_for_same_logs
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
 

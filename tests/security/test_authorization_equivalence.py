@@ -7,6 +7,7 @@ from typing import NamedTuple
 import pytest
 
 from kstore.cluster.access.acl import CLUSTER_NAME
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
@@ -14,7 +15,6 @@ from tests.judge.kstore import KstoreServer
 from tests.marks import amount
 from tests.server.access.requests import API_KEYS, ask, error_codes, samples, verdict
 from tests.server.access.scene import acl, create_acls, fill, log_in, settings, stored_acls, until_success
-from tests.zk.zk_brokers import eventually
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(900)]
 

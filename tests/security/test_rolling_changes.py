@@ -13,13 +13,14 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from kstore.cli.clients.client_config import ClientProperties
 from kstore.cli.main import main
+from tests.chaos.cluster import eventually
 from tests.docs.test_security import PAGE, blocks
 from tests.judge.home import REPOSITORY
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.judge.librdkafka_settings import NO_REBOOTSTRAP
-from tests.zk.zk_brokers import QUICK, eventually
+from tests.zk.zk_brokers import QUICK
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(1200)]
 

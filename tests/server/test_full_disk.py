@@ -15,10 +15,10 @@ from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
+from tests.chaos.cluster import eventually
 from tests.chaos.disk import REAL_FILE_SYSTEMS, fill, small_disk, why_no_small_disk
 from tests.fix_broker import Client, batch
 from tests.judge.kstore import KstoreServer
-from tests.zk.zk_brokers import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))]
 

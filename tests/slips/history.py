@@ -11,8 +11,9 @@ from confluent_kafka.admin import AdminClient
 from kstore.cli.logs.repair.stored import stored_logs
 from kstore.client.stores.initializing import initialize
 from kstore.client.stores.opening import open_store
+from tests.chaos.cluster import eventually
 from tests.slips.site import ALONE, Broker, Site
-from tests.zk.zk_brokers import bootstrap, create_topic, eventually, wait_for_isr
+from tests.zk.zk_brokers import bootstrap, create_topic, wait_for_isr
 
 COMPACTED = {"cleanup_policy": "compact", "max_compaction_lag_ms": "200", "delete_retention_ms": "200"}
 TIERED = {"remote_storage_enable": "true", "local_retention_bytes": "0", "file_delete_delay_ms": "0"}

@@ -8,18 +8,11 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
 
+from tests.chaos.cluster import eventually
 from tests.judge.java import JudgeError
 from tests.judge.kstore import KstoreServer
 from tests.kraft.kraft_brokers import unique_name
-from tests.zk.zk_brokers import (
-    Ledger,
-    consumed,
-    create_topic,
-    eventually,
-    partition_of,
-    wait_for_isr,
-    wait_for_same_logs,
-)
+from tests.zk.zk_brokers import Ledger, consumed, create_topic, partition_of, wait_for_isr, wait_for_same_logs
 
 ALONE, ZOOKEEPER, KRAFT = "alone", "zookeeper", "kraft"
 SETTINGS = {"log.segment.bytes": "2000", "auto.create.topics.enable": "false"}

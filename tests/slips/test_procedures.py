@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka.admin import AdminClient
 
+from tests.chaos.cluster import eventually
 from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small_disk
 from tests.cli.run import Kstore
 from tests.judge.home import KAFKA_4
@@ -19,7 +20,7 @@ from tests.slips.history import DELETED, History
 from tests.slips.site import ALONE, ZOOKEEPER, Broker
 from tests.slips.slips import segments
 from tests.zk.admin_requests import znodes
-from tests.zk.zk_brokers import bootstrap, create_topic, eventually, log_bytes, partition_of, wait_for_isr
+from tests.zk.zk_brokers import bootstrap, create_topic, log_bytes, partition_of, wait_for_isr
 
 
 @pytest.fixture

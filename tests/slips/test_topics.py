@@ -6,10 +6,11 @@ import time
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
+from tests.chaos.cluster import eventually
 from tests.slips.cases import ALL, cases
 from tests.slips.site import ALONE, KRAFT, ZOOKEEPER
 from tests.slips.slips import DOUBTFUL, overwrite
-from tests.zk.zk_brokers import bootstrap, consumed, create_topic, eventually
+from tests.zk.zk_brokers import bootstrap, consumed, create_topic
 
 
 def leave_copy(partition):

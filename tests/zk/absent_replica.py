@@ -2,7 +2,8 @@
 
 from confluent_kafka import Producer
 
-from tests.zk.zk_brokers import Member, bootstrap, create_topic, eventually, wait_for_isr
+from tests.chaos.cluster import eventually
+from tests.zk.zk_brokers import Member, bootstrap, create_topic, wait_for_isr
 
 CLEANER = {"log.cleaner.backoff.ms": "200"}
 TOPIC = {"cleanup_policy": "compact", "max_compaction_lag_ms": "200", "delete_retention_ms": "200"}

@@ -4,13 +4,14 @@ import pytest
 from kazoo.client import KazooClient
 
 from kstore.cluster.zk.stores.acl_znodes import acls_json
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker
 from tests.kraft.kraft_brokers import running
 from tests.server.access.scene import acl, create_acls, settings
 from tests.zk.absent_replica import CLEANER, TOPIC, check_tombstone_waits, has_key, write
-from tests.zk.zk_brokers import create_topic, eventually, kstore_member, wait_for_isr
+from tests.zk.zk_brokers import create_topic, kstore_member, wait_for_isr
 
 pytestmark = pytest.mark.kafka
 

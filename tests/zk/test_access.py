@@ -13,11 +13,11 @@ from kstore.errors import CorruptMetadataError
 from kstore.model import BEYOND_LOG_END
 from kstore.replica.partition import DEBUGGING_CONSUMER
 from kstore.server.backends.zookeeper.stores.change_listener import ChangeListener
+from tests.chaos.cluster import eventually
 from tests.fix_broker import batch
 from tests.judge.java import free_port
 from tests.server.access.requests import ask, error_codes
 from tests.server.access.scene import acl, create_acls, delete_acls, log_in, settings, stored_acls, until_success
-from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.kafka
 

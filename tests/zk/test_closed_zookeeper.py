@@ -10,12 +10,12 @@ from kazoo.security import make_digest_acl
 
 from kstore.cli.main import main
 from kstore.errors import ConfigError, CorruptMetadataError
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Broker, StartBroker
 from tests.judge.certificates import Authority
 from tests.judge.secure_zookeeper import TlsZooKeeper
 from tests.server.access.scene import acl, create_acls
 from tests.zk.test_identity import tls_options, znodes
-from tests.zk.zk_brokers import eventually
 
 pytestmark = pytest.mark.kafka
 

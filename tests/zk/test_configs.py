@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import BROKER, configs_of, json_at, set_configs, znodes
-from tests.zk.zk_brokers import create_topic, eventually, kafka_member, kstore_member
+from tests.zk.zk_brokers import create_topic, kafka_member, kstore_member
 
 pytestmark = pytest.mark.kafka
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import elect, elected, json_at, znodes
 from tests.zk.zk_brokers import (
@@ -11,7 +12,6 @@ from tests.zk.zk_brokers import (
     Ledger,
     consumed,
     create_topic,
-    eventually,
     kafka_member,
     kstore_member,
     partition_of,

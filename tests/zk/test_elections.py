@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.zk.admin_requests import elect, elected, json_at, reassign, reassigned, set_configs, write, znodes
@@ -13,7 +14,6 @@ from tests.zk.zk_brokers import (
     Ledger,
     consumed,
     create_topic,
-    eventually,
     kstore_member,
     partition_of,
     wait_for_isr,

@@ -10,6 +10,7 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
 from kazoo.client import KazooClient
 
+from tests.chaos.cluster import eventually
 from tests.chaos.disk import CLUSTER_FILE_SYSTEM, fill, small_disk, why_no_small_disk
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import json_at, znodes
@@ -19,7 +20,6 @@ from tests.zk.zk_brokers import (
     bootstrap,
     consumed,
     create_topic,
-    eventually,
     kafka_member,
     kstore_member,
     partition_of,

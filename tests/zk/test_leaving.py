@@ -10,9 +10,10 @@ import pytest
 from kstore.cluster.zk.znodes import LOCK_IDS
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import ZooKeeper
 from tests.zk.admin_requests import json_at, znodes
-from tests.zk.zk_brokers import QUICK, create_topic, eventually, kstore_member, wait_for_isr, wait_for_leader
+from tests.zk.zk_brokers import QUICK, create_topic, kstore_member, wait_for_isr, wait_for_leader
 
 pytestmark = pytest.mark.kafka
 

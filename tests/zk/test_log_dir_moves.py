@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import ZooKeeper
 from tests.judge.tools import KafkaTools
-from tests.zk.zk_brokers import Ledger, bootstrap, consumed, create_topic, eventually, kstore_member
+from tests.zk.zk_brokers import Ledger, bootstrap, consumed, create_topic, kstore_member
 
 pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 

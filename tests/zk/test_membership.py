@@ -9,6 +9,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from kstore.protocol.messages.create_topics import CreateTopicsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.judge.java import JudgeError
 from tests.judge.kafka import ZooKeeper
@@ -19,7 +20,6 @@ from tests.zk.zk_brokers import (
     bootstrap,
     consumed,
     create_topic,
-    eventually,
     kstore_member,
     partition_of,
     wait_for_isr,

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.judge.java import free_port, wait_until
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
-from tests.zk.zk_brokers import QUICK, Ledger, create_topic, eventually, wait_for_isr, wait_for_leader
+from tests.zk.zk_brokers import QUICK, Ledger, create_topic, wait_for_isr, wait_for_leader
 
 pytestmark = pytest.mark.kafka
 

@@ -7,6 +7,7 @@ import pytest
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import ZooKeeper
 from tests.marks import slow
 from tests.zk.admin_requests import configs_of, json_at, write, znodes
@@ -14,7 +15,6 @@ from tests.zk.zk_brokers import (
     Ledger,
     bootstrap,
     create_topic,
-    eventually,
     kafka_member,
     kstore_member,
     partition_of,

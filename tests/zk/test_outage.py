@@ -8,10 +8,11 @@ import pytest
 
 from kstore.cluster.zk.client_calls import TIMEOUT_S
 from kstore.server.apis import APIS, CLUSTER_APIS
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.judge.kafka import ZooKeeper
 from tests.server.access.requests import API_KEYS, TOPICS, ask, samples
-from tests.zk.zk_brokers import create_topic, eventually, kstore_member
+from tests.zk.zk_brokers import create_topic, kstore_member
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
 

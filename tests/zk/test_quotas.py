@@ -5,11 +5,12 @@ from pathlib import Path
 import pytest
 
 from kstore.cli.main import main
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.judge.kafka import ZooKeeper
 from tests.judge.tools import KafkaTools
 from tests.server.quotas.requests import describe, produce_delay_ms, set_quota
-from tests.zk.zk_brokers import Member, create_topic, eventually, kafka_member, kstore_member
+from tests.zk.zk_brokers import Member, create_topic, kafka_member, kstore_member
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow]
 

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from confluent_kafka.admin import AdminClient
 
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.judge.tools import KafkaTools
@@ -19,7 +20,6 @@ from tests.zk.zk_brokers import (
     bootstrap,
     consumed,
     create_topic,
-    eventually,
     kafka_member,
     kstore_member,
     partition_of,

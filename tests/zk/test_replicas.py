@@ -12,6 +12,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client, batch, fetch_request, produce_request, records_in
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
@@ -21,7 +22,6 @@ from tests.zk.zk_brokers import (
     bootstrap,
     consumed,
     create_topic,
-    eventually,
     kstore_member,
     log_bytes,
     partition_of,

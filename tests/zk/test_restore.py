@@ -7,11 +7,12 @@ import pytest
 from confluent_kafka import Producer
 
 from kstore.cli.main import main
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.fix_tiered import TIERED
 from tests.judge.tiered_kafka import kstore_settings
 from tests.server.handlers.test_produce import producer
-from tests.zk.zk_brokers import bootstrap, consumed, create_topic, eventually, kstore_member, partition_of, wait_for_isr
+from tests.zk.zk_brokers import bootstrap, consumed, create_topic, kstore_member, partition_of, wait_for_isr
 
 pytestmark = pytest.mark.kafka
 

@@ -7,6 +7,7 @@ import pytest
 
 from kstore._native.system import calls
 from kstore.log.file_table import INCARNATION_FILE
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.zk.admin_requests import elect, elected, json_at, znodes
 from tests.zk.zk_brokers import (
@@ -14,7 +15,6 @@ from tests.zk.zk_brokers import (
     Member,
     consumed,
     create_topic,
-    eventually,
     kafka_member,
     kstore_member,
     partition_of,

@@ -10,12 +10,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client, batch
 from tests.judge.java import JudgeError
 from tests.judge.kafka import ZooKeeper
 from tests.marks import slow
 from tests.zk.admin_requests import json_at, znodes
-from tests.zk.zk_brokers import Member, create_topic, eventually, kafka_member, kstore_member, wait_for_isr
+from tests.zk.zk_brokers import Member, create_topic, kafka_member, kstore_member, wait_for_isr
 
 pytestmark = pytest.mark.kafka
 

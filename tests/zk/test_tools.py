@@ -9,12 +9,13 @@ from kafka.protocol.admin import DescribeClientQuotasRequest, DescribeConfigsReq
 from kafka.protocol.consumer import FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest
 from kafka.protocol.metadata import ApiVersionsRequest, MetadataRequest
 
+from tests.chaos.cluster import eventually
 from tests.interop.pair import Pair, Question
 from tests.interop.tool_questions import tool_questions
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.topics import create_topic, offset
 from tests.judge.wire_client import message
-from tests.zk.zk_brokers import eventually, kstore_member
+from tests.zk.zk_brokers import kstore_member
 
 pytestmark = [pytest.mark.extended, pytest.mark.kafka]
 

@@ -11,6 +11,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from kstore.protocol.messages.metadata import MetadataRequest
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.judge import librdkafka_copier
 from tests.judge.copiers import Copiers, copy_during, expected_copies, fill_input, java_copier, read_copies
@@ -18,16 +19,7 @@ from tests.judge.kafka import ZooKeeper
 from tests.judge.kstore import KstoreServer
 from tests.marks import slow
 from tests.server.access.scene import until_success
-from tests.zk.zk_brokers import (
-    QUICK,
-    Member,
-    bootstrap,
-    consumed,
-    create_topic,
-    eventually,
-    kafka_member,
-    kstore_member,
-)
+from tests.zk.zk_brokers import QUICK, Member, bootstrap, consumed, create_topic, kafka_member, kstore_member
 
 pytestmark = [pytest.mark.kafka, pytest.mark.timeout(420)]
 

@@ -1,17 +1,17 @@
 """Brokers of one ZooKeeper cluster as processes, and helpers that read their logs and ask their clients."""
 
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from tests.chaos.cluster import eventually
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
 
-Value = TypeVar("Value")
 Member = KstoreServer | KafkaBroker
 
 # Timeouts of a few seconds, so that failures are detected quickly.
@@ -41,19 +41,6 @@ def kafka_member(
 ) -> KafkaBroker:
     name, settings = directory / f"kafka-{broker_id}", QUICK | dict(overrides or {})
     return KafkaBroker("3.9.1", name, zookeeper=zookeeper, node_id=broker_id, overrides=settings, heap="256m")
-
-
-def eventually(
-    ask: Callable[[], Value], *, wanted: Callable[[Value], bool], timeout: float = 30, what: str = ""
-) -> Value:
-    """Calls `ask` until its result is `wanted`, and returns that. Fails with the last result."""
-    deadline = time.monotonic() + timeout
-    while True:
-        found = ask()
-        if wanted(found):
-            return found
-        assert time.monotonic() < deadline, f"{what or 'in time'}: {found!r}"
-        time.sleep(0.1)
 
 
 def bootstrap(members: Iterable[Member]) -> str:

@@ -3,9 +3,9 @@
 from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
 from kstore.cluster.access.records import acl_fields
 from kstore.server.config.authorizer_config import STANDARD_AUTHORIZER, ZOOKEEPER_AUTHORIZER
+from tests.chaos.cluster import eventually
 from tests.fix_broker import Client
 from tests.server.access.requests import TOPICS, ask, error_codes
-from tests.zk.zk_brokers import eventually
 
 
 def acl(user, text):

@@ -9,13 +9,13 @@ from prometheus_client.core import Metric
 
 from kstore.clock import ManualClock
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
+from tests.chaos.cluster import eventually
 from tests.embedded.programs import run_program
 from tests.fix_broker import batch, fetch_request, produce_request
 from tests.fix_metrics import collect
 from tests.judge.heartbeats import JOIN, GroupClient
 from tests.server.handlers.raw_member import Member
 from tests.server.transactions.test_transactions import TransactionalProducer
-from tests.zk.zk_brokers import eventually
 
 # (name of a sample, labels) -> value
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
