@@ -27,14 +27,20 @@ help: ## the targets for every day, and the names of all others
 help-all: ## describes all targets
 	@awk -F ':.*## ' '/^### /{print "\n" substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "make %-20s %s\n", $$1, $$2}' Makefile
 
-$(VENV)/.created: pyproject.toml constraints.txt
+# An environment contains absolute paths. So it is made again if the clone was moved or copied, or its Python is gone.
+STALE_VENV := $(shell test -x $(BIN)/python && test "$$(cat $(VENV)/.created 2> /dev/null)" = "$$(pwd -P)" || echo stale-venv)
+
+stale-venv:
+
+$(VENV)/.created: pyproject.toml constraints.txt $(STALE_VENV)
 	@command -v $(PYTHON) > /dev/null || { printf '%s\n' "kstore cannot be built without $(PYTHON). As root:" \
 	    "  Debian, Ubuntu:  apt-get install build-essential python3-dev python3-venv" \
 	    "  Fedora:          dnf install gcc python3-devel" "  Arch:            pacman -S base-devel python"; exit 1; }
 	@$(PYTHON) -m build_support.prerequisites
+	$(if $(STALE_VENV),rm -rf $(VENV))
 	$(PYTHON) -m venv $(VENV)
 	$(INSTALL)
-	@touch $@
+	@pwd -P > $@
 
 # It always runs, because only setup.py knows whether the sources, the compiler and its options are still the same.
 # Without the bytecode, each start with PYTHONDONTWRITEBYTECODE would compile the sources again.
