@@ -70,6 +70,9 @@ def check_root() -> None:
 
 
 def check_host() -> None:
+    for path in (ROOT, CACHE):
+        if any(character.isspace() for character in str(path)):
+            raise LabError(f"the lab does not work in {str(path)!r}: use a path without spaces")
     check_root()
     if missing := [package for command, package in PACKAGE_OF_COMMAND.items() if shutil.which(command) is None]:
         raise LabError(f"commands are missing: apt-get install {' '.join(missing)}")
