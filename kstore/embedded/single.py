@@ -26,7 +26,7 @@ from kstore.late_imports import load
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.recoveries import begin_recoveries
+from kstore.log.recoveries import begin_recoveries, read_recoveries
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
     LOG_SUFFIX,
@@ -112,6 +112,8 @@ def lead_single(logs: LogManager, directory: str, now_ms: int) -> Partition:
     log = logs.get_or_create(next(iter(logs.logs), ONLY), now_ms=now_ms)
     # A new epoch after a crash lets other readers detect lost records (KIP-320).
     epoch = max(log.latest_epoch, 0) + log.recovered_from_crash
+    if log.latest_epoch < 0 and (recoveries := read_recoveries(log.directory.path)):  # No batch shows the epoch.
+        epoch = max(epoch, recoveries[-1].leader_epoch)
     begin_recoveries(log.directory.path, epoch, log.log_end_offset)  # Read-only workers cannot begin it.
     partition = lead(log, epoch)
     if needs_space_for_empty_files(log.log_dir.path):

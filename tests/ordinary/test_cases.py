@@ -6,6 +6,8 @@ import pytest
 
 import kstore
 from kstore.cli.main import main
+from kstore.embedded.single import ONLY
+from kstore.log.config import LogConfig
 from kstore.log.file_table import (
     CLEAN_SHUTDOWN_FILE,
     CLEANER_NOTES_FILE,
@@ -16,6 +18,7 @@ from kstore.log.file_table import (
 from kstore.log.partition import loading
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import replace_file
+from kstore.log.storage.cleaner_notes import CleanerNotes
 from tests.embedded.logs import fill, offsets, open_log
 from tests.ordinary.life import no_warnings
 
@@ -60,13 +63,27 @@ def test_recovery_believes_either_record_of_a_compaction(path, absent, shared):
     assert_intact(path)
 
 
-def test_loss_after_the_compacted_part_sets_later_segments_aside(path, caplog):
+@pytest.mark.parametrize(("has_notes", "is_replica"), [(False, False), (True, True)])
+def test_recovery_keeps_gaps_that_kafka_or_a_leader_may_have_made_beyond_the_checkpoint(path, has_notes, is_replica):
     write_compacted(path)
+    (path / "log-0" / CLEANER_NOTES_FILE).write_bytes(CleanerNotes(clean_offset=1).encode() if has_notes else b"")
+    facts = {"first_dirty_offset": 1, "marks_gap": is_replica}
+    log = PartitionLog.open(f"{path}/log-0", ONLY, LogConfig(), clean_shutdown=False, now_ms=0, **facts)
+    log.close()
+    assert log.log_end_offset == 30
+
+
+@pytest.mark.parametrize("has_notes", [False, True])
+def test_loss_after_the_compacted_part_sets_later_segments_aside(path, caplog, has_notes):
+    write_compacted(path)
+    if not has_notes:
+        (path / "log-0" / CLEANER_NOTES_FILE).unlink()
     fill(log := open_log(path, segment_bytes=400), 15)
     kill(log)
     emptied, last = sorted(path.glob("*/*.log"))[-2:]
     emptied.write_bytes(b"")
     content = last.read_bytes()
+    assert main(["log", "verify", str(path)]) == 1
     with open_log(path, file_delete_delay_ms=0) as log:
         log.tend()
         assert log.end_offset == 35
@@ -98,6 +115,16 @@ def test_kill_during_a_truncation_into_a_gap_is_no_loss(path, monkeypatch):
         assert offsets(log) == [0, 1, 2]
 
 
+def test_truncation_removes_the_newest_segment_first(path, monkeypatch):
+    """A kill in between would otherwise leave a hole, which the cleaner's notes excuse."""
+    write_compacted(path)
+    names, mark = [], PartitionLog._mark_deleted
+    monkeypatch.setattr(PartitionLog, "_mark_deleted", lambda log, name: names.append(name) or mark(log, name))
+    with open_log(path) as log:
+        log.truncate_to(15)
+    assert [int(name[:20]) for name in names if name.endswith(".log")] == [30, 25, 20]
+
+
 def write_emptied(path):
     """The deleted records have epoch 1."""
     kill(open_log(path))
@@ -107,8 +134,13 @@ def write_emptied(path):
 
 
 @pytest.mark.parametrize("shared", [False, True])
-def test_emptied_log_keeps_its_leader_epoch(path, shared):
+@pytest.mark.parametrize("days", [0, 30])
+def test_emptied_log_keeps_its_leader_epoch(path, shared, days):
     write_emptied(path)
+    with open_log(path) as log:
+        log._host.clock.advance(days=days)
+        log.tend()
+        assert bool(log.size_in_bytes) != bool(days)
     with no_warnings(), open_log(path, shared=shared) as log:
         fill(log, 1)
         assert [batch.partition_leader_epoch for batch in log.read_batches(3)] == [1]
@@ -120,6 +152,7 @@ def write_reset_epoch(path, monkeypatch):
     write_emptied(path)
     with monkeypatch.context() as patch:
         patch.setattr(loading, "_last_epoch", lambda _: -1)
+        patch.setattr("kstore.embedded.single.read_recoveries", lambda _: [])
         with open_log(path) as log:
             fill(log, 2)
             assert [batch.partition_leader_epoch for batch in log.read_batches(3)] == [0, 0]

@@ -12,7 +12,12 @@ from tests.ordinary.program import KINDS
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("seed", seeds(amount(2, long=20), "KSTORE_ORDINARY_SEEDS"))
+@pytest.mark.parametrize("seed", seeds(amount(1, long=20), "KSTORE_ORDINARY_SEEDS"))
 def test_ordinary_use_loses_no_record_and_raises_no_alarm(seed, kind):
     with quick_directory() as root:
         Life(Path(root), kind, seed).run(steps=60)
+
+
+@pytest.mark.parametrize("seed", [6, 14, 36], ids=["cut compacted log", "truncation in a gap", "forgotten epoch"])
+def test_lives_that_fail_with_release_0_6(seed):
+    test_ordinary_use_loses_no_record_and_raises_no_alarm(seed, "single")

@@ -72,10 +72,10 @@ def may_have_gaps(log: LogState, segment: Segment, *, has_inner_gaps: bool = Fal
 
 
 def _gap_facts(log: LogState) -> GapFacts:
-    """A running log need not guess at a compaction beyond the recorded one, because it can ask the other replicas."""
+    """A running replica need not guess at a compaction beyond the recorded one, because it can ask the others."""
     policy = log.config.compact or None
     facts = collect_facts(log.log_start_offset, log.first_dirty_offset, log.cleaner_notes, is_compacted=policy)
-    return facts._replace(is_compacted=policy)
+    return facts._replace(is_compacted=policy) if log.log_dir.is_in_cluster else facts
 
 
 def on_missing_file(log: LogState, records: RecordsFile) -> None:

@@ -155,8 +155,9 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     epochs.truncate_from_end(log_end_offset)
     log_start_offset = max(log_start_offset, segments.first.base_offset)
     epochs.truncate_from_start(log_start_offset)
-    if not (epochs.entries or options.marks_gap) and (last_epoch := _last_epoch(segments)) >= 0:
-        # All records are deleted. No controller knows their epoch, and the next batch must not get a lower one.
+    is_emptied = log_start_offset > 0 and not (epochs.entries or options.marks_gap)
+    if is_emptied and (last_epoch := _last_epoch(segments)) >= 0:
+        # No controller knows the epoch of the deleted records, and the next batch must not get a lower one.
         epochs.assign(last_epoch, log_start_offset)
     state.snapshots.delete_strays(segments.base_offsets)
     if clean_shutdown and not state.snapshots.offsets:

@@ -151,6 +151,8 @@ class PartitionLog(LogState):
         loaded = load(options)
         log = cls(options, loaded)
         log._cut_cleaner_notes(first_dirty_offset)
+        if clean_shutdown and not (config.compact or marks_gap):
+            log._note_checkpoint()  # No cleaning is under way, so a later gap is a loss (`collect_facts`).
         if loaded.is_new or loaded.recovered_from_crash:
             # A process that was killed may not have synced the files that it created.
             log.sync_before_append(Change.OWN_NAME)
@@ -337,6 +339,11 @@ class PartitionLog(LogState):
             self.cleaner_notes = notes
             self.note_change()
             write_notes(self.directory, notes)
+
+    def _note_checkpoint(self) -> None:
+        """Kafka's cleaner records its work only in the checkpoint."""
+        if self.first_dirty_offset > self.cleaner_notes.clean_offset:
+            self.store_cleaner_notes(self.cleaner_notes.with_clean_offset(self.first_dirty_offset))
 
     def _cut_cleaner_notes(self, checkpoint: int = -1) -> None:
         """After a cut into the compacted part, the notes excuse the gaps before the new end, and no later one."""
@@ -615,8 +622,8 @@ class PartitionLog(LogState):
         above = self.segments.above(offset)
         with self.log_dir.space.loan():
             if above:
-                # The later segments must be gone for good before this one is cut, or a crash would leave a gap.
-                self._remove_segments(above, now_ms)
+                # Later segments go first, and for good before this one is cut, or a crash would leave a gap.
+                self._remove_segments(above[::-1], now_ms)
                 self.sync_before_append(Change.NAMES)
                 try:
                     self._truncate(above[0].base_offset, now_ms)
@@ -700,13 +707,12 @@ class PartitionLog(LogState):
         except OSError as error:
             raise self.log_dir.io_error(f"truncating {self.topic_partition}", error) from error
         last = self.segments.floor(end_offset)
-        if last is not None and self.first_dirty_offset > max(self.cleaner_notes.clean_offset, last.base_offset):
-            # Kafka's cleaner writes no notes, and the lowered checkpoint no longer covers the gaps in the last segment.
-            self.store_cleaner_notes(self.cleaner_notes.with_clean_offset(self.first_dirty_offset))
+        if last is not None and self.first_dirty_offset > last.base_offset:
+            self._note_checkpoint()  # The lowered checkpoint no longer covers the gaps in the last segment.
         limits = {
             RECOVERY_POINT_CHECKPOINT: end_offset,
             # Lower the checkpointed high watermark to the new log end (rule watermark-checkpoint).
-            HIGH_WATERMARK_CHECKPOINT: end_offset,
+            HIGH_WATERMARK_CHECKPOINT: max(end_offset, log_start_offset),
             LOG_START_OFFSET_CHECKPOINT: log_start_offset,
             # The new active segment counts as dirty (LogCleanerManager.maybeTruncateCheckpoint).
             CLEANER_OFFSET_CHECKPOINT: end_offset if last is None else last.base_offset,

@@ -87,13 +87,11 @@ def judge_stored_gap(
     directory: str, offset: int, *, is_compacted: bool | None = None, has_inner_gaps: bool = False
 ) -> Gap:
     """`judge_gap` with the facts in the files of a partition, and those that its reader has found."""
-    checkpoint = stored_offset(directory, CLEANER_OFFSET_CHECKPOINT)
     facts = collect_facts(
         stored_offset(directory, LOG_START_OFFSET_CHECKPOINT),
-        checkpoint,
+        stored_offset(directory, CLEANER_OFFSET_CHECKPOINT),
         read_notes(DiskDirectory(directory)),
-        # The files do not show a policy that comes from a program's options or from a broker's default.
-        is_compacted=checkpoint >= 0 or is_compacted,
+        is_compacted=is_compacted,
         is_replica=os.path.exists(f"{directory}/../{INCARNATION_FILE}"),
     )
     if judge_gap(offset, facts) is Gap.LEGITIMATE:  # This saves listing the segments.

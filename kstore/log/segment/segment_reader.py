@@ -4,9 +4,9 @@ An index entry is only used if it leads to the batch for which it was written. O
 """
 
 import logging
-from collections import deque
 from contextlib import suppress
 from itertools import takewhile
+from operator import attrgetter
 from typing import NamedTuple
 
 from kstore._native.batches.batch import LOG_OVERHEAD
@@ -175,14 +175,13 @@ def _read_end_from(segment: SegmentFiles, position: int) -> tuple[int, int]:
 
 
 def batch_before(segment: SegmentFiles, offset: int) -> Header | None:
-    """The last batch that ends before `offset`, if there is one. Raises CorruptRecordError, OSError."""
+    """The last batch that ends before `offset`, unless known damage follows it. Raises CorruptRecordError, OSError."""
     if not segment.size or offset <= segment.base_offset:
         return None
-    for position in (segment.offset_index.lookup(offset - 1)[1], 0):  # The index entry may be wrong.
-        headers = segment.records.batch_headers(position, segment.size)
-        if last := deque(takewhile(lambda header: header.last_offset < offset, headers), maxlen=1):
-            return last[0]
-    return None
+    position = _sound_position_before(segment, offset - 1, True)
+    position = max([position, *(damaged.end for damaged in segment.damaged_ranges if damaged.end_offset <= offset)])
+    headers = segment.records.batch_headers(position, sound_end(segment, position))
+    return max(takewhile(lambda header: header.last_offset < offset, headers), key=attrgetter("position"), default=None)
 
 
 def first_batch_timestamp(segment: SegmentFiles) -> int:

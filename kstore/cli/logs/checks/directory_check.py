@@ -49,7 +49,6 @@ class DirectoriesCheck:
         self._owners: dict[str, MetaProperties] = {}
         self._places: dict[TopicPartition, str] = {}
         self._topic_ids: dict[str, tuple[bytes, str]] = {}
-        self._cleaned: dict[str, set[TopicPartition]] = {}
         self.images: list[ClusterImage] = []
 
     def read_metadata(self, path: str) -> None:
@@ -83,7 +82,7 @@ class DirectoriesCheck:
                 if not (side == DELETE_DIR_SUFFIX and (is_live or is_clean)):  # That takes file.delete.delay.ms.
                     self._findings.note(label, "side-directory", SIDE_DIRS[side])
                 continue
-            situation = _situation_of(label, writer, self.is_compacted(path, partition))
+            situation = _situation_of(label, writer, is_compacted(self.image, partition.topic))
             try:
                 check = check_partition(label, label, self._findings, self._progress, situation)
             except (FileNotFoundError, NotADirectoryError):
@@ -94,19 +93,8 @@ class DirectoriesCheck:
             self._check_place(partition, label)
             self._check_topic(partition, check)
         self._check_checkpoints(path, checks, deleted, is_live=is_live, is_clean=is_clean)
+        self.read_offsets(path, CLEANER_OFFSET_CHECKPOINT)  # reports damage
         self._check_root_files(path)
-
-    def is_compacted(self, path: str, partition: TopicPartition) -> bool | None:
-        """True if compaction may have removed offsets from the log; None if unknown.
-
-        That is the case if the cleaner's checkpoint lists the partition, or if its topic is compacted now. A topic that
-        was compacted only in the past may be missed.
-        """
-        if path not in self._cleaned:
-            self._cleaned[path] = set(self.read_offsets(path, CLEANER_OFFSET_CHECKPOINT))
-        if partition in self._cleaned[path]:
-            return True
-        return is_compacted(self.image, partition.topic)
 
     # --- owner of the directory ---
 
@@ -241,7 +229,7 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     discarded = Findings(io.StringIO())
     above = DirectoriesCheck(discarded, progress)
     above.read_metadata(root)
-    situation = _situation_of(f"{root}/{name}", writer_of(root), above.is_compacted(root, partition))
+    situation = _situation_of(f"{root}/{name}", writer_of(root), is_compacted(above.image, partition.topic))
     check_partition(f"{root}/{name}", path, findings, progress, situation)
 
 

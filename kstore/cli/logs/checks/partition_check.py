@@ -29,7 +29,7 @@ from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.aborts import index_faults
 from kstore.log.checks.epochs import epoch_at
-from kstore.log.file_table import PARTITION_METADATA, Location, names_in
+from kstore.log.file_table import INCARNATION_FILE, PARTITION_METADATA, Location, names_in
 from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot
@@ -300,7 +300,7 @@ class PartitionCheck:
 
         A recovery or a backup then stored the epoch of the deleted records for the new ones. That does no harm.
         """
-        is_single = os.path.basename(self.path) == "log-0"
+        is_single = os.path.basename(self.path) == "log-0" and not os.path.exists(f"{self.path}/../{INCARNATION_FILE}")
         return is_single and any(first.start_offset > 0 and epoch < first.epoch for first in entries[:1])
 
     # --- the rest ---

@@ -11,6 +11,7 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.checks.directory_check import DirectoriesCheck
 from kstore.cli.logs.checks.findings import Findings
+from kstore.cli.logs.checks.metadata_check import is_compacted
 from kstore.cli.logs.files import directory_names, is_partition_dir
 from kstore.cli.terminal.progress import Progress
 from kstore.errors import CorruptIndexError
@@ -144,8 +145,8 @@ def stored_logs(path: str, *, is_alone: bool = False) -> dict[str, StoredLog]:
     starts = facts.read_offsets(root, LOG_START_OFFSET_CHECKPOINT)
     for name in directory_names(root) if root == path else [os.path.basename(os.path.realpath(path))]:
         if (key := parse_partition_dir_name(name)) is not None and name == partition_dir_name(key):
-            start_offset, is_compacted = starts.get(key, 0), facts.is_compacted(root, key)
+            start_offset, has_policy = starts.get(key, 0), is_compacted(facts.image, key.topic)
             logs[name] = StoredLog(
-                os.path.join(root, name), start_offset=start_offset, is_compacted=is_compacted, is_alone=is_alone
+                os.path.join(root, name), start_offset=start_offset, is_compacted=has_policy, is_alone=is_alone
             )
     return logs
