@@ -2,13 +2,15 @@
 
     python3 -m deploy.bundle [the options of deploy.wheels]
 
-Each has the wheel, all packages that kstore and its extras need, INSTALL.txt, and the unit for systemd.
+Each has the wheel, all packages that kstore and its extras need, INSTALL.txt, LICENSES.txt and the unit for systemd.
 """
 
 import re
 import shutil
 import sys
+import zipfile
 from collections.abc import Sequence
+from email import message_from_bytes
 from pathlib import Path
 
 from deploy.wheels import DIST, ROOT, WORK, BuildError, build, parse_arguments, pip, python_of, say
@@ -48,9 +50,19 @@ def download(wheel: Path, python: Path, accepted: Sequence[str], target: Path) -
     options: list[str | Path] = ["--quiet", "--only-binary", ":all:", "--find-links", pure, "--dest", target]
     for platform in accepted:
         options += ["--platform", platform]
-    failure = "pip cannot download the packages that kstore needs"
+    failure = f"no bundle for {wheel.name}: pip cannot download a wheel of each package (lz4 has none for Python 3.15)"
     pip(python, "wheel", "--quiet", "--no-deps", "--wheel-dir", pure, SOURCE_ONLY, failure=failure)
     pip(python, "download", *options, f"{wheel}[{EXTRAS}]", failure=failure)
+
+
+def licence_line(wheel: Path) -> str:
+    """Packages declare their licence in one of three fields, and some put its whole text there."""
+    with zipfile.ZipFile(wheel) as archive:
+        [name] = (each for each in archive.namelist() if re.fullmatch(r"[^/]+\.dist-info/METADATA", each))
+        fields = message_from_bytes(archive.read(name))
+    classified = [each.split(" :: ")[-1] for each in fields.get_all("Classifier", []) if each.startswith("License")]
+    licence = fields["License-Expression"] or ", ".join(classified) or fields["License"] or "see the files in its wheel"
+    return f"{fields['Name']} {fields['Version']}: {str(licence).splitlines()[0]}\n"
 
 
 def bundle(wheel: Path) -> Path:
@@ -65,6 +77,7 @@ def bundle(wheel: Path) -> Path:
         version=version, python=f"3.{tag[3:]}", architecture=architecture, glibc=f"2.{glibc_minor}", extras=EXTRAS
     )
     (staging / "INSTALL.txt").write_text(text)
+    (staging / "LICENSES.txt").write_text("".join(map(licence_line, sorted(staging.glob("*.whl")))))
     shutil.copy(ROOT / "deploy/kstore.service", staging)
     target = DIST / f"kstore-{version}-{tag}-{architecture}"
     shutil.rmtree(target, ignore_errors=True)
@@ -72,16 +85,25 @@ def bundle(wheel: Path) -> Path:
     return target
 
 
+def try_bundle(wheel: Path) -> bool:
+    """A package that lacks a wheel for one Python does not stop the bundles for the others."""
+    try:
+        target = bundle(wheel)
+    except BuildError as error:
+        print(f"bundle: {error}", file=sys.stderr)
+        return False
+    size = sum(file.stat().st_size for file in target.iterdir())
+    say(f"{target.relative_to(ROOT)} ({size / 1e6:.0f} MB)")
+    return True
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     try:
-        for wheel in build(parse_arguments(arguments)):
-            target = bundle(wheel)
-            size = sum(file.stat().st_size for file in target.iterdir())
-            say(f"{target.relative_to(ROOT)} ({size / 1e6:.0f} MB)")
+        results = [try_bundle(wheel) for wheel in build(parse_arguments(arguments))]
     except BuildError as error:
         print(f"bundle: {error}", file=sys.stderr)
         return 1
-    return 0
+    return 0 if all(results) else 1
 
 
 if __name__ == "__main__":
