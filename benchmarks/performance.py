@@ -54,13 +54,9 @@ runs on ZooKeeper, so it is compared with Kafka 3.9.1.
 - Before a measurement, Kafka runs the load until its JIT compilers are idle, except in the rows for startup and for
   compaction. "Kafka not warm" means that they were still busy during the measurement, which favours kstore.
 """
-SUMMARY = """**Compared with Apache Kafka** (4.4; 3.9.1 for the cluster), on 2 vCPUs that brokers and clients share:
+SUMMARY = """Medians of alternating runs with Kafka (4.4; 3.9.1 for the cluster), on 2 vCPUs shared with the clients:
 
-{}
-The cluster has three brokers, three replicas, and keyed records in 120 partitions. Kafka's brokers have a heap of
-512 MB there. Kafka and kstore ran alternately, and the table shows the medians of those runs. The ratio is computed for
-each pair of runs before its median is taken, so it can differ from the kstore column divided by the Kafka column.
-"""
+{}"""
 
 
 class Row(NamedTuple):
@@ -75,7 +71,7 @@ class Row(NamedTuple):
 ROWS = (
     Row("start-empty", "start to first acknowledgement", "s", is_in_readme=True),
     Row("busy-steady-memory", "cluster at 25,000 records/s: memory of a broker", "MB", is_in_readme=True),
-    Row("busy-low", "cluster at 1,000 records/s: CPU per record", "us", is_in_readme=True),
+    Row("busy-low", "cluster at 1,000 records/s: CPU per record", "us"),
     Row("busy-steady", "cluster at 25,000 records/s: CPU per record", "us", is_in_readme=True),
     Row("busy-monitored", "cluster at 25,000 records/s, monitored: CPU per record", "us"),
     Row("busy-max", "cluster at full speed: CPU per record", "us"),
@@ -84,13 +80,13 @@ ROWS = (
     Row("cluster-catchup", "a follower catches up 2 GB: time, as a multiple of `sendfile`", ""),
     Row("single-requests", "one record for each request: CPU per request", "us"),
     Row("tls-none", "batches of 16 KB: CPU per GB", "s"),
-    Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s", is_in_readme=True),
+    Row("tls-produce-16k", "TLS, batches of 16 KB: CPU per GB", "s"),
     Row("tls-produce-1m", "TLS, batches of 1 MB: CPU per GB", "s", is_in_readme=True),
-    Row("fetch-1k", "fetch from the page cache, BBR: CPU per GB", "s", is_in_readme=True),
-    Row("fetch-cubic", "fetch from the page cache, Cubic: CPU per GB", "s", is_in_readme=True),
-    Row("fetch-disk", "fetch from the disk, BBR: CPU per GB", "s"),
+    Row("fetch-1k", "fetch from the page cache, BBR: CPU per GB", "s"),
+    Row("fetch-cubic", "fetch from the page cache, Cubic: CPU per GB", "s"),
+    Row("fetch-disk", "fetch from the disk, BBR: CPU per GB", "s", is_in_readme=True),
     Row("compaction-seconds", "compaction of 5 million keys: time", "s"),
-    Row("compaction-cpu_s", "compaction of 5 million keys: CPU", "s", is_in_readme=True),
+    Row("compaction-cpu_s", "compaction of 5 million keys: CPU", "s"),
     Row("compaction-written_gb", "compaction of 5 million keys: written", "GB"),
 )
 CHOICES = {"only": tuple(row.figure for row in ROWS)}
@@ -113,15 +109,15 @@ def latency_text(p99: Figure | None) -> str:
 
 
 def table(rows: Iterable[Row], figures: Mapping[str, Figure], *, is_whole: bool, peer: str = "Kafka") -> str:
-    """The short form is that of the README. It has no intervals and no limits."""
-    header = ["", peer, "kstore", f"kstore / {peer}", f"p99: {peer} / kstore", *(["limit"] if is_whole else [])]
+    """The short form is that of the README. It has no intervals, latencies or limits."""
+    header = ["", peer, "kstore", f"kstore / {peer}", *([f"p99: {peer} / kstore", "limit"] if is_whole else [])]
     lines = []
     for row in rows:
         figure = figures[row.figure]
         values = (f"{number(median(side))} {row.unit}".strip() for side in (figure.peer, figure.kstore))
         ratio = ratio_text(figure, with_interval=is_whole) if row.is_comparable or peer != "Kafka" else ""
         latency = latency_text(figures.get(f"{row.figure}-p99"))
-        lines.append([row.title, *values, ratio, latency, *([figure.limit] if is_whole else [])])
+        lines.append([row.title, *values, ratio, *([latency, figure.limit] if is_whole else [])])
     return markdown(header, lines)
 
 
