@@ -125,9 +125,9 @@ test-fast: $(VENV)/.test ## quick tests of each package, in under a minute
 copy_to = mkdir -p $(1) && git ls-files -z | xargs -0 cp -pRu --parents -t $(1) $(wildcard build/cython)
 
 # Each in a copy with its own environment. PYTHONS="/path/to/python ..." names other ones than those on the PATH.
-PYTHONS ?= python3.11 python3.12 python3.13 python3.14
+PYTHONS ?= python3.11 python3.12 python3.13 python3.14 python3.15
 
-test-python: ## the tests of the library, the fixtures and TLS on each Python from 3.11 to 3.14
+test-python: ## the tests of the library, the fixtures and TLS on each Python from 3.11 to 3.15
 	@for python in $(PYTHONS); do $$python --version || exit; done
 	for python in $(PYTHONS); do \
 	    copy=build/$$($$python -c 'import sys; print(sys.implementation.cache_tag)') && $(call copy_to,$$copy) && \
