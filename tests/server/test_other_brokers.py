@@ -48,8 +48,12 @@ def test_requests_to_a_failed_broker_fail_at_once() -> None:
 def test_request_on_a_silent_connection_ends_soon_and_the_next_one_waits_longer(monkeypatch) -> None:
     monkeypatch.setattr(other_brokers, "FIRST_TIMEOUT_MS", 20)
 
+    async def stay_silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.read()
+        writer.close()  # Newer Pythons close a writer as soon as nothing refers to it.
+
     async def ask() -> None:
-        async with await asyncio.start_server(lambda reader, _: reader.read(), "127.0.0.1", 0) as server:
+        async with await asyncio.start_server(stay_silent, "127.0.0.1", 0) as server:
             port = server.sockets[0].getsockname()[1]
             cluster: Any = SimpleNamespace(
                 broker_epoch=5, endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port)

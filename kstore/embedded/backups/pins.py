@@ -122,7 +122,8 @@ class Pins(ExitStack):
                 raise
 
     def _pin(self, path: str, *, is_active: bool) -> Pin:
-        file = self.enter_context(FileIO(path))
+        file = FileIO(path)
+        self.callback(file.close)
         status = os.fstat(file.fileno())
         size = status.st_size
         # If the name leads to another file by now, `pin` notices that.

@@ -1,8 +1,8 @@
 """The regular check whether the disk of a log directory is full (storage/disk_space.py)."""
 
 import logging
-from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 
 from kstore.log.storage.log_dir import LogDir
 
@@ -47,9 +47,13 @@ class SpaceCheck:
 
 
 @contextmanager
-def large_loans(log_dirs: Iterable[LogDir]) -> Iterator[None]:
-    """Lends the reserves of full directories to a start or a stop."""
-    with ExitStack() as loans:
-        for log_dir in log_dirs:
-            loans.enter_context(log_dir.space.loan(None))
+def large_loans(log_dirs: Sequence[LogDir]) -> Iterator[None]:
+    """Lends the reserves of full directories to a start or a stop.
+
+    It avoids `ExitStack.enter_context`, which imports a module in Python 3.15, and so fails at the interpreter's exit.
+    """
+    if not log_dirs:
+        yield
+        return
+    with log_dirs[0].space.loan(None), large_loans(log_dirs[1:]):
         yield

@@ -105,5 +105,5 @@ def test_small_tls_records_before_a_damaged_one_are_all_returned(pki: Pki, room:
             if len(received) < sum(map(len, pieces)):
                 received += buffer[: stream.receive(buffer, 0, room)]
         assert received == b"".join(pieces)
-        with pytest.raises(OSError, match="bad record mac"):
+        with pytest.raises(OSError, match=r"bad record mac|record layer failure"):
             stream.receive(buffer, 0, room)
