@@ -4,19 +4,22 @@ The name of the file keeps pytest from collecting it with the other tests, becau
 """
 
 import os
-from itertools import pairwise
+from itertools import cycle, pairwise
 from pathlib import Path
 
 import pytest
 
 import kstore
-from tests.chaos.cluster import KSTORE
+from kstore.cli.main import main
+from tests.chaos import tiered
+from tests.chaos.cluster import KSTORE, eventually
 from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.share_story import WITH_ZOOKEEPER, ShareStory
 from tests.chaos.story import Story, counted, full_load, transactional_load
 from tests.chaos.zookeeper_cluster import ZooKeeperCluster
 from tests.judge.home import REPOSITORY
 from tests.promises.surface import run
+from tests.sim.tiered.plan import NOT_YET, OFF, ON
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -57,3 +60,45 @@ def test_upgrade_and_rollback_lose_no_record_transaction_or_job(tmp_path, kind, 
                 for story, count in ((orders, 500), (transactions, 10), (jobs, 100)):
                     story.wait_for_progress(count, timeout=90)
     print(f"\n{orders.report}\n{transactions.report}\n{counted(jobs.counts)}")
+
+
+def alter(cluster, topic, settings):
+    """Brokers refuse to turn tiering on until the archives are closed."""
+    words = ["topics", "alter", topic, "-b", cluster.bootstrap, *(f"-c{key}={text}" for key, text in settings.items())]
+    eventually(lambda: main(words) == 0, wanted=bool, what=f"{topic} has {settings}")
+
+
+@pytest.mark.parametrize("kind", [ZooKeeperCluster, KraftCluster])
+def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind):
+    earlier, store = Path(os.environ["FROM"]).resolve(), tiered.store_in(tmp_path)
+    cluster = kind(tmp_path, overrides=tiered.broker_settings(tmp_path))
+    for broker in cluster.brokers.values():
+        install(cluster, broker, earlier)
+    unreleased, switches = tiered.TOPIC_CONFIGS | {"local.retention.bytes": "-2"}, cycle([ON, OFF])
+    with cluster:
+        tiered.initialize_store(cluster)
+        with (
+            Story(cluster, "orders", configs=tiered.TOPIC_CONFIGS) as orders,
+            Story(cluster, "transactions", load=transactional_load, configs=tiered.TOPIC_CONFIGS) as transactions,
+            Story(cluster, "switched", configs=unreleased | NOT_YET, begin=10) as switched,
+            Story(cluster, "cut", configs=unreleased) as cut,
+        ):
+            # The leader cuts this archive when it finds that the object is missing.
+            eventually(lambda: sorted(store.glob("*/cut.*/0/0*-" + "?" * 16)), wanted=bool, what="an upload")[
+                0
+            ].unlink()
+            for running, checkout in pairwise(2 * [earlier, REPOSITORY]):
+                for broker in cluster.brokers.values():
+                    assert_runs_code_of(broker, running)
+                    cluster.stop(broker.id)
+                    alter(cluster, "switched", next(switches))
+                    install(cluster, broker, checkout)
+                    cluster.bring_up(broker.id)
+                    cluster.wait_until_in_sync(120)
+                    for story, count in ((orders, 200), (transactions, 10), (switched, 50), (cut, 50)):
+                        story.wait_for_progress(count, timeout=90)
+                alter(cluster, "cut", tiered.TOPIC_CONFIGS)
+        for topic in ("orders", "transactions", "cut"):
+            assert tiered.wait_until_archived(cluster, topic)
+        assert main(["log", "verify", store.as_uri()]) == 0
+    print(f"\n{orders.report}\n{transactions.report}\n{switched.report}\n{cut.report}")

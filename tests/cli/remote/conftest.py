@@ -15,7 +15,9 @@ def remote(kstore, tiered):
         else:
             place = [tiered.store.address]
         connection = (
-            ["-b", f"127.0.0.1:{tiered.broker.port}"] if {"init", "restore", "--compare"} & {verb, *words} else []
+            ["-b", f"127.0.0.1:{tiered.broker.port}"]
+            if {"init", "close", "restore", "--compare"} & {verb, *words}
+            else []
         )
         ran = kstore("remote", verb, *place, *words, *connection)
         assert ran.status == status, ran

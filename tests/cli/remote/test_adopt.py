@@ -6,6 +6,7 @@ from kstore import LogStore, backup
 from kstore.cli.commands.remote.adopt import Adoption
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.mark_files import read_marks
+from kstore.clock import ManualClock
 from kstore.errors import KafkaStorageError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import ADOPT_FILE, BACKUP_FILE
@@ -162,3 +163,25 @@ def test_wrong_store_or_directory_is_refused(tiered, remote, tmp_path, copy):
     tiered.directory, tiered.overrides["rsm.config.url"] = copy, tmp_path.as_uri()
     assert "store.json does not exist" in remote("adopt", status=1).err
     assert (copy / ADOPT_FILE).exists()
+
+
+@pytest.mark.parametrize(("keep", "start_offset"), [("log", 0), ("archive", 7)])
+def test_records_that_were_deleted_after_the_backup_need_a_choice(tiered, remote, copy, keep, start_offset):
+    backup(tiered.create(local_retention_bytes="-1").fill(13).settle().directory, copy)
+    assert tiered.delete_records(7) == (0, 7)
+    switch_to(tiered.settle(), copy)
+    assert "has records that were deleted later" in remote("adopt", status=1).err
+    assert ("deleted records of t-0 return" in remote("adopt", "--keep", keep).err) == (keep == "log")
+    assert tiered.start().settle().alter(local_retention_bytes="0") is None
+    assert tiered.settle().list_offset(-2) == (0, start_offset)
+    assert (tiered.read(start_offset), list(copy.glob("*-stray"))) == (list(range(start_offset, 13)), [])
+
+
+@pytest.mark.parametrize("limit", [{"retention_bytes": "3000"}, {"retention_ms": "100"}], ids=str)
+def test_records_that_have_expired_after_the_backup_need_no_choice(tiered, remote, copy, limit):
+    tiered.clock = ManualClock(1000)
+    backup(tiered.create(**limit).fill(3).settle().directory, copy)
+    tiered.fill(30).clock.advance(110)
+    assert tiered.settle().manifest.start_offset > 0
+    switch_to(tiered, copy)
+    assert "adopted 1 archive" in remote("adopt").out

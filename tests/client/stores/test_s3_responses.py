@@ -8,7 +8,7 @@ import pytest
 
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.s3 import LARGE_WRITE_BYTES
-from kstore.client.stores.store import StoreError, SwapConflictError
+from kstore.client.stores.store import StoreError, StoreFullError, SwapConflictError
 from tests.fix_minio import client_environment, use_environment
 
 CRC = "x-amz-checksum-crc64nvme"
@@ -20,7 +20,7 @@ class Handler(BaseHTTPRequestHandler):
     def do_PUT(self):
         self.rfile.read(int(self.headers.get("content-length", 0)))
         self.server.requests.append(self.headers)
-        body = f"<Error><Code>Refused</Code><Request>{self.headers}</Request></Error>".encode()
+        body = f"<Error><Code>{self.server.code}</Code><Request>{self.headers}</Request></Error>".encode()
         self.send_response(self.server.status_for(self.headers))
         for header in (("content-length", len(body)), ("etag", '"1"')):
             self.send_header(*header)
@@ -37,6 +37,7 @@ def server(pki, monkeypatch):
     context.load_cert_chain(pki.broker)
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         server.socket, server.requests = context.wrap_socket(server.socket, server_side=True), []
+        server.code = "Refused"
         own = {"SSL_CERT_FILE": str(pki.trust), "AWS_SESSION_TOKEN": "made-up-token"}
         use_environment(monkeypatch, client_environment(f"https://127.0.0.1:{server.server_port}") | own)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -79,3 +80,12 @@ def test_refused_upload_is_not_a_conflict(server):
     server.status_for = lambda _: 409
     with pytest.raises(StoreError, match="responds with 409"):
         server.store.write("a", b"1")
+
+
+@pytest.mark.parametrize(
+    ("status", "code"), [(507, "XMinioStorageFull"), (400, "XMinioAdminBucketQuotaExceeded"), (403, "QuotaExceeded")]
+)
+def test_full_store_is_told_from_other_refusals(server, status, code):
+    server.status_for, server.code = lambda _: status, code
+    with pytest.raises(StoreFullError, match=f"{code}; the store is full.*versioning"):
+        server.store.swap("a", b"1", None)

@@ -1,11 +1,13 @@
 """A tiered log keeps the producers of released records, or marks that it may lack them (rule keep-producers)."""
 
+import errno
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from kstore.log.config import LogConfig
-from kstore.log.file_table import PARTIAL_FILE
+from kstore.log.file_table import PARTIAL_FILE, TIERED_FILE
 from kstore.log.partition.partition_log import PartitionLog
 from tests.log.build import NOW, append, batch, crash, fill, open_log
 
@@ -57,3 +59,22 @@ def test_copy_of_a_tail_stays_partial(tmp_path: Path) -> None:
     copy.truncate_fully_and_start_at(2, now_ms=NOW)
     copy.copy_state_from(released_log(tmp_path / "original"))
     assert (tmp_path / "copy" / PARTIAL_FILE).exists()
+
+
+@pytest.mark.parametrize("content", [b"", b"2", b"\0\0\0\0", None])
+def test_note_that_a_power_cut_has_damaged_counts_all_records_as_released(
+    tmp_path: Path, content: bytes | None
+) -> None:
+    crash(released_log(tmp_path))
+    (tmp_path / TIERED_FILE).unlink() if content is None else (tmp_path / TIERED_FILE).write_bytes(content)
+    assert open_log(tmp_path, TIERED).tiered_note.deleted_offset == 0
+
+
+def test_note_that_a_full_disk_refuses_is_written_at_the_next_load(tmp_path: Path) -> None:
+    log = open_log(tmp_path)
+    with patch.object(type(log.directory), "append_file", side_effect=OSError(errno.ENOSPC, "No space")):
+        log.update_config(TIERED)
+    assert (log.tiered_note.saw_switch, log.log_dir.failure) == (True, None)
+    crash(log)
+    assert not open_log(tmp_path, TIERED).tiered_note.saw_switch
+    assert (tmp_path / TIERED_FILE).exists()

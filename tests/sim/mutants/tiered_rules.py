@@ -4,8 +4,10 @@ from tests.sim.mutants.mutant import Mutant
 
 DELETIONS = ("tests/sim/tiered/test_deletions.py",)
 ELECTIONS = ("tests/sim/tiered/test_elections.py",)
+NOTES = ("tests/sim/tiered/test_notes.py",)
 OUTAGES = ("tests/sim/tiered/test_outages.py",)
 PRODUCERS = ("tests/sim/tiered/test_producers.py",)
+REFUSED_WRITES = ("tests/sim/tiered/test_refused_writes.py",)
 
 TIERED_MUTANTS = (
     Mutant(
@@ -143,5 +145,101 @@ TIERED_MUTANTS = (
         "mode = Mode.UNCONFIRMED",
         "pass",
         DELETIONS,
+    ),
+    Mutant(
+        "keep-note/1",
+        "a leader that has released records begins a new archive",
+        "remote.claims:judge_note",
+        "local_start > deleted_offset",
+        "False",
+        NOTES,
+    ),
+    Mutant(
+        "keep-note/2",
+        "older settings make a log with a note an ordinary one",
+        "server.remote.tiering:Tiering._mode_of",
+        "partition.log.has_unexplained_note",
+        "False",
+        NOTES,
+    ),
+    Mutant(
+        "keep-note/3",
+        "loading the settings counts as seeing the switch",
+        "log.partition.partition_log:PartitionLog.note_tiering",
+        "self.log_start_offset, saw_switch",
+        "self.log_start_offset, True",
+        NOTES,
+    ),
+    Mutant(
+        "keep-note/4",
+        "a log with a note applies older retention itself",
+        "log.partition.partition_log:PartitionLog.delete_old_segments",
+        "self.tiered_note is None",
+        "not config.remote_storage_enable",
+        NOTES,
+    ),
+    Mutant(
+        "tell-absent/1",
+        "a replica that was down does not learn of a switch",
+        "server.remote.switches:Switches._write_all",
+        "await write(key)",
+        "pass",
+        NOTES,
+    ),
+    Mutant(
+        "tell-absent/2",
+        "a follower keeps its note after the archive was closed",
+        "server.remote.switches:Switches._check_note",
+        "log.set_tiered_note(None)",
+        "pass",
+        NOTES,
+    ),
+    Mutant(
+        "delay-retention",
+        "a shorter retention applies at once",
+        "remote.expiry:WantedLimits.for_manifest",
+        "monotonic_ms >= self._due_ms",
+        "True",
+        DELETIONS,
+    ),
+    Mutant(
+        "read-unclaimed/1",
+        "a leader serves no archive without its claim",
+        "server.remote.claiming:_compare_and_claim",
+        "archive.serve_continued(claimed)",
+        "pass",
+        REFUSED_WRITES,
+    ),
+    Mutant(
+        "read-unclaimed/2",
+        "a leader without a claim serves deleted records from its log",
+        "server.remote.archive:Archive.serve_continued",
+        "max(manifest.start_offset, self.start_offset)",
+        "min(manifest.start_offset, self.log.log_start_offset)",
+        REFUSED_WRITES,
+    ),
+    Mutant(
+        "read-unclaimed/3",
+        "a leader that may be behind admits producers together with consumers",
+        "remote.admission:AdmissionFacts.admission",
+        "self.awaits_adoption or self.may_be_behind",
+        "self.awaits_adoption",
+        REFUSED_WRITES,
+    ),
+    Mutant(
+        "keep-reserve/1",
+        "the reserve is not used",
+        "client.stores.reserve:write_with_reserve",
+        "store.delete([reserve_key(cluster_id)])",
+        "pass",
+        REFUSED_WRITES,
+    ),
+    Mutant(
+        "keep-reserve/2",
+        "uploads take the space of the reserve",
+        "server.remote.uploading:Upload.write",
+        "ensure_reserve(files.store, files.cluster_id, self._manifest_bytes)",
+        "pass",
+        REFUSED_WRITES,
     ),
 )

@@ -1,14 +1,16 @@
 """The further faults of a tiered plan."""
 
 import random
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from kstore.model import TopicPartition
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import LONG_MAX, TopicPartition
 from tests.sim.broker import SimBroker
 from tests.sim.clients import Producer
 from tests.sim.faults import FLEETING, Faults
 from tests.sim.plan import TOPIC, Event
-from tests.sim.tiered.plan import EVERYONE, OFF, ON
+from tests.sim.tiered.plan import EVERYONE, NOT_YET, OFF, ON
 from tests.sim.tiered.store import Fault, Trouble
 
 if TYPE_CHECKING:
@@ -19,6 +21,11 @@ UNCLEAN = TopicPartition(FLEETING, 0)
 UNCLEAN_SETTINGS = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true", "segment.bytes": "1200"}
 # A follower that is cut off has left the ISR after this time.
 LAG_S = 13.0
+ELECTION_S = 8.0
+
+
+def _knows_of_release(log: PartitionLog) -> bool:
+    return log.tiered_note is not None and log.log_start_offset > 0
 
 
 class TieredFaults(Faults):
@@ -28,6 +35,53 @@ class TieredFaults(Faults):
         super().__init__(world)
         self._does |= dict.fromkeys(Trouble, self._trouble_store)
         self._does |= {"tiering on": self._switch, "tiering off": self._switch, "unclean election": self._elect_unclean}
+        self._does |= {"store full": self._fill_store, "hide folders": self._hide, "older settings": self._restore}
+        self._current_settings: Mapping[str, str] | None = None
+
+    def _fill_store(self, event: Event, who: SimBroker) -> str:
+        bucket = self._world.bucket
+        bucket.capacity_bytes = bucket.size_in_bytes
+        self._for(event.for_s, lambda: setattr(bucket, "capacity_bytes", LONG_MAX))
+        return f"the store is full, for {event.for_s} s"
+
+    def _hide(self, event: Event, who: SimBroker) -> str | None:
+        world = self._world
+        if not self._do_all_know():
+            return None
+        world.bucket.hidden.update((world.archive_of(key).folder, "") for key in world.keys)
+        self._for(event.for_s + ELECTION_S, self._show_folders)
+        return f"the folders of {TOPIC} are hidden"
+
+    def _show_folders(self) -> None:
+        self._world.bucket.hidden.clear()
+
+    def _restore(self, event: Event, who: SimBroker) -> str | None:
+        if self._current_settings is not None or not self._do_all_know():
+            return None
+        self._current_settings = self._world.settings_of(TOPIC)
+        self._world.overwrite_settings(TOPIC, {**self._current_settings, **NOT_YET})
+        self._for(event.for_s + ELECTION_S, self._correct_settings)
+        return f"{TOPIC} gets its settings from before tiering"
+
+    def _correct_settings(self) -> None:
+        if self._current_settings is not None:
+            self._world.overwrite_settings(TOPIC, self._current_settings)
+            self._current_settings = None
+
+    def _do_all_know(self) -> bool:
+        world = self._world
+        replicas = [
+            world.broker(f"b{number}").partition(key)
+            for key in world.keys
+            for number in world.judge.assignments.get(key, ())
+        ]
+        return bool(replicas) and all(each is not None and _knows_of_release(each.log) for each in replicas)
+
+    def on_log_changed(self, log: PartitionLog) -> None:
+        """Nothing is promised for a replica that has never learned of a release, so it ends these two faults."""
+        if log.topic_partition.topic == TOPIC and not _knows_of_release(log):
+            self._show_folders()
+            self._correct_settings()
 
     def _trouble_store(self, event: Event, who: SimBroker) -> str:
         trouble, faults = Trouble(event.kind), self._world.bucket.faults

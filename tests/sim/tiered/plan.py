@@ -72,6 +72,11 @@ def tiered_plan_of(seed: int) -> Plan:
         if choose.random() < share:
             events += burst(choose, kinds)
     events += store_faults(choose, events)
+    # Restored settings would undo a switch, and turning off needs no folder.
+    has_switch = any(event.kind.startswith("tiering") for event in events)
+    for kind in ("store full", *(() if has_switch else ("hide folders", "older settings"))):
+        if choose.random() < (0.2 if kind == "store full" else 0.5):
+            events += burst(choose, (kind, choose.choice(("kill", "stop", "expire")), kind))
     return plan._replace(
         events=tuple(sorted(events)), settings=tuple(settings.items()), quiet_at_s=QUIET_AT_S, end_s=0, closing=""
     )

@@ -9,6 +9,7 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.zk import znodes
 from kstore.errors import KafkaStorageError
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import READ_COMMITTED, TopicPartition
 from kstore.protocol.messages.alter_replica_log_dirs import AlterReplicaLogDirsRequest
 from kstore.protocol.messages.fetch import FetchRequest
@@ -58,6 +59,9 @@ class TieredCluster(Cluster, TieredWorld):
     def isr(self) -> set[int]:
         return set(self.judge.states[self.key].isr)
 
+    def log_on(self, number: int) -> PartitionLog:
+        return self.broker(f"b{number}").partition(self.key).log
+
     def settle(self) -> None:
         assert self._wait(lambda: next(unfinished_work_on(self, self.key), None), "the last step"), self.violation
         self.wait(3)
@@ -69,6 +73,12 @@ class TieredCluster(Cluster, TieredWorld):
         self.bucket.faults.append(fault := Fault(trouble, **details))
         yield
         self.bucket.faults.remove(fault)
+
+    @contextmanager
+    def hidden_folder(self, broker: str = "") -> Iterator[None]:
+        self.bucket.hidden[self.archive_of(self.key).folder] = broker
+        yield
+        self.bucket.hidden.clear()
 
     def await_leader(self, number: int) -> None:
         self.until(lambda: self.leads(f"b{number}", self.key))

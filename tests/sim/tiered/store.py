@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator, Sequence
 from enum import StrEnum
 from typing import NamedTuple, TypeVar
 
-from kstore.client.stores.store import Listed, Store, Stored, StoreError, SwapConflictError
+from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreFullError, SwapConflictError
+from kstore.model import LONG_MAX
 from kstore.remote.names import digest_of, parse_object_name
 from tests.sim.loop import PROCESS
 from tests.sim.tiered.threads import block
@@ -47,7 +48,14 @@ class Bucket:
         self.damaged: dict[str, bytes] = {}
         self.requests: Counter[str] = Counter()
         self.late_requests = 0
+        # The folders that seem empty, and the broker to which they do. An empty name stands for all.
+        self.hidden: dict[str, str] = {}
+        self.capacity_bytes = LONG_MAX
         self._on_change = on_change
+
+    @property
+    def size_in_bytes(self) -> int:
+        return sum(map(len, self.files.values()))
 
     def version_of(self, key: str) -> str | None:
         """Equal bytes have equal versions, as in S3."""
@@ -95,6 +103,17 @@ class SimStore(Store):
                 return fault
         return None
 
+    def _is_hidden(self, key: str) -> bool:
+        return self._bucket.hidden.get(key.rpartition("/")[0]) in ("", self._broker)
+
+    def _content_of(self, key: str) -> bytes | None:
+        return None if self._is_hidden(key) else self._bucket.files.get(key)
+
+    def _check_space(self, key: str, content: bytes) -> None:
+        if self._bucket.size_in_bytes + len(content) > self._bucket.capacity_bytes:
+            self._travel("write")
+            raise StoreFullError(f"cannot write {key}")
+
     def _travel(self, method: str) -> None:
         slow = self._meets(Trouble.SLOW, method)
         block(0.001 + 0.02 * self._bucket.choose.random() + (slow.delay_s if slow else 0))
@@ -115,14 +134,14 @@ class SimStore(Store):
 
     def read(self, key: str, max_bytes: int) -> Stored | None:
         def effect() -> Stored | None:
-            if (content := self._bucket.files.get(key)) is None:
+            if (content := self._content_of(key)) is None:
                 return None
             return Stored(content if len(content) <= max_bytes else b"", self._bucket.version_of(key), len(content))
 
         return self._request("read", key, effect)
 
     def read_range(self, key: str, position: int, size: int) -> bytes | None:
-        content = self._request("read_range", key, lambda: self._bucket.files.get(key))
+        content = self._request("read_range", key, lambda: self._content_of(key))
         return None if content is None else content[position : position + size]
 
     def write(self, key: str, content: bytes) -> None:
@@ -131,14 +150,19 @@ class SimStore(Store):
             is_damaged = is_new_object and self._meets(Trouble.DAMAGE, "write")
             (self._bucket.put_damaged if is_damaged else self._bucket.put)(key, content)
 
+        self._check_space(key, content)
         self._request("write", key, effect)
 
     def swap(self, key: str, content: bytes, version: str | None) -> None:
+        if version is None and self._is_hidden(key):
+            self._bucket.world.fail(f"{self._broker} creates {key} in place of a hidden manifest")
+
         def effect() -> bool:
-            if is_unchanged := self._bucket.version_of(key) == version:
+            if is_unchanged := self._bucket.version_of(key) == version and not self._is_hidden(key):
                 self._bucket.put(key, content)
             return is_unchanged
 
+        self._check_space(key, content)
         if not self._request("swap", key, effect) or self._meets(Trouble.FALSE_CONFLICT, "swap"):
             raise SwapConflictError(f"{key} has changed")
 
@@ -151,6 +175,8 @@ class SimStore(Store):
 
     def list_files(self, folder: str) -> Iterator[Listed]:
         def effect() -> list[Listed]:
+            if self._is_hidden(f"{folder}/"):
+                return []
             return [Listed(name, len(self._bucket.files[f"{folder}/{name}"])) for name in self._bucket.names_in(folder)]
 
         return iter(self._request("list", folder, effect))

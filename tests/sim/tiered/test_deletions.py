@@ -200,3 +200,21 @@ def test_deletion_continues_if_the_setting_is_reset_without_the_check(cluster: T
         assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 28)
         assert cluster.archive_of(KEY).objects
     cluster.until(lambda: not cluster.archive_of(KEY).objects)
+
+
+@story
+def test_shorter_retention_waits_for_the_check_interval_of_one_leader(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], key=OLD)
+    cluster.fill(30)
+    cluster.wait(10)
+    assert cluster.alter({"retention.bytes": "1"}) == 0
+    for number in (3, 2):
+        cluster.wait(4)
+        cluster.elect(number)
+    cluster.wait(4)
+    assert cluster.alter({"retention.bytes": "-1"}) == 0
+    cluster.wait(10)
+    assert cluster.read() == [b"old"] * 30
+    assert cluster.alter({"retention.bytes": "1"}) == 0
+    cluster.wait(9)
+    assert cluster.list_offset(EARLIEST_TIMESTAMP) == (0, 28)

@@ -15,6 +15,7 @@ from kstore.remote.names import MARKS, reserve_key, store_file_key
 from kstore.replica.partition import Partition
 from kstore.server.remote import store_calls, uploading
 from kstore.server.remote.archive import Alarm, Archive
+from kstore.testing.znodes.tree import Operation
 from tests.sim.clients import Producer
 from tests.sim.invariants import Violation
 from tests.sim.ledger import values
@@ -81,11 +82,21 @@ class TieredWorld(World):
         local = super().offset_of(name, key, value)
         return next((offset for offset, held in committed.items() if held == value), local)
 
+    # --- the operator ---
+
+    def overwrite_settings(self, topic: str, settings: Mapping[str, str]) -> None:
+        """Changes ZooKeeper without the brokers' check, and notifies those that run."""
+        session, change = self.zookeeper.open("operator", 1), znodes.config_change_json(f"topics/{topic}")
+        self.zookeeper.do(session, Operation("set", f"{znodes.CONFIG_TOPICS}/{topic}", znodes.config_json(settings)))
+        self.zookeeper.do(session, Operation("create", znodes.CHANGE_PREFIX, change, sequential=True))
+        self.zookeeper.expire(session)
+
     # --- what the judges see ---
 
     def _judge_log(self, name: str, log: PartitionLog) -> None:
         super()._judge_log(name, log)
         self.deletions.note_log(log)
+        self.faults.on_log_changed(log)
         self.archive_judge.look(name, log)
 
     def _written(self, path: str, data: bytes | None, session: SimSession | None) -> None:
