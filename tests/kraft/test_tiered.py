@@ -4,7 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from kstore.client.stores.directory import DirectoryStore
@@ -71,3 +71,31 @@ def test_archive_outlasts_its_leader_and_ends_with_its_topic(start_quorum: Start
         admin.delete_topics(["t"])["t"].result(30)
         wait_until(lambda: not archive.exists(), timeout=60, what="the removal of the archive")
         assert errors_of(*members) == []
+
+
+def test_switches_while_the_only_replica_is_down_need_no_person(start_quorum: StartQuorum, tmp_path: Path) -> None:
+    quorum, store = start_quorum(overrides=ENABLED), DirectoryStore(str(tmp_path / "store"))
+    initialize(store, quorum.cluster_id)
+    settings = ENABLED | QUICK | {"rsm.config.url": store.address}
+    with running(*(kstore_member(tmp_path, number, quorum, settings) for number in (1, 2))) as members:
+        replica, other = members
+
+        def switch(is_on: bool) -> None:
+            replica.stop()
+            wait_for_leader([other], "t", -1)
+            set_topic_config(other, "t", "remote.storage.enable", str(is_on).lower())
+            wait_until(lambda: list(tmp_path.glob("store/*/t.*/0/manifest")), timeout=60, what="the manifest")
+            replica.start()
+
+        off = {"remote_storage_enable": "false", "segment_bytes": str(1 << 20)}
+        create_topic(members, "t", [[1]], **TIERED | off)
+        ledger, admin = Ledger(members, "t"), admin_of(other)
+        ledger.produce(10)
+        ledger.flush()
+        (deletion,) = admin.delete_records([TopicPartition("t", 0, 5)]).values()
+        deletion.result(30)
+        switch(is_on=True)
+        write_until_released(ledger, replica)
+        set_topic_config(other, "t", "remote.log.delete.on.disable", "true")
+        switch(is_on=False)
+        wait_until(lambda: not list(tmp_path.glob("store/*/t.*/0/0*")), timeout=60, what="the deletion of the objects")

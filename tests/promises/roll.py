@@ -23,6 +23,9 @@ from tests.sim.tiered.plan import NOT_YET, OFF, ON
 
 pytestmark = pytest.mark.timeout(900)
 
+# The controllers of Kafka refuse smaller segments.
+TIERED = tiered.TOPIC_CONFIGS | {"segment.bytes": str(1 << 20)}
+
 
 def version_of(checkout):
     return run(checkout, "-c", "import kstore; print(kstore.__version__)").strip()
@@ -74,12 +77,12 @@ def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind
     cluster = kind(tmp_path, overrides=tiered.broker_settings(tmp_path))
     for broker in cluster.brokers.values():
         install(cluster, broker, earlier)
-    unreleased, switches = tiered.TOPIC_CONFIGS | {"local.retention.bytes": "-2"}, cycle([ON, OFF])
+    unreleased, switches = TIERED | {"local.retention.bytes": "-2"}, cycle([ON, OFF])
     with cluster:
         tiered.initialize_store(cluster)
         with (
-            Story(cluster, "orders", configs=tiered.TOPIC_CONFIGS) as orders,
-            Story(cluster, "transactions", load=transactional_load, configs=tiered.TOPIC_CONFIGS) as transactions,
+            Story(cluster, "orders", configs=TIERED) as orders,
+            Story(cluster, "transactions", load=transactional_load, configs=TIERED) as transactions,
             Story(cluster, "switched", configs=unreleased | NOT_YET, begin=10) as switched,
             Story(cluster, "cut", configs=unreleased) as cut,
         ):
@@ -97,7 +100,7 @@ def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind
                     cluster.wait_until_in_sync(120)
                     for story, count in ((orders, 200), (transactions, 10), (switched, 50), (cut, 50)):
                         story.wait_for_progress(count, timeout=90)
-                alter(cluster, "cut", tiered.TOPIC_CONFIGS)
+                alter(cluster, "cut", TIERED)
         for topic in ("orders", "transactions", "cut"):
             assert tiered.wait_until_archived(cluster, topic)
         assert main(["log", "verify", store.as_uri()]) == 0

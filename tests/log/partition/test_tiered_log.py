@@ -9,6 +9,7 @@ import pytest
 from kstore.log.config import LogConfig
 from kstore.log.file_table import PARTIAL_FILE, TIERED_FILE
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.storage.tiered_note import TieredNote
 from tests.log.build import NOW, append, batch, crash, fill, open_log
 
 TIERED = LogConfig(remote_storage_enable=True)
@@ -78,3 +79,12 @@ def test_note_that_a_full_disk_refuses_is_written_at_the_next_load(tmp_path: Pat
     crash(log)
     assert not open_log(tmp_path, TIERED).tiered_note.saw_switch
     assert (tmp_path / TIERED_FILE).exists()
+
+
+@pytest.mark.parametrize("note", [TieredNote(1, saw_switch=True), None])
+def test_copy_gets_the_note_of_its_original(tmp_path: Path, note: TieredNote | None) -> None:
+    original, copy = open_log(tmp_path / "original"), open_log(tmp_path / "copy", TIERED)
+    original.set_tiered_note(note)
+    copy.copy_state_from(original)
+    crash(copy)
+    assert open_log(tmp_path / "copy").tiered_note == note

@@ -91,6 +91,14 @@ TIERED_MUTANTS = (
         OUTAGES,
     ),
     Mutant(
+        "release-last/3",
+        "each live follower outside the ISR counts as full",
+        "server.remote.stuck_followers:StuckFollowers.update",
+        "each.last_ms - each.first_ms >= STUCK_MS for each in self._requests.values()",
+        "each in leader.alive and each not in leader.isr for each in leader.followers",
+        ("tests/sim/tiered/test_full_followers.py",),
+    ),
+    Mutant(
         "keep-producers/1",
         "a fresh leader does not copy the producer table",
         "server.remote.claiming:_on_claimed",

@@ -120,9 +120,6 @@ def test_leader_that_has_missed_the_switch_during_an_outage_waits(cluster: Tiere
 @story
 def test_settings_from_before_tiering_neither_hide_nor_delete_records(cluster: TieredCluster) -> None:
     begin_released(cluster, [2, 3])
-    for number in (2, 3):
-        cluster.elect(number)
-        cluster.move_leader_to_second_disk()
     restore_settings(cluster, NOT_YET | {"retention.bytes": "1"})
     cluster.fill(20)
     cluster.wait(20)
