@@ -222,12 +222,8 @@ class ReplicaManager:
         """
         self.offline.pop(topic_partition, None)
         effects, log = self.stop(topic_partition), self.logs.logs.get(topic_partition)
-        if (
-            with_topic
-            and log is not None
-            and log.topic_id is not None
-            and (log.config.may_have_archive or log.tiered_note)
-        ):
+        may_have_archive = log is not None and (log.config.may_have_archive or log.tiered_note is not None)
+        if with_topic and may_have_archive and log is not None and log.topic_id is not None:
             effects += (TieredTopicDeleted(topic_partition, log.topic_id),)
         try:
             self.logs.delete(topic_partition, now_ms=now_ms)

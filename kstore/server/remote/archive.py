@@ -214,7 +214,7 @@ class Archive(ArchiveCore):
         name, index = self.topic_partition
         topic = self.context.topics.image.topics.get(name)
         written = with_new_write_id(manifest)._replace(
-            leader_epoch=self.partition.leader_epoch,
+            leader_epoch=max(manifest.leader_epoch, self.partition.leader_epoch),
             partition_count=max(manifest.partition_count, index + 1, len(topic.partitions) if topic else 0),
             config=self.settings(manifest.config),
         )

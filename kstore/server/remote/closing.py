@@ -37,9 +37,14 @@ async def close(archive: Archive, *, follows_claim: bool) -> None:
             await archive.shared.settings.confirm(topic)
             if not tiered.is_turned_off(archive.context.topics.image.topic_config(topic)):
                 raise KafkaStorageError(f"the settings of topic {topic} have changed")
-            offset, claim = archive.log.log_start_offset, archive.claim.next_number(manifest.claim if manifest else 0)
+            # A replaced leader keeps the later epoch, so that it cannot open the manifest at its outdated start.
+            before = manifest or Manifest(topic)
+            offset, claim = (
+                max(archive.log.log_start_offset, before.start_offset),
+                archive.claim.next_number(before.claim),
+            )
             closed = Manifest(topic, claim=claim, is_closed=True, start_offset=offset, end_offset=offset)
-            manifest = await archive.swap(closed, version)
+            manifest = await archive.swap(closed._replace(leader_epoch=before.leader_epoch), version)
             logger.info("%s: archive closed, and its objects are deleted", archive.topic_partition)
     await _delete_earlier_claims(archive, manifest.claim)
 

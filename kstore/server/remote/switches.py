@@ -78,9 +78,11 @@ class Switches:
             calls = PartitionCalls(self._shared, key, topic.id)
             stored, version = await calls.run(ArchiveFiles.read_latest_manifest) or (None, None)
             if (manifest := decide(stored)) is not None:
+                epoch = max(manifest.leader_epoch, topic.partitions[key.partition].leader_epoch)
+                written = with_new_write_id(manifest._replace(leader_epoch=epoch))
                 await self._shared.settings.confirm(topic.name)
                 if is_wanted(key):
-                    await calls.run(lambda files: files.swap(with_new_write_id(manifest), version))
+                    await calls.run(lambda files: files.swap(written, version))
 
         left = [TopicPartition(topic.name, index) for index in topic.partitions]
         while left := list(filter(is_wanted, left)):

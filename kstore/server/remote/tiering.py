@@ -241,5 +241,7 @@ class Tiering:
 
 
 def _has_released_segment(log: PartitionLog) -> bool:
+    if log.tiered_note is None or log.log_dir.failure is not None:  # A failed truncation may have left no segment.
+        return False
     first = log.segments.first
-    return log.tiered_note is not None and first.base_offset < log.end_of(first) <= log.log_start_offset
+    return first.base_offset < log.end_of(first) <= log.log_start_offset

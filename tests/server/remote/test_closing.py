@@ -33,3 +33,10 @@ def test_objects_are_deleted_only_if_that_finishes_the_deletion(tmp_path, manife
         store.write(files.key_of(ObjectName(end_offset, claim, 0)), b"records")
     assert try_to_finish_deletion(files) == is_finished
     assert len(list(files.list_objects())) == (0 if is_finished else len(claims))
+
+
+def test_closing_keeps_the_epoch_of_a_later_leader(tiered):
+    manifest, version = tiered.create().fill(6).settle().files.read_manifest()
+    tiered.files.swap(manifest._replace(leader_epoch=9), version)
+    assert tiered.alter(remote_storage_enable="false", remote_log_delete_on_disable="true") is None
+    assert (tiered.settle().manifest.is_closed, tiered.manifest.leader_epoch) == (True, 9)

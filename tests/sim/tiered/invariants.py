@@ -87,8 +87,6 @@ class ArchiveJudge:
         self._check_released(archive, f"the manifest becomes {state}")
 
     def _check_succession(self, key: TopicPartition, before: Manifest, now: Manifest) -> None:
-        if now.is_closed:
-            return
         if now.claim < before.claim or now.leader_epoch < before.leader_epoch:
             raise Violation(f"{key}: a leader of epoch {now.leader_epoch} takes the archive from a later one")
         if self._world.is_safe(key.topic) and not before.is_closed and now.start_offset < before.start_offset:

@@ -16,3 +16,8 @@ def test_nothing_is_violated_whatever_happens_to_brokers_and_store(seed: int) ->
 @pytest.mark.extended
 def test_the_same_seed_gives_the_same_trace() -> None:
     assert len({TIERED.simulate(TIERED.plan_of(3)).trace for _ in range(2)}) == 1
+
+
+@pytest.mark.extended
+def test_log_that_a_failing_disk_has_left_without_segments_is_not_tended() -> None:
+    assert TIERED.simulate(TIERED.plan_of(1496)).violation is None
