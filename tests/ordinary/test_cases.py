@@ -147,6 +147,14 @@ def test_emptied_log_keeps_its_leader_epoch(path, shared, days):
     assert_intact(path)
 
 
+def test_unflushed_records_may_continue_the_epoch_of_deleted_ones(path):
+    write_emptied(path)
+    replace_file(f"{path}/log-0/{LEADER_EPOCH_CHECKPOINT}", b"0\n0\n")
+    with open_log(path) as log:
+        fill(log, 1)
+        assert_intact(path)
+
+
 def write_reset_epoch(path, monkeypatch):
     """As releases up to 0.6 did."""
     write_emptied(path)

@@ -277,14 +277,14 @@ class PartitionCheck:
             findings.damaged(label, "epochs", text)
         latest_epoch = entries[-1][0] if entries else -1
         for run in self.log.epochs:
-            is_unflushed = not self.situation.is_clean and run.first_offset >= self.situation.recovery_point
-            if is_unflushed and run.epoch > latest_epoch:
-                continue  # The next flush or start adds it (rule epoch-before-recovery-point).
             # Skip offsets before the first entry, because the epochs of logically deleted records may be removed before
             # their segment.
             first = max(run.first_offset, entries[0][1] if entries else 0, self.situation.log_start_offset)
             if first > run.last_offset:
                 continue
+            is_unflushed = not self.situation.is_clean and first >= self.situation.recovery_point
+            if is_unflushed and run.epoch > latest_epoch:
+                continue  # The next flush or start adds it (rule epoch-before-recovery-point).
             known = {epoch_at(entries, at) for at in (first, run.last_offset)}
             if known != {run.epoch} and not self._was_reset(run.epoch, entries):
                 said = " and ".join(f"epoch {epoch}" if epoch >= 0 else "no epoch" for epoch in sorted(known))
