@@ -23,8 +23,9 @@ cdef class Poller:
     # Callbacks by descriptor, or None. A Connection and a PeerSocket stand for their `on_readable`.
     cdef list readers
     cdef list writers
-    # True if the event loop has got a callback or a timer since `serve` began, and if its epoll is readable.
-    cdef public bint has_woken_loop
+    # The time at which `serve` returns to the event loop.
+    cdef long long deadline_ns
+    # True if the epoll of the event loop has become readable since `serve` began.
     cdef bint is_loop_readable
     # Runs in `serve`. None without metrics.
     cdef public LoopTimer timer

@@ -1,7 +1,7 @@
 """The event loop of `kstore-server`: asyncio's, which sleeps in the poller.
 
-The poller serves the sockets of clients and followers, and returns only when the loop has a callback, a timer or a
-descriptor that is due. So Produce and Fetch need one `epoll_wait` for a wake-up, and no turn of the loop.
+The poller serves the sockets of clients and other brokers, and runs callbacks and the steps of tasks. It returns only
+when the loop has a timer or a descriptor that is due. So a request needs no turn of asyncio's loop, even if it waits.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ from contextvars import Context
 from functools import partial
 from typing import Any, TypeVarTuple
 
+from kstore._native.network.callbacks import Callbacks
 from kstore._native.network.poller import Poller
 from kstore._native.system_clock import monotonic_s
 from kstore.server.lazy_threads import LazyThreads
@@ -27,16 +28,17 @@ NAME_THREADS = 4
 
 class PollerSelector(selectors.DefaultSelector):
     poller: Poller | None = None
+    callbacks: Callbacks
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if self.poller is None:
             return super().select(timeout)
-        is_readable = self.poller.serve(MAX_WAIT_S if timeout is None else min(max(timeout, 0), MAX_WAIT_S))
-        return super().select(0) if is_readable else []
+        timeout_s = MAX_WAIT_S if timeout is None else min(max(timeout, 0), MAX_WAIT_S)
+        return super().select(0) if self.poller.serve(timeout_s, self.callbacks) else []
 
 
 class BrokerLoop(asyncio.SelectorEventLoop):
-    """Each method that gives the loop work tells the poller, because a request may have called it."""
+    """A new timer and a stop are reported to the poller, because they may come from a request."""
 
     time = staticmethod(monotonic_s)
     # asyncio's socket, through which other threads wake the loop.
@@ -53,6 +55,8 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         self._handlers: dict[int, object] = {}
         self._completions: deque[Callable[[], object]] = deque()
         super().__init__(self._waits)
+        self._waits.callbacks = Callbacks(self, self._ready)
+        self.call_soon = self._waits.callbacks.call_soon  # type: ignore[method-assign, assignment]
         self.add_reader(self._ssock, self._handle_wakeups)
 
     def sleep_in(self, poller: Poller | None) -> None:
@@ -61,8 +65,9 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             poller.take_over(self._waits.fileno())
             # The poller also watches the socket for wake-ups, which saves asyncio's selector a round for each one.
             self._waits.unregister(self._ssock)
-            poller.add_reader(self._ssock.fileno(), partial(self._on_wakeup, poller))
+            poller.add_reader(self._ssock.fileno(), partial(poller.call_in_turn, self._handle_wakeups))
         elif self._waits.poller is not None:
+            self._waits.poller.return_within(0)
             self._waits.poller.remove_reader(self._ssock.fileno())
             self.add_reader(self._ssock, self._handle_wakeups)
         self._waits.poller = poller
@@ -74,11 +79,6 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         """
         self._completions.append(completion)
         self._write_to_self()
-
-    def _on_wakeup(self, poller: Poller) -> None:
-        poller.call_in_turn(self._handle_wakeups)
-        if self._ready:
-            poller.has_woken_loop = True
 
     def _handle_wakeups(self) -> None:
         """Empties the socket, and calls the completions.
@@ -95,13 +95,6 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             except Exception as error:
                 self.call_exception_handler({"message": "a completion failed", "exception": error})
 
-    def call_soon(
-        self, callback: Callable[[*Arguments], object], *arguments: *Arguments, context: Context | None = None
-    ) -> asyncio.Handle:
-        if self._waits.poller is not None:
-            self._waits.poller.has_woken_loop = True
-        return super().call_soon(callback, *arguments, context=context)
-
     def call_at(
         self,
         when: float,
@@ -110,12 +103,12 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         context: Context | None = None,
     ) -> asyncio.TimerHandle:
         if self._waits.poller is not None:
-            self._waits.poller.has_woken_loop = True
+            self._waits.poller.return_within(when - monotonic_s())
         return super().call_at(when, callback, *arguments, context=context)
 
     def stop(self) -> None:
         if self._waits.poller is not None:
-            self._waits.poller.has_woken_loop = True
+            self._waits.poller.return_within(0)
         super().stop()
 
     def add_signal_handler(self, sig: int, callback: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
@@ -143,4 +136,5 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         for number in list(self._handlers):
             self.remove_signal_handler(number)
         super().close()
+        self._waits.callbacks.is_closed = True
         self._name_threads.close()

@@ -7,6 +7,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 
 import pytest
 
@@ -57,6 +58,81 @@ def test_work_from_a_request_wakes_the_loop(polled, stop):
     call_in_poller(polled, lambda: stop(polled.loop, polled))
     polled.loop.run_forever()
     assert "overslept" not in polled.events
+
+
+def test_task_of_a_request_needs_no_turn_of_asyncio(polled, monkeypatch):
+    loop, run_once = polled.loop, polled.loop._run_once
+    monkeypatch.setattr(loop, "_run_once", lambda: (polled.events.append("turn"), run_once()))
+
+    async def wait():
+        async with asyncio.timeout(60):
+            for _ in range(10):
+                await asyncio.sleep(0)
+        loop.stop()
+
+    call_in_poller(polled, lambda: loop.create_task(wait()))
+    loop.run_forever()
+    assert polled.events == ["turn"]
+
+
+@pytest.mark.parametrize("is_in_poller", [False, True])
+@pytest.mark.parametrize("is_debugged", [False, True])
+def test_callbacks_behave_as_those_of_asyncio(polled, is_in_poller, is_debugged):
+    loop, note, variable = polled.loop, polled.events.append, ContextVar("variable", default="unset")
+    loop.set_debug(is_debugged)
+    loop.slow_callback_duration = 0
+
+    def queue():
+        loop.call_soon(note, "first")
+        loop.call_soon_threadsafe(note, "second")
+        loop.call_soon(note, "cancelled").cancel()
+        loop.call_soon_threadsafe(note, "cancelled").cancel()
+        loop.call_soon(lambda: 1 / 0)
+        loop.call_soon(lambda: (variable.set("inherited"), loop.call_soon(lambda: note(variable.get()))))
+        loop.call_soon(lambda: note(variable.get()))
+        loop.call_soon(loop.call_soon, sys.exit)
+
+    call_in_poller(polled, queue) if is_in_poller else queue()
+    with pytest.raises(SystemExit):
+        loop.run_forever()
+    events = [each for each in polled.events if each != "end"]
+    assert events == ["first", "second", "division by zero", "unset", "inherited"]
+
+
+def test_endless_callbacks_hold_up_neither_sockets_nor_timers(polled):
+    def again():
+        polled.loop.call_soon(again)
+
+    def begin():
+        again()
+        call_in_poller(polled, lambda: polled.loop.call_later(0.001, polled.loop.stop))
+
+    call_in_poller(polled, begin)
+    polled.loop.run_forever()
+    assert polled.events == []
+
+
+def test_request_runs_between_the_long_steps_of_a_task(polled):
+    async def work():
+        for _ in range(3):
+            call_in_poller(polled, lambda: polled.events.append("request"))
+            end_s = time.monotonic() + 0.001
+            while time.monotonic() < end_s:
+                pass
+            await asyncio.sleep(0)
+            polled.events.append("step")
+        polled.loop.stop()
+
+    call_in_poller(polled, lambda: polled.loop.create_task(work()))
+    polled.loop.run_forever()
+    assert polled.events == 3 * ["request", "step"]
+
+
+def test_closed_loop_refuses_callbacks():
+    loop = BrokerLoop()
+    loop.close()
+    with pytest.raises(RuntimeError, match="closed"):
+        loop.call_soon(int)
 
 
 def test_loop_without_a_poller_calls_completions_also_after_one_has_failed():
