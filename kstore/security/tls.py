@@ -12,7 +12,7 @@ from contextlib import suppress
 from kstore._native.system import calls
 from kstore.errors import ConfigError
 from kstore.security.cipher_suites import Warn, restrict
-from kstore.security.libssl import announce_authorities, disable_session_cache
+from kstore.security.libssl import announce_authorities, disable_session_cache, warn_if_unreachable
 from kstore.security.stores import KEY, KEYSTORE, read_key_store, read_trust_store
 
 log = logging.getLogger(__name__)
@@ -47,6 +47,7 @@ class TlsConfig:
         if self.key_store is None:
             raise ConfigError(f"TLS needs a key and a certificate: set {KEYSTORE} or {KEY}")
         context = self._context(ssl.PROTOCOL_TLS_SERVER)
+        warn_if_unreachable()
         context.num_tickets = 0
         disable_session_cache(context)
         context.verify_mode = CLIENT_AUTH[self._settings.get("ssl.client.auth", "none")]

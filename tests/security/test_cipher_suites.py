@@ -43,5 +43,6 @@ def test_unavailable_value_is_named(pki: Pki, key: str, good: str, bad: str) -> 
 
 def test_choice_that_cannot_be_enforced_is_refused(pki: Pki, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kstore.security.libssl._library", lambda: None)
+    monkeypatch.setattr(ssl.SSLContext, "set_ciphersuites", None, raising=False)
     with pytest.raises(ConfigError, match="list all or none"):
         TlsConfig(pki.stores(pki.broker) | {SUITES: NAMES[0]}).server_context()

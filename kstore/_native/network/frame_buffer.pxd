@@ -15,6 +15,15 @@ cdef enum ReceiveResult:
     GOT_ERROR
 
 
+cdef class EncryptedStream:
+    cdef bytearray scratch
+
+    cdef bint has_input(self) noexcept
+    cpdef Py_ssize_t receive(self, buffer, Py_ssize_t position, Py_ssize_t room) except -2
+    cdef int encrypt(self, const char *data, Py_ssize_t size) except -1
+    cdef bint flush(self) except -1
+
+
 cdef class FrameBuffer(BudgetedBuffer):
     # It has `capacity` bytes, and is None if that is 0. Requests share it (`Request.buffer`).
     cdef bytearray data
@@ -59,7 +68,7 @@ cdef class FrameBuffer(BudgetedBuffer):
     cdef bint make_room(self) except -1
     cdef int wait_for_memory(self, object on_memory) except -1
     cdef int receive(self, int fd) except -1
-    cdef int receive_encrypted(self, object tls) except -1
+    cdef int receive_encrypted(self, EncryptedStream tls) except -1
     cdef Py_ssize_t room(self) except -1
     cdef Py_ssize_t needed_bytes(self) noexcept
     cdef Py_ssize_t grown_capacity(self) noexcept

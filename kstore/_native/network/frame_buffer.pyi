@@ -1,4 +1,9 @@
+from typing_extensions import Buffer
+
 from kstore._native.network.memory_budget import BudgetedBuffer, MemoryBudget
+
+class EncryptedStream:
+    def receive(self, buffer: Buffer, position: int, room: int) -> int: ...
 
 class FrameBuffer(BudgetedBuffer):
     def __init__(self, budget: MemoryBudget, max_frame: int) -> None: ...

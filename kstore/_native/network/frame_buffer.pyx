@@ -31,6 +31,22 @@ cdef enum:
     API_KEY_BYTES = 2
 
 
+cdef class EncryptedStream:
+    """The methods of a TlsStream for native code, so that a broker without TLS need not load its module."""
+
+    cdef bint has_input(self) noexcept:
+        return False
+
+    cpdef Py_ssize_t receive(self, buffer, Py_ssize_t position, Py_ssize_t room) except -2:
+        raise NotImplementedError
+
+    cdef int encrypt(self, const char *data, Py_ssize_t size) except -1:
+        raise NotImplementedError
+
+    cdef bint flush(self) except -1:
+        raise NotImplementedError
+
+
 @cython.final
 cdef class FrameBuffer(BudgetedBuffer):
     """It has no memory before the first `make_room`. The calls for each frame are inline, in `frame_buffer.pxd`."""
@@ -84,7 +100,7 @@ cdef class FrameBuffer(BudgetedBuffer):
         self.end += received
         return GOT_BYTES if received else GOT_END
 
-    cdef int receive_encrypted(self, object tls) except -1:
+    cdef int receive_encrypted(self, EncryptedStream tls) except -1:
         """Like `receive`, from a TlsStream. Raises OSError instead of returning GOT_ERROR."""
         cdef Py_ssize_t received = tls.receive(self.data, self.end, self.room())
         if received < 0:

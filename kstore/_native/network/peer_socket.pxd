@@ -1,4 +1,5 @@
 from kstore._native.codec.client_connection cimport ClientConnectionCore, Transport
+from kstore._native.network.frame_buffer cimport EncryptedStream
 
 
 cdef class PeerSocket(Transport):
@@ -7,7 +8,7 @@ cdef class PeerSocket(Transport):
     cdef int fd
     cdef object poller
     # A TlsStream or None.
-    cdef object tls
+    cdef EncryptedStream tls
     cdef ClientConnectionCore connection
     cdef object on_responses
     cdef object on_lost

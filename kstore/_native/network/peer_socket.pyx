@@ -1,6 +1,6 @@
-"""A follower's socket to its leader, in the poller. It has the methods of an asyncio transport that the client uses.
+"""A socket to another broker, in the poller. It has the methods of an asyncio transport that the client uses.
 
-A response goes from the socket to the fetcher, and the next request back, without a call of Python.
+A follower's response goes from the socket to the fetcher, and the next request back, without a call of Python.
 """
 
 cimport cython
@@ -99,14 +99,13 @@ cdef class PeerSocket(Transport):
         return sent == size
 
     cdef bint send_encrypted(self) except -1:
-        cdef bytearray scratch = self.tls.scratch
         cdef Py_ssize_t size
         while self.tls.flush():
-            size = min(len(self.unsent), len(scratch))
+            size = min(len(self.unsent), len(self.tls.scratch))
             if size == 0:
                 return True
-            scratch[:size], self.unsent = self.unsent[:size], self.unsent[size:]
-            self.tls.encrypt(size)
+            self.tls.encrypt(self.unsent, size)
+            self.unsent = self.unsent[size:]
         return False
 
 

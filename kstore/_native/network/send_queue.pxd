@@ -1,3 +1,5 @@
+from kstore._native.network.frame_buffer cimport EncryptedStream
+
 cdef enum SendResult:
     ALL_SENT
     # The socket is full, or the connection has sent enough for one turn.
@@ -38,7 +40,7 @@ cdef class SendQueue:
     cdef int fail(self, str action, object error) except -1
     cdef object warm(self, object loop, object threads)
 
-    cdef int send_encrypted(self, object tls) except -1
+    cdef int send_encrypted(self, EncryptedStream tls) except -1
     cdef Py_ssize_t gather(self, bytearray scratch) except -1
     cdef bint read_slice(self, object part, char *to, Py_ssize_t size) except -1
 

@@ -19,6 +19,7 @@ from libc.string cimport memcpy
 
 from kstore._native.libkstore cimport KS_ENOTCACHED, ks_file_read
 from kstore._native.lists cimport push, shorten
+from kstore._native.network.frame_buffer cimport EncryptedStream
 from kstore._native.network.sockets cimport KS_NO_SIGNAL, KS_SEND_MORE, MSG_DONTWAIT, is_socket_error, send_to
 from kstore._native.status cimport raise_status
 from kstore._native.system_clock cimport now_ns
@@ -160,7 +161,7 @@ cdef class SendQueue:
 
     # TLS
 
-    cdef int send_encrypted(self, object tls) except -1:
+    cdef int send_encrypted(self, EncryptedStream tls) except -1:
         """Like `send`, through a TlsStream. At most one scratch buffer is encrypted ahead of the socket."""
         cdef Py_ssize_t size = 0
         cdef long long deadline = now_ns() + LONGEST_ENCRYPTION_NS
@@ -174,7 +175,7 @@ cdef class SendQueue:
                 size = self.gather(tls.scratch)
                 if size == 0 and self.index < len(self.parts):
                     return FILE_IS_COLD
-                tls.encrypt(size)
+                tls.encrypt(PyByteArray_AS_STRING(tls.scratch), size)
         except (OSError, CorruptRecordError) as error:
             return self.fail("send", error)
         return SEND_LATER

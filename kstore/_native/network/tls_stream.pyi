@@ -1,13 +1,12 @@
 import socket
 import ssl
 
-from typing_extensions import Buffer
-
+from kstore._native.network.frame_buffer import EncryptedStream
 from kstore.security.libssl import SessionAddresses
 
 SCRATCH_BYTES: int
 
-class TlsStream:
+class TlsStream(EncryptedStream):
     def __init__(
         self,
         sock: socket.socket,
@@ -17,10 +16,4 @@ class TlsStream:
         scratch: bytearray,
         addresses: SessionAddresses | None,
     ) -> None: ...
-    @property
-    def scratch(self) -> bytearray: ...
-    def has_input(self) -> bool: ...
-    def receive(self, buffer: Buffer, position: int, room: int) -> int: ...
-    def encrypt(self, size: int) -> None: ...
-    def flush(self) -> bool: ...
     def close(self) -> None: ...

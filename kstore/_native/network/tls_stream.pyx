@@ -13,12 +13,20 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.memoryview cimport PyMemoryView_FromMemory
 from libc.errno cimport EAGAIN, EINTR, errno
 from libc.stdint cimport uint8_t, uintptr_t
-from libc.string cimport memcpy
+from libc.string cimport memcpy, memset
+from posix.uio cimport iovec
 
-from kstore._native.network.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, receive_from
+from kstore._native.network.frame_buffer cimport EncryptedStream
+from kstore._native.network.sockets cimport KS_NO_SIGNAL, MSG_DONTWAIT, QUICK_COPY, receive_from
 
 from os import strerror
 from ssl import SSLError, SSLWantReadError
+
+cdef extern from "<sys/socket.h>" nogil:
+    struct msghdr:
+        iovec *msg_iov
+        int msg_iovlen
+    Py_ssize_t sendmsg(int fd, const msghdr *message, int flags)
 
 cdef enum:
     HEADER = 5
@@ -26,27 +34,32 @@ cdef enum:
     MAX_RECORD = HEADER + MAX_PLAINTEXT + 2048
     # OpenSSL answers some records by itself. These answers wait for the next response, up to this many bytes.
     MAX_ALERTS = 1024
-    # From openssl/ssl.h.
+    # For one system call. A full scratch buffer has 16 records.
+    MAX_SENT_RECORDS = 32
+    # From openssl/bio.h and openssl/ssl.h.
+    BIO_CTRL_PENDING = 10
     SSL_CTRL_MODE = 33
     SSL_CTRL_CLEAR_MODE = 78
     SSL_MODE_RELEASE_BUFFERS = 0x10
 
-ctypedef int (*SslRead)(void *ssl, void *buffer, int size) noexcept
-ctypedef long (*SslControl)(void *ssl, int command, long number, void *pointer) noexcept
+# `owner` is an SSL or a BIO.
+ctypedef int (*Transfer)(void *owner, void *buffer, int size) noexcept
+ctypedef long (*Control)(void *owner, int command, long number, void *pointer) noexcept
 
 SCRATCH_BYTES = 256 * 1024
 
 
 @cython.final
-cdef class TlsStream:
-    cdef readonly bytearray scratch
+cdef class TlsStream(EncryptedStream):
     cdef object sock
     cdef int fd
     cdef object session
-    # OpenSSL's side of `session`, or NULL if it cannot be reached.
+    # OpenSSL's side of `session`, `incoming` and `outgoing`. All are NULL if it cannot be reached.
     cdef void *ssl
-    cdef SslRead ssl_read
-    cdef SslControl ssl_control
+    cdef void *incoming_bio
+    cdef void *outgoing_bio
+    cdef Transfer ssl_read, ssl_write, bio_read, bio_write
+    cdef Control ssl_control, bio_control
     cdef object incoming
     cdef object outgoing
     # Received bytes that OpenSSL has not got yet. They begin with a record.
@@ -66,8 +79,14 @@ cdef class TlsStream:
         self.session = session
         if addresses is not None:
             self.ssl = <void *><uintptr_t>addresses.ssl
-            self.ssl_read = <SslRead><uintptr_t>addresses.read
-            self.ssl_control = <SslControl><uintptr_t>addresses.control
+            self.incoming_bio = <void *><uintptr_t>addresses.incoming_bio
+            self.outgoing_bio = <void *><uintptr_t>addresses.outgoing_bio
+            self.ssl_read = <Transfer><uintptr_t>addresses.ssl_read
+            self.ssl_write = <Transfer><uintptr_t>addresses.ssl_write
+            self.bio_read = <Transfer><uintptr_t>addresses.bio_read
+            self.bio_write = <Transfer><uintptr_t>addresses.bio_write
+            self.ssl_control = <Control><uintptr_t>addresses.ssl_control
+            self.bio_control = <Control><uintptr_t>addresses.bio_control
         self.incoming = incoming
         self.outgoing = outgoing
         self.scratch = scratch
@@ -76,11 +95,11 @@ cdef class TlsStream:
         if len(scratch) < max(len(self.unread), 2 * MAX_RECORD):
             raise ValueError(f"a scratch buffer of {len(scratch)} bytes is too small")
 
-    cpdef bint has_input(self):
+    cdef bint has_input(self) noexcept:
         """True if `receive` has work even if the socket is not readable."""
         return self.given > 0 or self.has_ended or record_size(PyBytes_AS_STRING(self.unread), len(self.unread)) > 0
 
-    def receive(self, buffer, Py_ssize_t position, Py_ssize_t room):
+    cpdef Py_ssize_t receive(self, buffer, Py_ssize_t position, Py_ssize_t room) except -2:
         """Decrypts up to `room` bytes into `buffer`. Returns their number, or -1 at the end of the stream.
 
         Raises OSError if the socket fails, and for an invalid record when all bytes before it were returned.
@@ -141,7 +160,7 @@ cdef class TlsStream:
             total += length
             self.given += 1
             length = record_size(records + total, size - total)
-        if total:
+        if total and (self.ssl == NULL or self.bio_write(self.incoming_bio, records, <int>total) <= 0):
             self.incoming.write(PyMemoryView_FromMemory(records, total, PyBUF_READ))
         return total
 
@@ -182,27 +201,35 @@ cdef class TlsStream:
         self.has_ended = True
         self.failure = reason
 
-    def encrypt(self, Py_ssize_t size):
-        """Encrypts the first `size` bytes of `scratch` for the next `flush`. Raises OSError."""
-        cdef char *data = PyByteArray_AS_STRING(self.scratch)
+    cdef int encrypt(self, const char *data, Py_ssize_t size) except -1:
+        """Encrypts the bytes for the next `flush`. Raises OSError."""
         cdef Py_ssize_t done = 0
-        if size > len(self.scratch):
-            raise ValueError(f"{size} bytes are not in the scratch buffer")
         while done < size:
-            done += self.session.write(
-                PyMemoryView_FromMemory(data + done, min(size - done, MAX_PLAINTEXT), PyBUF_READ)
-            )
-            self.unsent.append(self.outgoing.read())
+            done += self.write(<char *>data + done, <int>min(size - done, MAX_PLAINTEXT))
+            self.unsent.append(self.take_output())
+        return 0
 
-    def flush(self):
-        """Sends the encrypted bytes. False if the socket would block. Raises OSError."""
-        cdef Py_ssize_t sent
+    cdef int write(self, char *data, int size) except -1:
+        """`session.write`. OpenSSL is called first, as in `read`."""
+        cdef int written = 0 if self.ssl == NULL else self.ssl_write(self.ssl, data, size)
+        if written > 0:
+            return written
+        return self.session.write(PyMemoryView_FromMemory(data, size, PyBUF_READ))
+
+    cdef bytes take_output(self):
+        if self.ssl == NULL:
+            return self.outgoing.read()
+        cdef int size = <int>self.bio_control(self.outgoing_bio, BIO_CTRL_PENDING, 0, NULL)
+        cdef bytes output = PyBytes_FromStringAndSize(NULL, size)
+        if self.bio_read(self.outgoing_bio, PyBytes_AS_STRING(output), size) != size:
+            raise SSLError(None, f"OpenSSL has not returned its {size} encrypted bytes")
+        return output
+
+    cdef bint flush(self) except -1:
+        """Sends the encrypted bytes. False if some have to wait until the socket is writable. Raises OSError."""
         if not self.unsent:
             return True
-        try:
-            sent = self.sock.sendmsg(self.unsent, (), MSG_DONTWAIT | KS_NO_SIGNAL)
-        except BlockingIOError:
-            return False
+        cdef Py_ssize_t sent = send_records(self.fd, self.unsent)
         while self.unsent and sent >= len(self.unsent[0]):
             sent -= len(self.unsent.pop(0))
         if sent:
@@ -220,6 +247,29 @@ cdef class TlsStream:
             self.flush()
         except OSError:
             pass  # the client has gone
+
+
+cdef Py_ssize_t send_records(int fd, list records) except -1:
+    """Returns the number of bytes that the socket has taken. Raises OSError."""
+    cdef iovec parts[MAX_SENT_RECORDS]
+    cdef msghdr message
+    cdef Py_ssize_t sent, size = 0
+    cdef int index, count = <int>min(len(records), MAX_SENT_RECORDS)
+    for index in range(count):
+        record = <bytes?>records[index]
+        parts[index].iov_base, parts[index].iov_len = PyBytes_AS_STRING(record), len(record)
+        size += len(record)
+    memset(&message, 0, sizeof(message))
+    message.msg_iov, message.msg_iovlen = parts, count
+    if size <= QUICK_COPY:
+        sent = sendmsg(fd, &message, MSG_DONTWAIT | KS_NO_SIGNAL)
+    else:
+        with nogil:
+            sent = sendmsg(fd, &message, MSG_DONTWAIT | KS_NO_SIGNAL)
+    cdef int code = errno
+    if sent < 0 and code != EAGAIN and code != EINTR:
+        raise OSError(code, strerror(code))
+    return max(sent, 0)
 
 
 cdef Py_ssize_t record_size(const char *data, Py_ssize_t size) noexcept:

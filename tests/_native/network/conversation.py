@@ -233,7 +233,7 @@ class Conversation:
             on_close=lambda _, reason: self.reasons.append(reason),
             budget=self.budget,
             max_frame=2 << 20,
-            tls=tls and shake_hands(self.client, theirs, tls[1]),
+            tls=tls and shake_hands(self.client, theirs, tls[1], is_direct=seed % 3 > 0),
         )
         self.connection.open()
 
