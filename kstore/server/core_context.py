@@ -89,7 +89,7 @@ class CoreContext(ContextCore):
     node_id: int
     # None on a standalone broker.
     other_brokers: "OtherBrokers | None"
-    # Returns the poller for the sockets of followers, if there is one.
+    # Returns the poller for the sockets to other brokers, if there is one.
     poller: "Callable[[], Poller | None]"
     producer_ids: ProducerIds
     replicas: ReplicaManager

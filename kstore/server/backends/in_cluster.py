@@ -37,7 +37,8 @@ class ClusterBackend(MetadataBackend, ABC):
         for log_dir in context.replicas.logs.dirs:
             log_dir.is_in_cluster = True
         context.effects.replication = replication
-        others = context.other_brokers = OtherBrokers(self._member, context.node_id, partial(client_to, context))
+        new_client = partial(client_to, context, in_poller=True)
+        others = context.other_brokers = OtherBrokers(self._member, context.node_id, new_client)
         self._tombstone_guard = TombstoneGuard(context, others.ask, self.has_controller)
         return others
 

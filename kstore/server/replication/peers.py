@@ -3,9 +3,10 @@
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore.client.broker_client import BrokerClient, Connect, connect_in_loop
+from kstore.client.broker_client import BrokerClient, connect_in_loop
 from kstore.client.identity import check_broker
 from kstore.cluster.image import BrokerEndpoint
+from kstore.server.replication.peer_sockets import connect_in_poller
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -18,13 +19,14 @@ def client_to(
     client_id: str,
     *,
     receive_buffer: int = -1,
-    connect: Connect = connect_in_loop,
+    in_poller: bool = False,
 ) -> BrokerClient:
+    """A client `in_poller` costs less. It works only on the broker's event loop, and until the listeners close."""
     return BrokerClient.to(
         endpoint,
         context.client_security,
         client_id=client_id,
         check_peer=partial(check_broker, context.cluster_id, broker_id),
         receive_buffer=receive_buffer,
-        connect=connect,
+        connect=partial(connect_in_poller, context.poller) if in_poller else connect_in_loop,
     )

@@ -1,13 +1,14 @@
-"""Connects a follower to its leader with a socket that the poller watches, as it does those of the clients."""
+"""Connects to another broker with a socket that the poller watches, as it does those of the clients."""
 
 import asyncio
 import socket
 import ssl
+from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
 from kstore._native.network.peer_socket import PeerSocket
 from kstore._native.network.poller import Poller
-from kstore.client.broker_client import Link
+from kstore.client.broker_client import Link, connect_in_loop
 
 if TYPE_CHECKING:
     from kstore._native.network.tls_stream import TlsStream
@@ -16,9 +17,12 @@ READ_BYTES = 64 * 1024
 
 
 async def connect_in_poller(
-    poller: Poller, link: Link, address: str, port: int, tls: ssl.SSLContext | None, host: str
+    find_poller: Callable[[], Poller | None], link: Link, address: str, port: int, tls: ssl.SSLContext | None, host: str
 ) -> None:
-    """Raises OSError, which may be an SSLError."""
+    """Without a poller, the event loop watches the socket. Raises OSError, which may be an SSLError."""
+    if (poller := find_poller()) is None:
+        await connect_in_loop(link, address, port, tls, host)
+        return
     transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, address, port)
     try:
         if transport.is_closing():
