@@ -4,12 +4,12 @@ An *entry* is (topic, partition, OffsetAndMetadata). `coordinator/group/offsets.
 """
 
 cimport cython
-from cpython.ref cimport Py_INCREF
+from cpython.ref cimport Py_INCREF, PyObject
 from cpython.tuple cimport PyTuple_SET_ITEM
 from libc.stdint cimport int32_t, int64_t
 from libc.string cimport memset
 
-from kstore._native.codec.wire cimport SharedRows, ks_empty_row, new_row
+from kstore._native.codec.wire cimport Layout, SharedRows, ks_empty_row, new_row
 
 from kstore._native.groups import rows
 from kstore.errors import NONE, OffsetMetadataTooLargeError, UnstableOffsetCommitError
@@ -23,15 +23,19 @@ cdef tuple no_offset = tuple(FetchedOffset(0))
 cdef enum:
     NO_EXPIRY = -1
     SHARED_ROWS = 10_000
+    SHARED_SUCCESSES = 1024
 
 # The results of topics without offsets, by their number of partitions. A lag exporter asks each group for all topics.
 cdef dict no_offsets = {}
 cdef Py_ssize_t no_offsets_size = 0
+# The result of a successful commit, by partition. Each is created at its first use.
+cdef list successes = [None] * SHARED_SUCCESSES
 
 
 @cython.final
 @cython.no_gc
 @cython.auto_pickle(True)
+@cython.freelist(128)
 cdef class OffsetToCommit:
     cdef readonly str topic
     cdef readonly int32_t partition
@@ -54,6 +58,7 @@ cdef class OffsetToCommit:
 @cython.final
 @cython.no_gc
 @cython.auto_pickle(True)
+@cython.freelist(128)
 cdef class OffsetAndMetadata:
     """A committed offset."""
 
@@ -82,28 +87,75 @@ Entry = tuple[str, int, OffsetAndMetadata]
 # --- committing ---
 
 
+@cython.final
+cdef class AskedFields:
+    """The places of the fields in the partitions of a commit request. Finding them by name for each offset is slow."""
+
+    cdef object struct_type
+    cdef Py_ssize_t partition, offset, leader_epoch, metadata
+
+    def __cinit__(self, Layout layout not None):
+        self.struct_type = layout.cls
+        self.partition = layout.offsets[layout.names.index("partition_index")]
+        self.offset = layout.offsets[layout.names.index("committed_offset")]
+        self.leader_epoch = layout.offsets[layout.names.index("committed_leader_epoch")]
+        self.metadata = layout.offsets[layout.names.index("committed_metadata")]
+
+    cdef inline object read(self, object asked, Py_ssize_t place):
+        cdef PyObject *value = NULL
+        if type(asked) is self.struct_type:
+            value = (<PyObject **>(<char *><PyObject *>asked + place))[0]
+        if value == NULL:
+            raise TypeError(f"a complete {self.struct_type.__qualname__} wanted, not {asked!r:.200}")
+        return <object>value
+
+
+cdef dict fields_by_type = {}
+
+
+cdef AskedFields fields_of(list asked):
+    """None for an empty list."""
+    if not asked:
+        return None
+    struct_type = type(asked[0])
+    if struct_type not in fields_by_type:
+        fields_by_type[struct_type] = AskedFields(struct_type._layout)
+    return fields_by_type[struct_type]
+
+
 def offsets_to_commit(str topic not None, bytes topic_id not None, list asked not None, existing):
     """The partitions of a request's topic whose numbers are in `existing`."""
     cdef OffsetToCommit offset
+    cdef AskedFields fields = fields_of(asked)
     cdef list offsets = []
     for each in asked:
-        partition = each.partition_index
+        partition = fields.read(each, fields.partition)
         if partition in existing:
             offset = OffsetToCommit.__new__(OffsetToCommit)
             offset.topic, offset.partition, offset.topic_id = topic, partition, topic_id
-            offset.offset, offset.leader_epoch = each.committed_offset, each.committed_leader_epoch
-            offset.metadata = each.committed_metadata
+            offset.offset = fields.read(each, fields.offset)
+            offset.leader_epoch = fields.read(each, fields.leader_epoch)
+            offset.metadata = fields.read(each, fields.metadata)
             offsets.append(offset)
     return offsets
 
 
 def commit_results(list asked not None, existing, codes, skipped_code):
     """The result of each partition of a request's topic. The iterator `codes` has those of `offsets_to_commit`."""
+    cdef AskedFields fields = fields_of(asked)
     cdef list results = []
     for each in asked:
-        partition = each.partition_index
-        results.append(new_row(CommitResult, (partition, next(codes) if partition in existing else skipped_code)))
+        partition = fields.read(each, fields.partition)
+        results.append(commit_result(partition, next(codes) if partition in existing else skipped_code))
     return results
+
+
+cdef inline object commit_result(int32_t partition, object code):
+    if code is not no_error or not 0 <= partition < SHARED_SUCCESSES:
+        return new_row(CommitResult, (partition, code))
+    if successes[partition] is None:
+        successes[partition] = new_row(CommitResult, (partition, code))
+    return successes[partition]
 
 
 def new_entries(offsets, int64_t commit_timestamp_ms, int64_t expire_timestamp_ms, is_too_large):
@@ -127,6 +179,13 @@ def new_entries(offsets, int64_t commit_timestamp_ms, int64_t expire_timestamp_m
     return entries, codes
 
 
+cdef inline int put_unless_older(dict partitions, object partition, OffsetAndMetadata offset) except -1:
+    cdef OffsetAndMetadata known = partitions.get(partition)
+    if known is None or known.log_offset <= offset.log_offset:
+        partitions[partition] = offset
+    return 0
+
+
 @cython.auto_pickle(True)
 cdef class GroupOffsetsCore:
     cdef readonly dict committed, pending, transactional
@@ -136,14 +195,7 @@ cdef class GroupOffsetsCore:
 
     cpdef int put(self, str topic, object partition, OffsetAndMetadata committed) except -1:
         """Stores a committed offset, unless a later one is known."""
-        cdef int64_t log_offset = (<OffsetAndMetadata?>committed).log_offset
-        cdef dict partitions = self.committed.get(topic)
-        if partitions is None:
-            partitions = self.committed[topic] = {}
-        cdef OffsetAndMetadata known = partitions.get(partition)
-        if known is None or known.log_offset <= log_offset:
-            partitions[partition] = committed
-        return 0
+        return put_unless_older(self.committed.setdefault(topic, {}), partition, <OffsetAndMetadata?>committed)
 
     cpdef int put_transactional(self, producer_id, str topic, object partition, OffsetAndMetadata offset) except -1:
         self.transactional.setdefault(producer_id, {})[topic, partition] = offset
@@ -151,12 +203,16 @@ cdef class GroupOffsetsCore:
 
     def put_written(self, list entries not None, int64_t log_offset, producer_id):
         """Stores the entries of the batch at `log_offset`. `producer_id` is None outside a transaction."""
+        cdef dict partitions = None
+        last_topic = None
         for topic, partition, offset in entries:
             (<OffsetAndMetadata?>offset).log_offset = log_offset
-            if producer_id is None:
-                GroupOffsetsCore.put(self, topic, partition, offset)
-            else:
+            if producer_id is not None:
                 GroupOffsetsCore.put_transactional(self, producer_id, topic, partition, offset)
+                continue
+            if topic is not last_topic:
+                last_topic, partitions = topic, self.committed.setdefault(topic, {})
+            put_unless_older(partitions, partition, offset)
 
     def end_transaction(self, producer_id, *, bint commit):
         cdef dict offsets = self.transactional.pop(producer_id, None)
