@@ -1,7 +1,7 @@
 """Calls the handler of each request, and turns its errors into responses.
 
-`apis.py` names the handler modules, which are imported with their first request. `handle(context, request)`
-returns the response frame (bytes or a list of parts), None for no response, or PENDING if
+`apis.py` names the handler modules, which are imported by `preloading.py` or with their first request.
+`handle(context, request)` returns the response frame (bytes or a list of parts), None for no response, or PENDING if
 `request.complete(response)` follows.
 """
 

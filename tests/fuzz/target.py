@@ -49,6 +49,7 @@ class Target(KstoreServer):
     @contextlib.contextmanager
     def bounded(self, mib: float) -> Iterator[None]:
         """The process's memory grows by no more than `mib` MiB inside, not even for a moment."""
+        self.wait_until_settled()
         Path(f"/proc/{self.pid}/clear_refs").write_text("5")  # the peak counts from here
         before = self.status("VmRSS")
         yield

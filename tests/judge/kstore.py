@@ -11,8 +11,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests.judge import home
-from tests.judge.java import free_port
+from tests.judge.java import free_port, wait_until
 from tests.judge.process import MetadataProbe, ServerProcess
+
+SETTLED = "all modules are loaded"
 
 
 class KstoreServer(ServerProcess):
@@ -62,3 +64,7 @@ class KstoreServer(ServerProcess):
     def start(self, timeout: float = 30) -> None:
         self.spawn_only()
         self.wait_for_answer(MetadataProbe(self.port), timeout)
+
+    def wait_until_settled(self) -> None:
+        """Waits until the broker has loaded the rest of its code, which takes memory and CPU time."""
+        wait_until(lambda: SETTLED in self.log_text().rpartition("ready version")[2], timeout=60, what=SETTLED)
