@@ -11,6 +11,7 @@ import pytest
 
 import kstore
 from kstore.cli.main import main
+from kstore.server.config.authorizer_config import ZOOKEEPER_AUTHORIZER
 from tests.chaos import tiered
 from tests.chaos.cluster import KSTORE, eventually
 from tests.chaos.kraft_cluster import KraftCluster
@@ -18,6 +19,7 @@ from tests.chaos.share_story import WITH_ZOOKEEPER, ShareStory
 from tests.chaos.story import Story, counted, full_load, transactional_load
 from tests.chaos.zookeeper_cluster import ZooKeeperCluster
 from tests.judge.home import REPOSITORY
+from tests.judge.secured_listeners import USER, Pki, jaas
 from tests.promises.surface import run
 from tests.sim.tiered.plan import NOT_YET, OFF, ON
 
@@ -40,7 +42,25 @@ def assert_runs_code_of(broker, checkout):
     assert f"{checkout}/kstore/_native/" in Path(f"/proc/{broker.server.pid}/maps").read_text()
 
 
-@pytest.mark.parametrize(("kind", "overrides"), [(ZooKeeperCluster, WITH_ZOOKEEPER), (KraftCluster, {})])
+def secured_cluster(directory, overrides):
+    """The brokers use TLS and logins between them, and have an authorizer. The clients stay on PLAINTEXT, because the
+    checker reads their EndTxn requests from the network."""
+    pki = Pki(directory / "certificates")
+    security = {
+        "listener.security.protocol.map": "CLIENTS:PLAINTEXT,BROKERS:SASL_SSL",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.brokers.plain.sasl.jaas.config": jaas("PLAIN"),
+        "connections.max.reauth.ms": "5000",
+        "authorizer.class.name": ZOOKEEPER_AUTHORIZER,
+        "super.users": f"User:{USER};User:ANONYMOUS",
+    }
+    return ZooKeeperCluster(directory, overrides=overrides | security | pki.stores(pki.broker))
+
+
+@pytest.mark.parametrize(
+    ("kind", "overrides"), [(ZooKeeperCluster, WITH_ZOOKEEPER), (secured_cluster, WITH_ZOOKEEPER), (KraftCluster, {})]
+)
 def test_upgrade_and_rollback_lose_no_record_transaction_or_job(tmp_path, kind, overrides):
     earlier = Path(os.environ["FROM"]).resolve()
     assert version_of(earlier) != kstore.__version__
