@@ -36,38 +36,18 @@ def java_with_jar() -> list[str]:
     return [*java, f"{JAR}:{class_path}"]
 
 
-class JavaClients:
-    """The process of Clients.java."""
+class JavaProcess:
+    """A program that responds to each line of its input with one line."""
 
-    def __init__(self, log: Path) -> None:
+    def __init__(self, command: list[str], log: Path) -> None:
         self._log = log
-        command = [*java_with_jar(), "Clients"]
         log.parent.mkdir(parents=True, exist_ok=True)
         with log.open("wb") as file:
             self._process = subprocess.Popen(
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=file, text=True
             )
 
-    @contextmanager
-    def connected(self, topic: str, partitions: int, options: Mapping[str, object]) -> Iterator[None]:
-        """The topic must be empty, because the consumers compare all its records with the sent ones."""
-        chosen = {"topic": topic, "partitions": partitions, "consumers": 1, **options}
-        self._ask("connect " + "\t".join(f"{key}={value}" for key, value in chosen.items()))
-        yield
-        self._ask("close")
-
-    def run(self, target: Target | None, seconds: float, rate: int) -> Run:
-        def run() -> dict[str, Any]:
-            found: dict[str, Any] = json.loads(self._ask(f"run {seconds} {rate}"))
-            return found
-
-        return measured(target, run)
-
-    def use(self, name: str) -> None:
-        """Chooses the set of clients that the next calls connect, run or close. The other sets stay connected."""
-        self._ask(f"use {name}")
-
-    def _ask(self, command: str) -> str:
+    def ask(self, command: str) -> str:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         print(command, file=self._process.stdin, flush=True)
@@ -82,6 +62,32 @@ class JavaClients:
     def __exit__(self, *error: object) -> None:
         self._process.kill()
         self._process.communicate()
+
+
+class JavaClients(JavaProcess):
+    """The process of Clients.java."""
+
+    def __init__(self, log: Path) -> None:
+        super().__init__([*java_with_jar(), "Clients"], log)
+
+    @contextmanager
+    def connected(self, topic: str, partitions: int, options: Mapping[str, object]) -> Iterator[None]:
+        """The topic must be empty, because the consumers compare all its records with the sent ones."""
+        chosen = {"topic": topic, "partitions": partitions, "consumers": 1, **options}
+        self.ask("connect " + "\t".join(f"{key}={value}" for key, value in chosen.items()))
+        yield
+        self.ask("close")
+
+    def run(self, target: Target | None, seconds: float, rate: int) -> Run:
+        def run() -> dict[str, Any]:
+            found: dict[str, Any] = json.loads(self.ask(f"run {seconds} {rate}"))
+            return found
+
+        return measured(target, run)
+
+    def use(self, name: str) -> None:
+        """Chooses the set of clients that the next calls connect, run or close. The other sets stay connected."""
+        self.ask(f"use {name}")
 
 
 @contextmanager
