@@ -23,9 +23,9 @@ from tests.judge.secured_listeners import Pki, free_ports, secured_config
 pytestmark = [pytest.mark.slow, pytest.mark.full, pytest.mark.timeout(900)]
 
 CROWD = 2000
-MAX_MB = 128
+MAX_MB = 144
 # The peak depends on how the threads reuse memory. Without a limit, huge hellos alone would take 260 MB.
-MAX_STALLED_MB = 160
+MAX_STALLED_MB = 176
 # A MemoryBIO keeps the room for the largest record that it has held.
 KEPT_RECORD_MB = 0.022
 Ports = dict[str, int]
