@@ -12,6 +12,9 @@ from kstore.remote.manifest import Manifest
 from kstore.remote.names import ObjectName
 from kstore.remote.objects import BatchId
 
+# The settings in a closed manifest by which another broker confirms the switch (rule tell-absent).
+JUST_TURNED_ON = {"remote.storage.enable": "true"}
+
 
 class Verdict(Enum):
     CLAIM = auto()
@@ -33,8 +36,10 @@ def judge_note(note: TieredNote, config: LogConfig, manifest: Manifest | None, l
         if config.remote_storage_enable:
             return Verdict.CLAIM
         return Verdict.WAIT if config.is_tiering_turned_off else Verdict.READ
-    # A closed manifest shows that the folder is there, and that no earlier archive is left in it.
-    deleted_offset = note.deleted_offset if manifest is None else max(note.start_offset, manifest.start_offset)
+    deleted_offset = note.deleted_offset
+    if manifest is not None:
+        is_switch_confirmed = manifest.config == JUST_TURNED_ON
+        deleted_offset = max(note.start_offset if is_switch_confirmed else deleted_offset, manifest.start_offset)
     may_have_released = local_start > deleted_offset
     if config.remote_storage_enable:
         return Verdict.WAIT if may_have_released else Verdict.BEGIN
@@ -126,7 +131,9 @@ class Claim:
         if stored is not None and stored.write_id == self._confirmed_id:
             return Standing.OWNER
         self.is_held = False
-        return Standing.REPLACED if stored is not None and stored.claim > self.number else Standing.MUST_CLAIM
+        # Any broker may close a manifest, and tiering may be on again before this leader hears of that.
+        is_taken = stored is not None and not stored.is_closed and stored.claim > self.number
+        return Standing.REPLACED if is_taken else Standing.MUST_CLAIM
 
 
 def may_delete(name: ObjectName, *, start_offset: int, claim: int) -> bool:

@@ -26,7 +26,8 @@ logger = logging.getLogger(__name__)
 
 NEEDS_STORE = (
     "its topic was tiered, so its older records may be in an archive; start a broker on this directory with"
-    " remote.log.storage.system.enable=true and the rsm.config.url of that archive"
+    " remote.log.storage.system.enable=true and the rsm.config.url of that archive. If the store is gone, use an empty"
+    " directory as the store, and run `kstore remote init` and `kstore remote close` on it"
 )
 
 

@@ -5,10 +5,11 @@ from kazoo.client import KazooClient
 
 from kstore.cli.main import main
 from kstore.cluster.zk import znodes
+from tests.chaos.cluster import eventually
 from tests.fix_tiered import TIERED
 from tests.judge.tiered_kafka import kstore_settings
 from tests.sim.tiered.plan import OFF
-from tests.zk.zk_brokers import bootstrap, create_topic, eventually, kstore_member
+from tests.zk.zk_brokers import bootstrap, create_topic, kstore_member
 
 pytestmark = [pytest.mark.kafka, pytest.mark.extended]
 

@@ -6,6 +6,7 @@ there, and the file is only created on purpose.
 
 import json
 import os
+from collections.abc import Callable
 from contextlib import suppress
 
 from kstore.client.stores.store import Store, StoreError, SwapConflictError
@@ -29,7 +30,7 @@ def require_initialized(store: Store, cluster_id: str) -> None:
         )
 
 
-def initialize(store: Store, cluster_id: str) -> None:
+def initialize(store: Store, cluster_id: str, after_test: Callable[[], None] = lambda: None) -> None:
     """Tests all that a broker needs of the store, and then creates the file. Raises StoreError."""
     store.prepare()
     folder = f"{cluster_id}/probe-{os.urandom(8).hex()}"
@@ -38,6 +39,7 @@ def initialize(store: Store, cluster_id: str) -> None:
     finally:
         with suppress(StoreError):
             store.delete_folder(folder)
+    after_test()
     store.write(store_file_key(cluster_id), json.dumps({"version": VERSION, "cluster_id": cluster_id}).encode())
 
 

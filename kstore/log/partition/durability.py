@@ -38,6 +38,7 @@ class Durability:
         "has_tiered_note",
         "identity_change",
         "lock",
+        "must_write_tiered_note",
         "name_number",
         "required_change",
         "sealed",
@@ -68,6 +69,7 @@ class Durability:
         self.has_copy_mark = False
         # True if it includes a `.kstore_tiered` that this process has written.
         self.has_tiered_note = False
+        self.must_write_tiered_note = False
         # Content of `partition.metadata` that a job has to write.
         self.topic_id_file: bytes | None = None
         # Base offset of the last active segment whose transaction index was counted as a new name.

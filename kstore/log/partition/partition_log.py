@@ -271,7 +271,7 @@ class PartitionLog(LogState):
                 with suppress(KafkaStorageError):  # logged by the log directory
                     self._store_partial(self.partial_ms, is_new=True)
         elif config.is_tiering_turned_off:
-            if not self.config.is_tiering_turned_off:
+            if self.config.remote_storage_enable:
                 self.set_tiered_note(None)
             if self.partial_ms is not None:
                 self._delete_partial()
@@ -281,21 +281,28 @@ class PartitionLog(LogState):
         self.set_tiered_note(self.tiered_note or TieredNote(self.log_start_offset, saw_switch))
 
     def set_tiered_note(self, note: TieredNote | None) -> None:
-        """The next append waits until the change is durable. If a full disk refuses the file, the next load adds it."""
-        if note == self.tiered_note:
+        """The next append waits until the change is durable."""
+        if note != self.tiered_note:
+            self.tiered_note, self._durability.must_write_tiered_note = note, True
+            self.store_tiered_note()
+            self.note_change()
+
+    def store_tiered_note(self) -> None:
+        """The broker repeats this after each change of the log, in case a full disk has refused the file."""
+        if not self._durability.must_write_tiered_note:
             return
-        had_note, self.tiered_note = self.tiered_note is not None, note
+        note = self.tiered_note
         try:
-            if had_note:
-                self.directory.delete(TIERED_FILE)
+            self.directory.delete(TIERED_FILE)
             if note is not None:
                 with self.log_dir.space.loan():
                     self.directory.append_file(TIERED_FILE, note.encode(), 0)
         except OSError as error:
             self.log_dir.io_error(f"noting whether {self.topic_partition} is tiered", error)
+            return
+        self._durability.must_write_tiered_note = False
         self._durability.has_tiered_note = note is not None
         self.sync_before_append(Change.IDENTITY)
-        self.note_change()
 
     @property
     def has_unexplained_note(self) -> bool:

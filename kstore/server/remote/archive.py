@@ -74,6 +74,8 @@ class Archive(ArchiveCore):
         self.files = PartitionCalls(shared, partition.topic_partition, partition.log.topic_id or ZERO_UUID)
         self.began_ms = self.context.clock.monotonic_ms()
         self.has_ended = False
+        # True if this broker was leading already when the settings changed.
+        self.led_at_switch = False
         # The log end when this broker was elected.
         self.term_start_offset = partition.require_leader(-1).epoch_start_offset
 

@@ -76,11 +76,13 @@ async def _first_manifest(archive: Archive, closed: Manifest | None) -> Manifest
     judged_offset = log.log_start_offset if note.saw_switch or closed is not None else start_offset
     if judge_note(note, log.config, closed, judged_offset) is not Verdict.BEGIN:
         raise DoubtError(remedies.for_missing_archive(archive))
+    if closed is None and not archive.led_at_switch:
+        start_offset = log.log_start_offset  # An earlier leader may have released more, into a folder that is missing.
     if start_offset > archive.log.recovery_point:
         await local_log.flush(archive)
-    first = Manifest(
-        topic, config=total_limits(log.config).as_settings(), start_offset=start_offset, end_offset=start_offset
-    )
+    # The retention of an existing topic may have changed with the switch, and no limit applies during its delay.
+    config = total_limits(log.config).as_settings() if note == TieredNote() or not log.log_end_offset else {}
+    first = Manifest(topic, config=config, start_offset=start_offset, end_offset=start_offset)
     first = first._replace(last_batch=await local_log.batch_before(archive, start_offset))
     return first if closed is None else first._replace(claim=closed.claim, leader_epoch=closed.leader_epoch)
 
@@ -125,7 +127,7 @@ def _may_claim(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> bo
         # The new epoch may end this archive and cancel its task, which must not interrupt a change of the metadata.
         context.start_task(_raise_epoch(archive, manifest.leader_epoch))
         raise KafkaStorageError(facts)
-    archive.stop_changing(f"{facts}; {remedies.for_later_epoch(archive)}", REPLACED_ALARM_MS)
+    archive.stop_changing(f"{facts}; {remedies.for_later_epoch(archive, manifest)}", REPLACED_ALARM_MS)
     archive.serve_unclaimed(manifest)
     return False
 

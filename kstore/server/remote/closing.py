@@ -77,6 +77,7 @@ async def look_for_archive(archive: Archive) -> None:
     """Settings alone never end an archive (rule keep-note). Unless the log forgets its note, the archive stays."""
     manifest, _ = await archive.files.run(ArchiveFiles.read_latest_manifest) or (None, None)
     log = archive.log
+    # A log without a note knows of no release.
     note = log.tiered_note or TieredNote(log.log_start_offset, saw_switch=True)
     verdict = judge_note(note, log.config, manifest, log.log_start_offset)
     if verdict is Verdict.FORGET:
@@ -92,5 +93,8 @@ async def look_for_archive(archive: Archive) -> None:
         raise DoubtError(remedies.for_unseen_off(archive, manifest))
     else:
         log.note_tiering(saw_switch=False)
-        archive.serve_unclaimed(manifest)
+        if manifest.start_offset <= log.log_end_offset:
+            archive.serve_continued(manifest)  # This replica may have missed a deletion.
+        else:
+            archive.serve_unclaimed(manifest)
         archive.stop_changing(remedies.for_missing_keys(archive, manifest))

@@ -13,7 +13,7 @@ Problem = DescribeClusterResponse.BrokerProblem
 BEHIND_AFTER_MS = 600_000
 # A single failed round is ordinary, for example after an election.
 FAILING_AFTER_MS = 5000
-MAX_DETAIL_LENGTH = 700
+MAX_DETAIL_LENGTH = 2000
 
 KINDS = {
     Alarm.HOLE: ProblemKind.DAMAGED_ARCHIVE,

@@ -1,7 +1,7 @@
 """The messages of a leader that needs a person. They name no partition, so that the status can combine them."""
 
 from kstore.remote.manifest import Manifest
-from kstore.remote.recovery import longest_retention
+from kstore.remote.recovery import longest_retention, with_reset_epoch
 from kstore.server.metadata.tiered import DELETE_KEY, KEY
 from kstore.server.remote.archive import Archive
 
@@ -10,12 +10,15 @@ ADOPT = "if the original broker is gone, stop this one and run `kstore remote ad
 
 def for_missing_archive(archive: Archive) -> str:
     address, topic = archive.shared.calls.address, archive.topic_partition.topic
-    is_tiered = archive.log.config.remote_storage_enable
-    command = f"init {address} --force" if is_tiered else f"close {address} {topic}"
+    config, commands = archive.log.config, f"`kstore remote init {address} --force --topic {topic}`"
+    if config.is_tiering_turned_off:
+        commands = f"`kstore remote close {address} {topic}`"
+    elif not config.remote_storage_enable:
+        commands = f"{_turn_on(archive, Manifest(topic))} and then {commands}"
     return (
         "the store has no archive of records that may have left this broker's disk. Put the topic's folder back, or"
         " let its copy finish, and check that all brokers share the store. If the archive is lost or has never"
-        f" existed, run `kstore remote {command}`"
+        f" existed, run {commands}"
     )
 
 
@@ -40,7 +43,11 @@ def for_unseen_off(archive: Archive, manifest: Manifest) -> str:
     )
 
 
-def for_later_epoch(archive: Archive) -> str:
+def for_later_epoch(archive: Archive, manifest: Manifest) -> str:
+    if with_reset_epoch(manifest).leader_epoch > archive.partition.leader_epoch:
+        if archive.context.topics.has_stale_configs:
+            return "stop any clone of the cluster and all brokers, and run `kstore cluster after-restore`"
+        return "they resume when elections have raised the epoch that far, and each restart of the leader causes one"
     command = f"kstore remote rebuild {archive.shared.calls.address} {archive.topic_partition.topic} --reset-epoch"
     return f"stop any clone of the cluster, run `{command}`, and restart this broker"
 

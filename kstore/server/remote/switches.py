@@ -14,7 +14,7 @@ from kstore.cluster.layered import changed_keys
 from kstore.errors import KafkaError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.remote.claims import Verdict, judge_note
+from kstore.remote.claims import JUST_TURNED_ON, Verdict, judge_note
 from kstore.remote.manifest import Manifest
 from kstore.server.metadata.tiered import is_tiered, is_turned_off
 from kstore.server.remote.shared import PartitionCalls, Shared
@@ -22,6 +22,7 @@ from kstore.server.remote.shared import PartitionCalls, Shared
 # A leader that has seen the switch usually closes its manifest within this time.
 LEADER_FIRST_S = 2
 RETRY_S = 5
+LONGEST_PAUSE_S = 60
 
 
 class Switches:
@@ -38,7 +39,7 @@ class Switches:
         self._seen = before._replace(configs=image.configs)
         for kind, name in changed_keys(before.configs, image.configs):
             if kind == TOPIC_RESOURCE and (topic := image.topics.get(name)) is not None:
-                if is_turned_off(image.topic_config(name)) and not is_turned_off(before.topic_config(name)):
+                if is_turned_off(image.topic_config(name)) and is_tiered(before, name):
                     self._start_task(self._tell_of_off(topic))
                 elif is_tiered(image, name) and not is_tiered(before, name):
                     self._start_task(self._tell_of_on(topic))
@@ -61,8 +62,11 @@ class Switches:
             is_same_epoch = now is not None and now.leader_epoch == then.leader_epoch
             return then.leader == NO_LEADER and is_same_epoch and is_tiered(image, topic.name)
 
-        empty = Manifest(topic.name, len(topic.partitions), is_closed=True)
-        await self._write_all(topic, is_due, lambda stored: empty if stored is None else None)
+        def confirmed(stored: Manifest | None) -> Manifest | None:
+            manifest = stored or Manifest(topic.name, len(topic.partitions), is_closed=True)
+            return manifest._replace(config=JUST_TURNED_ON) if manifest.is_closed else None
+
+        await self._write_all(topic, is_due, confirmed)
 
     async def _write_all(
         self,
@@ -85,6 +89,7 @@ class Switches:
                     await calls.run(lambda files: files.swap(written, version))
 
         left = [TopicPartition(topic.name, index) for index in topic.partitions]
+        left.sort(key=lambda key: topic.partitions[key.partition].leader != NO_LEADER)
         while left := list(filter(is_wanted, left)):
             for key in list(left):
                 with suppress(KafkaError):
@@ -94,14 +99,19 @@ class Switches:
 
     async def _check_note(self, key: TopicPartition) -> None:
         """A leader does this in its rounds."""
-        replicas = self._context.replicas
+        replicas, pause_s = self._context.replicas, 1
+
+        def is_follower(log: PartitionLog) -> bool:
+            partition = replicas.partitions.get(key)
+            return partition is not None and partition.leader is None and partition.log is log
+
         while (log := replicas.logs.logs.get(key)) is not None and log.has_unexplained_note and log.topic_id:
-            with suppress(KafkaError):
-                calls, config = PartitionCalls(self._shared, key, log.topic_id), log.config
-                manifest, _ = await calls.run(ArchiveFiles.read_latest_manifest) or (None, None)
-                partition, note = replicas.get(*key), log.tiered_note
-                is_unchanged = partition.leader is None and partition.log is log and log.config is config
-                if is_unchanged and note and judge_note(note, config, manifest, log.log_start_offset) is Verdict.FORGET:
-                    log.set_tiered_note(None)
-            await sleep(RETRY_S)
+            if is_follower(log):
+                with suppress(KafkaError):
+                    calls, config = PartitionCalls(self._shared, key, log.topic_id), log.config
+                    manifest, _ = await calls.run(ArchiveFiles.read_latest_manifest) or (None, None)
+                    note = log.tiered_note if is_follower(log) and log.config is config else None
+                    if note and judge_note(note, config, manifest, log.log_start_offset) is Verdict.FORGET:
+                        log.set_tiered_note(None)
+            await sleep(pause_s := min(2 * pause_s, LONGEST_PAUSE_S))
         self._checked_logs.remove(key)

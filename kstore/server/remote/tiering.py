@@ -152,7 +152,8 @@ class Tiering:
         before = None if rounds is None else rounds.archive.mode
         if mode is None and before in (Mode.TURNED_OFF, Mode.UNEXPLAINED):
             mode = Mode.UNEXPLAINED  # It finishes the deletion of the objects.
-        if rounds is not None and (mode is before or (before is Mode.UNCONFIRMED and mode is not Mode.TIERED)):
+        is_same = mode is before and mode is not Mode.UNEXPLAINED
+        if rounds is not None and (is_same or (before is Mode.UNCONFIRMED and mode is not Mode.TIERED)):
             rounds.archive.on_settings_changed()
             rounds.start()
         else:
@@ -170,6 +171,7 @@ class Tiering:
         partition.archive = None
         if mode is not None:
             archive = Archive(self.shared, partition, mode)
+            archive.led_at_switch = not is_new_leader
             partition.archive = None if mode is Mode.TURNED_OFF else archive
             if mode is Mode.TIERED and is_new_leader:
                 claiming.hold_clients(archive)
@@ -198,6 +200,7 @@ class Tiering:
         if released := list(filter(_has_released_segment, due)):
             logs.begin_retention(released)
         for log in due:
+            log.store_tiered_note()
             rounds = self._rounds.get(log.topic_partition)
             if not (rounds is not None and rounds.tend()) and not _has_released_segment(log):
                 self._agenda.postpone(log, LONG_MAX if rounds is None else rounds.due_ms)
@@ -237,6 +240,8 @@ class Tiering:
         """Asks the store what the check of these topics' changes needs to know. Raises KafkaError."""
         check = topic_rules.ChangeCheck(self.shared)
         await check.prepare(changes)
+        if self._context.backend.has_other_brokers:
+            self._switches.tend([])  # With ZooKeeper, a broker without a replica has only now read the old settings.
         return check
 
 

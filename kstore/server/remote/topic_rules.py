@@ -66,8 +66,7 @@ class ChangeCheck:
 
     async def prepare(self, changes: Mapping[str, Change]) -> None:
         topics, resources = self._shared.context.topics, [(TOPIC_RESOURCE, name) for name in changes]
-        if not topics.has_stale_configs:
-            await topics.refresh_configs(resources)
+        await topics.refresh_configs(resources)
         image = await topics.image_with_configs(resources)
         for name in sorted(changes.keys() & image.topics.keys()):
             with suppress(KafkaError):  # The change is refused for that reason later.

@@ -80,7 +80,7 @@ def test_tail_with_older_settings_is_offline_without_a_store(tiered):
     assert tiered.start().read() == list(range(23))
 
 
-def test_given_up_archive_returns_with_its_objects_and_can_then_be_deleted(tiered, remote, follow, monkeypatch):
+def test_given_up_archive_returns_with_its_objects_and_can_then_be_deleted(tiered, remote, monkeypatch):
     def interrupt(*_arguments):
         raise KeyboardInterrupt
 
@@ -91,7 +91,8 @@ def test_given_up_archive_returns_with_its_objects_and_can_then_be_deleted(tiere
     with monkeypatch.context() as patch:
         patch.setattr(ArchiveFiles, "swap", interrupt)
         remote("init", "--force", status=130)
-    follow("init")
+    assert "below 20 were given up" in remote("init", "--force").out
+    tiered.settle()
     assert (tiered.fetch(0).error_code, tiered.alarms) == (0, {})
     assert "given up" not in remote("init", "--force").out
     for path, content in lost.items():
@@ -141,3 +142,28 @@ def test_mistaken_retention_can_be_corrected_after_restarts(tiered):
         wait_until(lambda end=end_offset: tiered.local_start == end, timeout=60, what="the release")
     assert tiered.alter(retention_ms="-1") is None
     assert tiered.settle().read() == list(range(33))
+
+
+def test_known_store_gives_up_only_the_named_topic(tiered, remote, follow):
+    shutil.rmtree(manifest_file(tiered.create().fill(23).settle()).parent)
+    tiered.start()
+    assert "given up" not in remote("init", "--force").out
+    assert "needs --force" in remote("init", "--topic", "t", status=2).err
+    assert "no tiered topic u" in remote("init", "--force", "--topic", "u", status=1).err
+    follow("init")
+    assert (tiered.fetch(0).error_code, tiered.alarms) == (0, {})
+
+
+def test_correcting_restored_settings_key_by_key_deletes_nothing(tiered, follow):
+    restore_older_metadata(tiered, {"remote_storage_enable": "false"})
+    assert tiered.start().settle().alter(remote_log_delete_on_disable="true") is None
+    assert list(tiered.settle().alarms) == ["WAITING"]
+    follow("alter")
+    assert tiered.read() == list(range(23))
+
+
+def test_retention_that_comes_with_the_switch_is_delayed_too(tiered):
+    tiered.create(remote_storage_enable="false").fill(23)
+    assert tiered.alter(remote_storage_enable="true", retention_ms="365") is None
+    wait_until(lambda: tiered.local_start >= 20, timeout=60, what="the release")
+    assert tiered.read() == list(range(23))

@@ -71,13 +71,14 @@ def test_note_that_a_power_cut_has_damaged_counts_all_records_as_released(
     assert open_log(tmp_path, TIERED).tiered_note.deleted_offset == 0
 
 
-def test_note_that_a_full_disk_refuses_is_written_at_the_next_load(tmp_path: Path) -> None:
+def test_note_that_a_full_disk_refuses_is_written_later(tmp_path: Path) -> None:
     log = open_log(tmp_path)
     with patch.object(type(log.directory), "append_file", side_effect=OSError(errno.ENOSPC, "No space")):
         log.update_config(TIERED)
     assert (log.tiered_note.saw_switch, log.log_dir.failure) == (True, None)
+    log.store_tiered_note()
     crash(log)
-    assert not open_log(tmp_path, TIERED).tiered_note.saw_switch
+    assert open_log(tmp_path).tiered_note.saw_switch
     assert (tmp_path / TIERED_FILE).exists()
 
 

@@ -73,7 +73,7 @@ class ArchiveJudge:
         before, self._manifests[archive] = self._manifests.get(archive), now
         state = "closed" if now.is_closed else f"[{now.start_offset}, {now.end_offset})"
         world.trace(f"{key}: manifest {state}, claim {now.claim} in epoch {now.leader_epoch}")
-        if now.is_closed and before is not None and key.topic not in self._turned_off:
+        if now.is_closed and before is not None and before.is_open and key.topic not in self._turned_off:
             raise Violation(f"{key}: the manifest is closed, but tiering was not turned off")
         if before is not None:
             self._check_succession(key, before, now)

@@ -148,6 +148,8 @@ def test_folder_from_a_time_without_tiering_begins_no_archive(cluster: TieredClu
     cluster.fill(30)
     cluster.settle()
     current, cluster.bucket.files = cluster.bucket.files, older
+    Path(cluster.log_on(3).directory.path, TIERED_FILE).unlink()  # Release 0.6 wrote none.
+    cluster.restart(3)
     cluster.elect(3)
     assert_waits(cluster)
     cluster.bucket.files = current
@@ -207,3 +209,34 @@ def test_unshared_directory_before_the_first_release_ends_in_a_hole(cluster: Tie
     cluster.elect(2)
     cluster.settle()
     assert (cluster.list_offset(EARLIEST_TIMESTAMP), cluster.fetch(0).error_code) == ((0, 0), CorruptRecordError.code)
+
+
+@story
+def test_broker_without_a_replica_closes_the_archive_of_a_topic_that_was_created_tiered(cluster: TieredCluster) -> None:
+    begin_released(cluster, [2])
+    cluster.kill(2)
+    assert cluster.alter(OFF) == 0
+    cluster.until(lambda: cluster.manifest.is_closed)
+
+
+@story
+def test_new_leader_deletes_nothing_for_the_start_of_a_follower(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], NOT_YET, OLD)
+    cluster.fill(30)
+    with cluster.trouble():
+        assert cluster.alter(ON) == 0
+        cluster.elect(3)
+        cluster.log_on(2).maybe_increment_log_start_offset(14)
+        cluster.wait(10)
+    assert_archived_from(cluster, 0)
+
+
+@story
+def test_leader_that_has_missed_off_and_on_begins_a_new_archive(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], key=OLD)
+    cluster.fill(30)
+    cluster.settle()
+    closed = cluster.manifest.closed()._replace(write_id="of another broker")
+    cluster.bucket.files[f"{cluster.archive_of(OLD).folder}/manifest"] = closed.encode()
+    cluster.fill(10)
+    assert_archived_from(cluster, 28)

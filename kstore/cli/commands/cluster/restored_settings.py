@@ -62,6 +62,7 @@ async def _compare(topic: ArchivedTopic, manifests: list[Manifest], configs: Con
         if not await configs.write(resource, own, version):
             raise CommandError(f"the settings of {name} have just changed: stop all brokers, and repeat the command")
         print(f"{name}: {tiered.DELETE_KEY} is removed, because it would delete the topic's archive")
+        warn(f"if tiering of {name} was meant to stay off, set that key again; otherwise deleted records may return")
     changes = [] if tiered.is_true(own, tiered.KEY) else [(tiered.KEY, "false", "true")]
     if changes := [*changes, *longer_retention(log_config(config, own), manifests)]:
         restored = ", ".join(f"{key}={value}" for key, value, _ in changes)

@@ -227,12 +227,13 @@ class Adoption:
 
 def _decide(steps: list[Step], keep: str | None) -> list[Step]:
     diverged = [str(step.key) for step in steps if step.fit is Fit.DIVERGED]
+    revived = [str(step.key) for step in steps if step.has_deleted_records]
     if diverged and keep is None:
+        also = f", which also brings back deleted records of {some_of(revived)}, and cuts later ones" if revived else ""
         raise CommandError(
             f"the log and the archive of {some_of(diverged)} have different records at the same offsets, so nothing"
-            " was adopted; choose with --keep archive or --keep log"
+            f" was adopted; choose with --keep archive or --keep log{also}"
         )
-    revived = [str(step.key) for step in steps if step.has_deleted_records]
     if revived and keep is None:
         raise CommandError(
             f"the backup of {some_of(revived)} has records that were deleted later, so nothing was adopted. With --keep"

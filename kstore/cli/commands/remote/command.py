@@ -65,6 +65,13 @@ def add_init(group: Commands) -> None:
     parser.add_argument(
         "--force", action="store_true", help="accept a store that lacks archives, and let readers pass their records"
     )
+    parser.add_argument(
+        "--topic",
+        action="append",
+        default=[],
+        metavar="NAME",
+        help="with --force, give up only the missing archives of this topic; repeatable",
+    )
     add_connection(parser, client_options=False)
 
 
@@ -216,8 +223,10 @@ def run_init(options: argparse.Namespace) -> int:
     from kstore.cli.clients.survey import Survey
     from kstore.cli.commands.remote.init import init
 
+    if options.topic and not options.force:
+        raise UsageError("--topic gives up records, so it needs --force")
     with store_of(options) as store, Pool.from_options(options) as pool:
-        init(store, Survey(pool), is_forced=options.force)
+        init(store, Survey(pool), is_forced=options.force, topics=options.topic)
     return 0
 
 

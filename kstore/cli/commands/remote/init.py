@@ -1,5 +1,6 @@
 """`kstore remote init`: tests a store, and marks it as that of a cluster."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from os.path import normpath
 from urllib.parse import unquote
@@ -12,7 +13,7 @@ from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of, warn
 from kstore.client.stores.archive_files import with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic
-from kstore.client.stores.initializing import initialize, is_initialized
+from kstore.client.stores.initializing import NotInitializedError, initialize, is_initialized
 from kstore.client.stores.store import Store, SwapConflictError
 from kstore.model import EARLIEST_TIMESTAMP
 from kstore.remote.envelope import DamagedArchiveError
@@ -21,23 +22,33 @@ from kstore.remote.recovery import given_up
 from kstore.server.metadata import tiered
 
 
-def init(store: Store, survey: Survey, *, is_forced: bool) -> None:
+def init(store: Store, survey: Survey, *, is_forced: bool, topics: Sequence[str]) -> None:
     """Raises CommandError, StoreError."""
     if not survey.cluster_id:
         raise CommandError(f"the brokers at {survey.pool.bootstrap} report no cluster id")
     is_known = is_initialized(store, survey.cluster_id)
     if not (is_known or is_forced):
         _require_no_tiered_topics(store, survey)
-    initialize(store, survey.cluster_id)
+    lost = _choose_lost(survey, topics) if is_forced and (topics or not is_known) else []
+
+    def give_up() -> None:
+        """It precedes the mark, without which no leader begins an archive at its tail."""
+        for name in lost:
+            _give_up_missing(ArchivedTopic(store, survey.cluster_id, name, survey.topic_ids[name]), survey)
+
+    initialize(store, survey.cluster_id, give_up)
     print(f"{store.address} {'was already' if is_known else 'is now'} initialized for cluster {survey.cluster_id}")
     if mismatch := find_other_store(store, survey):
         warn(mismatch)
-    if is_forced:
-        names, unread = _find_tiered_topics(survey)
-        if unread:
-            warn(f"the settings of {some_of(unread)} cannot be read, so no missing archive of theirs is given up")
-        for name in names:
-            _give_up_missing(ArchivedTopic(store, survey.cluster_id, name, survey.topic_ids[name]), survey)
+
+
+def _choose_lost(survey: Survey, wanted: Sequence[str]) -> Sequence[str]:
+    names, unread = _find_tiered_topics(survey)
+    if others := sorted(set(wanted).difference(names)):
+        raise CommandError(f"the cluster reports no tiered topic {some_of(others)}")
+    if unread and not wanted:
+        warn(f"the settings of {some_of(unread)} cannot be read, so no missing archive of theirs is given up")
+    return wanted or names
 
 
 def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> None:
@@ -46,14 +57,16 @@ def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> None:
     for partition in partitions:
         name, files = f"{topic.name}-{partition.number}", topic.files(partition.number)
         try:
-            closed, version = files.read_latest_manifest() or (Manifest(topic.name, len(partitions)), None)
-        except DamagedArchiveError as error:
-            warn(f"{error}; see `kstore remote rebuild`")
+            has_files = next(topic.store.list_files(files.folder), None) is not None
+            stored = files.read_latest_manifest() if has_files else None
+            closed, version = stored or (Manifest(topic.name, len(partitions)), None)
+        except (DamagedArchiveError, NotInitializedError):
+            warn(f"{name} has files, but no usable manifest; see `kstore remote rebuild`")
             continue
         if closed.is_open:
             continue
         if (partition.leader, partition.number) not in starts:
-            warn(f"{name} has no leader that responds; repeat the command when it has one")
+            warn(f"{name} has no leader that responds; later, repeat the command with --topic {topic.name}")
         elif local_start := max(starts.get((broker, partition.number), 0) for broker in partition.replicas):
             with suppress(SwapConflictError):  # The leader has begun an archive, or the folder has returned.
                 files.swap(with_new_write_id(given_up(closed, local_start)), version)
