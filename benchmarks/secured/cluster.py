@@ -30,12 +30,13 @@ class SecuredCluster(Cluster):
         super().__init__(version, directory)
         addresses = {number: f"127.0.0.1:{free_port()}" for number in IDS}
         self.secured_bootstrap = ",".join(addresses.values())
-        access = {
+        shared = {
             "authorizer.class.name": KRAFT_AUTHORIZER if self.quorum else AUTHORIZER,
+            "min.insync.replicas": "2",
             "super.users": "User:admin;User:ANONYMOUS",
         }
         for controller in self.quorum.controllers if self.quorum else ():
-            controller.overrides |= access
+            controller.overrides |= shared
         for number, broker in self.brokers.items():
             if isinstance(broker, KafkaBroker):
                 broker.jvm_flags = (*broker.jvm_flags, FIXED_COMPILER_THREADS)
@@ -48,13 +49,12 @@ class SecuredCluster(Cluster):
                 "sasl.enabled.mechanisms": "PLAIN",
                 "sasl.mechanism.inter.broker.protocol": "PLAIN",
                 "listener.name.sasl_ssl.plain.sasl.jaas.config": BROKER_LOGIN,
-                "min.insync.replicas": "2",
                 # Kafka's defaults, which the brokers of the tests do not have.
                 "offsets.topic.num.partitions": "50",
                 "transaction.state.log.num.partitions": "50",
                 "transaction.state.log.replication.factor": "3",
                 "transaction.state.log.min.isr": "2",
-                **access,
+                **shared,
                 **pki.stores(pki.broker),
             }
 
