@@ -54,7 +54,8 @@ cdef class ProduceCore(Waiter):
     cdef public bytearray buffer
     # The checks that a thread has made before `start`. Usually None, and always after the last append.
     cdef EarlyChecks early_checks
-    cdef public object addition_error
+    # The finished Addition of the partitions to the transaction, or None.
+    cdef public object addition
     # The partitions that the producer has added to its transaction. It is valid for one call of `append_all`, and None
     # until a batch needs it.
     cdef object added

@@ -13,6 +13,7 @@ from kstore.replica.partition import Partition
 from kstore.server.context import Context
 from kstore.server.handlers.produce import SlowAppend
 from kstore.server.responses.leader_hints import NodeEndpoint
+from kstore.server.transactions.addition import Addition
 from kstore.server.transactions.verification import Verification
 
 ADDITION_FROM: int
@@ -40,7 +41,7 @@ class ProduceCore:
     payload: ProducePayload
     denials: dict[str, KafkaError] | None
     buffer: bytearray | Any
-    addition_error: KafkaError | None
+    addition: Addition | None
     congested_dir: LogDir | None
     unflushed: dict[Partition, int] | None
     @property

@@ -207,7 +207,7 @@ class ProduceOperation(ProduceCore):
         """Adds the partitions to the transaction. True if the request waits for that."""
         addition = produce_checks.add_partitions(self)
         if addition is None or addition.is_done:
-            self.addition_error = None if addition is None else addition.error
+            self.addition = addition
             return False
         self.request.connection.mute()
         run_for(self.handler.context, self.request, self._append_after(addition))
@@ -219,7 +219,7 @@ class ProduceOperation(ProduceCore):
             self.request.complete(self.refuse_all())
             self.request.connection.unmute()
             return
-        self.addition_error = addition.error
+        self.addition = addition
         await self._append_slow_batches(self.append_all() or [])
 
     # --- batches that wait before their append ---

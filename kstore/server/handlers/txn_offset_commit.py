@@ -31,6 +31,7 @@ from kstore.server.responses.respond import respond, run_for
 from kstore.server.transactions.verification import client_error
 
 if TYPE_CHECKING:
+    from kstore.server.transactions.addition import Addition
     from kstore.server.transactions.verification import Verification
 
 # Clients of earlier versions may crash after COORDINATOR_LOAD_IN_PROGRESS (KAFKA-7296).
@@ -87,6 +88,7 @@ class TransactionalCommit:
         self._transactional_id = transactional_id
         self._commit = commit
         self._pending = pending
+        self._addition: Addition | None = None
 
     def start(self) -> object:
         if self._request.api_version >= ADDITION_FROM:
@@ -138,13 +140,14 @@ class TransactionalCommit:
             self._partition(),
             self._transactional_id,
             self._commit.producer,
+            self._addition,
             knows_abortable=self._request.api_version >= ABORTABLE_FROM,
         )
 
     async def _add_partition(self) -> None:
         """Adds the group's partition to the transaction. Raises KafkaError."""
         assert self._commit.producer is not None
-        addition = self._context.transactions.add_partitions(
+        addition = self._addition = self._context.transactions.add_partitions(
             self._transactional_id, self._commit.producer, [self._partition()]
         )
         if addition is not None:

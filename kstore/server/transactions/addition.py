@@ -17,7 +17,9 @@ from kstore.errors import (
     error_of,
 )
 from kstore.model import TopicPartition
+from kstore.replica.partition import Partition
 from kstore.server.coordinators.coordinator import Coordinator
+from kstore.server.transactions.verification import last_marker
 
 if TYPE_CHECKING:
     from kstore.server.config.server_config import ServerConfig
@@ -38,14 +40,17 @@ class Addition:
         others: "OtherBrokers | None",
         transactional_id: str,
         producer: ProducerEpoch,
-        partitions: Collection[TopicPartition],
+        partitions: Collection[Partition],
     ) -> None:
         self._config = config
         self._coordinator = coordinator
         self._others = others
         self._transactional_id = transactional_id
         self._producer = producer
-        self._partitions = PartitionSet(partitions)
+        self._replicas = partitions
+        self._partitions = PartitionSet([each.topic_partition for each in partitions])
+        # The partitions that another broker has added, each with its last marker before that request.
+        self._markers_before: dict[Partition, int] = {}
         self._waiting: asyncio.Future[None] | None = None
         self._start()
 
@@ -83,9 +88,17 @@ class Addition:
             else:
                 self.is_done = True
 
+    def has_verified(self, partition: Partition, producer: ProducerEpoch) -> bool:
+        """True if another broker has added the partition, and no marker has arrived since it was asked.
+
+        A verification would then only repeat that response (rule transaction-verification).
+        """
+        return producer == self._producer and self._markers_before.get(partition) == last_marker(partition, producer)
+
     async def _ask(self, others: "OtherBrokers") -> KafkaError | None:
         """Lets the coordinator on another broker add the partitions."""
         index = self._coordinator.partition_for(self._transactional_id)
+        markers = {each: last_marker(each, self._producer) for each in self._replicas}
         try:
             codes = await others.add_partitions(
                 TopicPartition(self._coordinator.topic.name, index),
@@ -98,6 +111,7 @@ class Addition:
             return error
         failed = {code for code in codes.values() if code != NONE}
         if not failed:
+            self._markers_before = {each: offset for each, offset in markers.items() if each.topic_partition in codes}
             return None
         # Prefer the real error, which the producer may retry, to OPERATION_NOT_ATTEMPTED of the partitions that could
         # be added.

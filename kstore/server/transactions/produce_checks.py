@@ -51,12 +51,13 @@ def verify_transaction(operation: ProduceCore, partition: Partition, position: i
     batch = producer_fields(operation.buffer, position)
     producer = ProducerEpoch(batch.producer_id, batch.epoch)
     knows_abortable = version >= ABORTABLE_FROM
-    if operation.addition_error is not None and not has_begun(partition, producer):
+    addition = operation.addition
+    if addition is not None and addition.error is not None and not has_begun(partition, producer):
         from kstore.server.transactions.verification import client_error
 
-        raise client_error(operation.addition_error, knows_abortable=knows_abortable)
+        raise client_error(addition.error, knows_abortable=knows_abortable)
     transactions = operation.handler.context.transactions
-    found = transactions.verify(partition, transactional_id, producer, knows_abortable=knows_abortable)
+    found = transactions.verify(partition, transactional_id, producer, addition, knows_abortable=knows_abortable)
     # Since transaction version 2 the first batch of a producer in a partition has sequence 0. So a later batch cannot
     # overtake one that was refused.
     if version >= ADDITION_FROM and batch.sequence != 0 and producer.id not in partition.log.producer_state.producers:

@@ -70,13 +70,20 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
             yield from runner.ask(lambda shard, _: list(shard.listed()))
 
     def verify(
-        self, partition: Partition, transactional_id: str, producer: "ProducerEpoch", *, knows_abortable: bool
+        self,
+        partition: Partition,
+        transactional_id: str,
+        producer: "ProducerEpoch",
+        addition: "Addition | None",
+        *,
+        knows_abortable: bool,
     ) -> "Verification | None":
         """Checks that the partition belongs to the producer's transaction, and raises KafkaError if not. If another
-        broker has to be asked, it returns what `ask_other_coordinator` takes."""
+        broker has to be asked, it returns what `ask_other_coordinator` takes. `addition` is from the same request."""
         if (
             not self._context.config.transaction_partition_verification_enable
             or has_begun(partition, producer)
+            or (addition is not None and addition.has_verified(partition, producer))
             or partition.topic_partition in self.added_partitions(transactional_id, producer)
         ):
             return None
@@ -116,7 +123,7 @@ class TransactionCoordinator(Coordinator["TransactionRunner"]):
         self, transactional_id: str, producer: "ProducerEpoch", partitions: Collection[Partition]
     ) -> "Addition | None":
         """Adds those partitions to the transaction that have none of its records yet. None if there are none."""
-        new = [each.topic_partition for each in partitions if not has_begun(each, producer)]
+        new = [each for each in partitions if not has_begun(each, producer)]
         if not new:
             return None
         from kstore.server.transactions.addition import Addition

@@ -55,6 +55,12 @@ def client_error(error: KafkaError, *, knows_abortable: bool) -> KafkaError:
     return error
 
 
+def last_marker(partition: Partition, producer: ProducerEpoch) -> int:
+    """The offset of the producer's last marker. A coordinator's response counts only while this stays the same."""
+    entry = partition.log.producer_state.producers.get(producer.id)
+    return -1 if entry is None else entry.last_marker_offset
+
+
 class Verification:
     """The check of one partition. If another broker is the coordinator, `ask` gets its response, and `check` is called
     just before the batch is appended, because a marker may end the transaction at any time."""
@@ -91,12 +97,8 @@ class Verification:
         if isinstance(self.response, KafkaError):
             raise client_error(self.response, knows_abortable=self._knows_abortable)
         self._check_code(self.response)
-        if self.last_marker() != self.marker_before:
+        if last_marker(self.partition, self.producer) != self.marker_before:
             raise InvalidTxnStateError("the transaction ended while it was being verified")
-
-    def last_marker(self) -> int:
-        entry = self.partition.log.producer_state.producers.get(self.producer.id)
-        return -1 if entry is None else entry.last_marker_offset
 
     def _check_code(self, code: int) -> None:
         if code != NONE:
@@ -108,7 +110,7 @@ async def ask(others: "OtherBrokers", coordinator: TopicPartition, verifications
     """Asks the leader of `coordinator` about all partitions of one transactional id at once."""
     by_producer: dict[ProducerEpoch, list[Verification]] = {}
     for each in verifications:
-        each.marker_before = each.last_marker()
+        each.marker_before = last_marker(each.partition, each.producer)
         by_producer.setdefault(each.producer, []).append(each)
     for group in by_producer.values():
         while group:

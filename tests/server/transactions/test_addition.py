@@ -19,6 +19,12 @@ from kstore.server.transactions.addition import Addition
 FIRST, SECOND = TopicPartition("orders", 0), TopicPartition("orders", 1)
 
 
+class Partition:
+    def __init__(self, key):
+        self.topic_partition = key
+        self.log = SimpleNamespace(producer_state=SimpleNamespace(producers={}))
+
+
 class Coordinator:
     """Responds with `results`, the last one again and again."""
 
@@ -43,7 +49,9 @@ def add(coordinator, others=None, *, longest_ms=10_000):
     )
 
     async def finished():
-        addition = Addition(config, coordinator, others, "t", ProducerEpoch(1, 0), [FIRST, SECOND])
+        addition = Addition(
+            config, coordinator, others, "t", ProducerEpoch(1, 0), [Partition(FIRST), Partition(SECOND)]
+        )
         await addition.finish()
         return addition.error
 

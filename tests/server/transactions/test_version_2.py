@@ -1,11 +1,17 @@
 """Version 2 of transactions against a live broker: it adds the partitions itself (KIP-890)."""
 
+import asyncio
 from functools import partial
 
 import pytest
 
+from kstore._native.partition_set import PartitionSet
+from kstore.coordinator.writes import Marker
+from kstore.errors import TransactionAbortableError
 from kstore.protocol.messages.end_txn import EndTxnRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
+from kstore.server.transactions.marker_appends import MarkerAppends
+from tests.fix_broker import batch, produce_request
 from tests.judge.java import wait_until
 from tests.server.handlers.raw_member import Member
 from tests.server.handlers.test_update_features import TRANSACTION_VERSION, update
@@ -73,6 +79,47 @@ def test_late_batch_of_an_ended_transaction_is_refused(start_broker):
     assert producer.finish(commit=True) == NONE
     assert client.ask(late, PRODUCE).responses[0].partition_responses[0].error_code != NONE
     assert producer.produce_to(0) == [NONE]
+
+
+class OtherCoordinator:
+    """Stands for a coordinator on another broker, which adds all partitions and denies each verification."""
+
+    def __init__(self, context, monkeypatch, *, aborts):
+        """With `aborts`, the marker of the transaction overtakes the response to the addition."""
+        self.context, self.aborts, self.requests = context, aborts, []
+        monkeypatch.setattr(context.transactions, "partition_for", lambda _name: 99)
+        monkeypatch.setattr(context, "other_brokers", self)
+
+    async def add_partitions(self, _coordinator, _name, producer, partitions, *, verify_only):
+        self.requests.append("verify" if verify_only else "add")
+        if self.aborts and not verify_only:
+            # The marker has the producer's own epoch, so that fencing does not refuse the batch.
+            context, marker, written = self.context, Marker(producer, 0, False, 0), asyncio.Event()
+            MarkerAppends(context, context.groups, marker, PartitionSet(partitions), lambda *_: written.set()).start()
+            await written.wait()
+        return dict.fromkeys(partitions, TransactionAbortableError.code if verify_only else NONE)
+
+
+@pytest.mark.parametrize("is_offset", [False, True])
+@pytest.mark.parametrize(
+    ("aborts", "requests", "code"), [(False, ["add"], NONE), (True, ["add", "verify"], TransactionAbortableError.code)]
+)
+def test_addition_counts_as_verification_until_a_marker(start_broker, monkeypatch, is_offset, aborts, requests, code):
+    broker = start(start_broker)
+    producer = Producer(broker.connect())
+    Member(producer.client, "g").find()
+    other = OtherCoordinator(broker.app.context, monkeypatch, aborts=aborts)
+    assert (commit_offset(producer, "g", 5, version=5) if is_offset else producer.produce_to(0)[0]) == code
+    assert other.requests == requests
+
+
+def test_addition_does_not_verify_the_batch_of_another_producer(start_broker, monkeypatch):
+    broker = start(start_broker)
+    OtherCoordinator(broker.app.context, monkeypatch, aborts=False)
+    fields = {"producer_epoch": 0, "base_sequence": 0, "is_transactional": True}
+    batches = {("orders", index): batch(b"x", producer_id=index, **fields) for index in range(2)}
+    (topic,) = broker.connect().ask(produce_request(batches, transactional_id="t"), PRODUCE).responses
+    assert [each.error_code for each in topic.partition_responses] == [NONE, TransactionAbortableError.code]
 
 
 def test_broker_stops_while_partitions_are_added(start_broker):

@@ -656,7 +656,7 @@ MUTANTS = (
         "transaction-verification/2",
         "a batch is appended although a marker came during its verification",
         "server.transactions.verification:Verification.check",
-        "if self.last_marker() != self.marker_before:",
+        "if last_marker(self.partition, self.producer) != self.marker_before:",
         "if False:",
         ("tests/server/transactions/test_verification.py",),
     ),
