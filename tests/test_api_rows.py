@@ -115,6 +115,12 @@ def test_only_the_median_of_a_regular_row_fails_the_check() -> None:
     assert not has_passed([result("metadata-wide", 0.5, 3, 1.1)])
 
 
+def test_small_deletion_has_a_limit_of_its_own() -> None:
+    assert has_passed([result("delete-records-small", 1.1)])
+    assert not has_passed([result("delete-records-small", 1.3)])
+    assert not has_passed([result("delete-records-wide", 1.1)])
+
+
 def test_row_that_could_not_run_fails_the_check() -> None:
     failed = Result(BY_NAME["elect-leaders-wide"], {}, "kstore: refused")
     assert not has_passed([failed])

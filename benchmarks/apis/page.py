@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 
 from benchmarks.apis.contest import Result
-from benchmarks.apis.report import COLD_NOTE, MAX_RATIO, cpu_cells, measured_rows
+from benchmarks.apis.report import COLD_NOTE, cpu_cells, measured_rows
 from benchmarks.apis.rows.catalog import ROWS
 from benchmarks.report import markdown
 from benchmarks.side_by_side.machine import describe
@@ -23,7 +23,7 @@ RARE_INTRODUCTION = 'These rare requests cost more than on Kafka. A "+" joins re
 def with_worst_row(page: str, results: Sequence[Result]) -> str:
     rows = measured_rows(results)
     regular = [result for result in rows if result.case.form.is_regular]
-    rare = [result for result in rows if not result.case.form.is_regular and round(result.ratio, 1) > MAX_RATIO]
+    rare = [result for result in rows if not result.case.form.is_regular and round(result.ratio, 1) > 1]
     release, _, later = __version__.partition(".post")
     version = f"{release} with later changes" if later else release
     paragraphs = [

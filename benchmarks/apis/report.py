@@ -7,7 +7,6 @@ from benchmarks.apis.rows.row import Row
 from benchmarks.report import markdown, number
 from benchmarks.runner import KSTORE
 
-MAX_RATIO = 1
 # The report names a row if the responses of one side are so many times larger, because the work may then differ too.
 MAX_SIZE_RATIO = 1.25
 COLD_NOTE = "\\* Kafka's JIT compilers still took more than a tenth of its CPU time, which favours kstore."
@@ -72,7 +71,7 @@ def load_table(loads: Iterable[Result]) -> str:
 
 def costlier_rows(results: Iterable[Result], *, is_regular: bool) -> list[str]:
     rows = [result for result in measured_rows(results) if result.case.form.is_regular == is_regular]
-    return [result.case.name for result in rows if (result.ratio or 0) > MAX_RATIO]
+    return [result.case.name for result in rows if (result.ratio or 0) > result.case.form.max_ratio]
 
 
 def missed_goals(result: Result) -> list[str]:

@@ -11,6 +11,8 @@ from kstore.protocol.api_keys import Api
 
 ROWS = Rows()
 HIGH_WATERMARK = -1
+# kstore lets a thread store the new start before it responds (guarantee 4.9). Kafka only changes it in memory.
+MAX_DELETION_RATIO = 1.2
 
 
 @ROWS.add(Api.PRODUCE, small=regular("one record"), wide=regular("a record for each of 100 partitions"))
@@ -42,7 +44,11 @@ def offset_for_leader_epoch(scene: Scene, is_wide: bool) -> Step:
     return scene.repeat(scene.frame(Api.OFFSET_FOR_LEADER_EPOCH, replica_id=-1, topics=topics))
 
 
-@ROWS.add(Api.DELETE_RECORDS, small=regular("write and delete a record"), wide=regular("the same in 100 partitions"))
+@ROWS.add(
+    Api.DELETE_RECORDS,
+    small=regular("write and delete a record", MAX_DELETION_RATIO),
+    wide=regular("the same in 100 partitions"),
+)
 def delete_records(scene: Scene, is_wide: bool) -> Step:
     """Kafka Streams regularly purges its repartition topics."""
     topics = written_topics(scene, is_wide)

@@ -9,14 +9,18 @@ from kstore.protocol.api_keys import Api
 
 
 class Form(NamedTuple):
-    """`title` says what one step does. A form is regular if clients or monitors send it regularly."""
+    """`title` says what one step does. A form is regular if clients or monitors send it regularly.
+
+    `max_ratio` limits its CPU time, relative to Kafka's.
+    """
 
     title: str
     is_regular: bool
+    max_ratio: float = 1
 
 
-def regular(title: str) -> Form:
-    return Form(title, is_regular=True)
+def regular(title: str, max_ratio: float = 1) -> Form:
+    return Form(title, is_regular=True, max_ratio=max_ratio)
 
 
 def rare(title: str) -> Form:
