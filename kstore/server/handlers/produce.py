@@ -245,6 +245,8 @@ class ProduceOperation(ProduceCore):
                 await next_slice()
                 refusal = session_expired() if self.handler.has_lost_session(self.payload.acks) else None
                 slow += self.append_all(refusal) or []
+            if self.addition is not None:
+                self.addition.expire()
             verifications = [each.reason for each in slow if not isinstance(each.reason, KstoreError)]
             await produce_checks.ask_coordinator(self, verifications)
             for append in slow:

@@ -95,6 +95,10 @@ class Addition:
         """
         return producer == self._producer and self._markers_before.get(partition) == last_marker(partition, producer)
 
+    def expire(self) -> None:
+        """For batches that have to wait. The log may forget a marker during a long wait, so they are verified again."""
+        self._markers_before = {}
+
     async def _ask(self, others: "OtherBrokers") -> KafkaError | None:
         """Lets the coordinator on another broker add the partitions."""
         index = self._coordinator.partition_for(self._transactional_id)

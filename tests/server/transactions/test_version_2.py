@@ -107,14 +107,25 @@ class OtherCoordinator:
 def test_addition_counts_as_verification_until_a_marker(start_broker, monkeypatch, is_offset, aborts, requests, code):
     broker = start(start_broker)
     producer = Producer(broker.connect())
+    producer.client.produce("orders", batch(b"the first append waits for the disk"))
     Member(producer.client, "g").find()
     other = OtherCoordinator(broker.app.context, monkeypatch, aborts=aborts)
     assert (commit_offset(producer, "g", 5, version=5) if is_offset else producer.produce_to(0)[0]) == code
     assert other.requests == requests
 
 
+def test_batch_that_has_waited_for_the_disk_is_verified_after_its_addition(start_broker, monkeypatch):
+    broker = start(start_broker)
+    producer = Producer(broker.connect())
+    other = OtherCoordinator(broker.app.context, monkeypatch, aborts=False)
+    assert producer.produce_to(0) == [TransactionAbortableError.code]
+    assert other.requests == ["add", "verify"]
+
+
 def test_addition_does_not_verify_the_batch_of_another_producer(start_broker, monkeypatch):
     broker = start(start_broker)
+    for index in range(2):
+        broker.connect().produce("orders", batch(b"the first append waits for the disk"), partition=index)
     OtherCoordinator(broker.app.context, monkeypatch, aborts=False)
     fields = {"producer_epoch": 0, "base_sequence": 0, "is_transactional": True}
     batches = {("orders", index): batch(b"x", producer_id=index, **fields) for index in range(2)}
