@@ -1,6 +1,6 @@
 cdef class Callback:
     # asyncio reads these, as those of its own Handle.
-    cdef readonly object _callback
+    cdef readonly object _callback, _source_traceback
     cdef readonly bint _cancelled
     cdef tuple arguments
     cdef object context, loop

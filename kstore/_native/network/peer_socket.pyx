@@ -39,10 +39,13 @@ cdef class PeerSocket(Transport):
             sock.close()
 
     cdef int lose(self, object error) except -1:
-        on_lost = self.on_lost
-        self.abort()
-        if on_lost is not None:
-            on_lost(error)
+        """The owner hears of the loss first, so that it can tell the system to discard unsent bytes."""
+        on_lost, self.on_lost = self.on_lost, None
+        try:
+            if on_lost is not None:
+                on_lost(error)
+        finally:
+            self.abort()
         return 0
 
     cpdef on_readable(self):

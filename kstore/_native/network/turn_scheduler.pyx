@@ -9,7 +9,7 @@ A *turn* handles the requests that have arrived together, within a budget of tim
 A turn of one connection often completes requests of others: a produce wakes the fetches that wait for its records.
 `end_turn` finds them, and their responses are deferred too. Outside of a turn, a callback of the event loop sends them.
 
-Connections for which a turn has no time left wait in a queue, and the sockets are polled again after each turn of that
+Connections for which a turn has no time left wait in a queue, and the sockets are polled again after long turns of that
 queue. These turns alternate between the cheapest connections and the oldest. So a producer waits for about one
 expensive request, however many clients send one, and each of those clients gets its turn.
 

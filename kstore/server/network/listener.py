@@ -115,7 +115,7 @@ class Listeners:
         return self._budget.used
 
     def poller(self) -> Poller | None:
-        """The poller for the sockets of clients and followers. None after the close, and in the portable build."""
+        """The poller for the sockets of clients and brokers. None after the close, and in the portable build."""
         if self._poller is None and not self._is_closed and calls.HAS_POLLER:
             self._poller = Poller(self._loop, self._turns)
             if isinstance(self._loop, BrokerLoop):
@@ -198,12 +198,17 @@ class Listeners:
             turns_left -= 1
             await sleep(0)
 
-    def close(self) -> None:
+    def stop_serving(self) -> None:
+        """Closes all but the poller, which this broker's own requests to other brokers still need."""
         self._is_closed = True
         self.stop_accepting()
         if self.authenticator is not None:
             self.authenticator.close()
         self.close_connections()
+
+    def close(self) -> None:
+        if not self._is_closed:
+            self.stop_serving()
         if self._poller is not None:
             if isinstance(self._loop, BrokerLoop):
                 self._loop.sleep_in(None)
