@@ -1,7 +1,8 @@
 """Imports of the library that happen after `import kstore`. A fork by another thread waits for them.
 
 Otherwise the child would get a module that is half loaded, and whose lock stays taken. A caller passes the names to
-`load` first. Its own import statement then finds the modules loaded.
+`load` first. Its own import statement then finds the modules loaded. A module must not call `load` while it is being
+imported, because another thread may hold the lock and wait for that module.
 
 Python calls the newest fork hook first, and the hook of `logging` takes a lock that imports need. So `_before_fork` is
 registered again once `logging` is loaded. Its second call in a fork does nothing.

@@ -20,6 +20,10 @@ log = logging.getLogger(__name__)
 
 # The first clients are served before the loading begins.
 DELAY_S = 1
+# An import needs a descriptor, and clients that reconnect may take all of them for a moment.
+ATTEMPTS = 3
+# The process waits this long for a running import before it exits. The disk of the code may hang.
+LAST_STEP_S = 2
 
 # A name that begins with a dot is below `kstore.server`.
 FOR_ALL = (
@@ -54,6 +58,11 @@ FOR_ALL = (
     "random",
     "re2",
     "shutil",
+    # `_use_codec` would import these under the lock of `late_imports`, which the event loop also takes.
+    "lz4.frame",
+    "snappy",
+    "zlib_ng.zlib_ng",
+    "zstandard",
 )
 FOR_STANDALONE = (".backends.standalone.elections", ".backends.standalone.features", "kstore.cluster.reassignment")
 FOR_SECURITY = (".metrics.authentication_metrics", "kstore.client.login")
@@ -62,21 +71,30 @@ FOR_TIERING = (".metrics.remote_metrics", ".remote.figures", ".remote.serving")
 
 async def preload(context: Context, stopping: asyncio.Event) -> None:
     """Ends early if the broker stops. A module that cannot be loaded now is still imported at its first use."""
-    with suppress(TimeoutError):
-        await asyncio.wait_for(stopping.wait(), DELAY_S)
+    for _ in range(ATTEMPTS):
+        with suppress(TimeoutError):
+            await asyncio.wait_for(stopping.wait(), DELAY_S)
+        failure = await _run_steps(context, stopping)
+        if stopping.is_set():
+            return
+        if failure is None:
+            log.info("modules preloaded")
+            return
+    log.warning("cannot preload all modules, so the first use of a feature may be slow: %s", failure)
+
+
+async def _run_steps(context: Context, stopping: asyncio.Event) -> Exception | None:
+    """Returns the first error."""
     failure = None
     with closing(LazyThreads("preload", 1)) as thread:
         for step in _steps(context):
             if stopping.is_set():
-                return
+                break
             try:
                 await context.loop.run_in_executor(thread, step)
             except Exception as error:
                 failure = failure or error
-    if failure is None:
-        log.info("all modules are loaded")
-    else:
-        log.warning("cannot load all modules in advance, so the first use of a feature may be slow: %s", failure)
+    return failure
 
 
 def _steps(context: Context) -> Iterator[Callable[[], object]]:

@@ -14,7 +14,7 @@ from tests.judge import home
 from tests.judge.java import free_port, wait_until
 from tests.judge.process import MetadataProbe, ServerProcess
 
-SETTLED = "all modules are loaded"
+SETTLED = "modules preloaded"
 
 
 class KstoreServer(ServerProcess):

@@ -14,8 +14,9 @@ from kstore.server import preloading
 from kstore.server.apis import APIS
 from tests.chaos.share_story import WITH_ZOOKEEPER
 from tests.fix_broker import Client, batch
-from tests.judge.home import KAFKA_4
-from tests.judge.java import free_port
+from tests.fix_tiered import SEGMENT_BYTES, TIERED
+from tests.judge.home import KAFKA_4, REPOSITORY
+from tests.judge.java import free_port, wait_until
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import SETTLED, KstoreServer
@@ -24,6 +25,7 @@ from tests.server.access.requests import ask, samples
 from tests.server.access.scene import fill, log_in, settings, until_success
 from tests.server.first_uses import SETTINGS, use_features
 
+HAS_TIERING = "remote.log.storage.system.enable"
 ONE_REPLICA = dict.fromkeys(
     (
         "offsets.topic.replication.factor",
@@ -39,7 +41,7 @@ ONE_REPLICA = dict.fromkeys(
 @pytest.fixture(
     params=[
         "standalone",
-        "secured",
+        *(pytest.param(each, marks=pytest.mark.extended) for each in ("secured", "tiered")),
         *(pytest.param(each, marks=[pytest.mark.kafka, pytest.mark.extended]) for each in ("zookeeper", "kraft")),
     ]
 )
@@ -52,6 +54,14 @@ def server(request, tmp_path):
         if request.param == "secured":
             server.login_port = free_port()
             server.overrides |= settings(server.port, server.login_port, ["alice"])
+        elif request.param == "tiered":
+            (tmp_path / "store").mkdir()
+            server.overrides |= {
+                HAS_TIERING: "true",
+                "rsm.config.url": (tmp_path / "store").as_uri(),
+                "remote.log.manager.task.interval.ms": "50",
+                "log.retention.check.interval.ms": "50",
+            }
         elif request.param == "zookeeper":
             zookeeper = stack.enter_context(ZooKeeper(tmp_path / "zookeeper"))
             server.overrides |= WITH_ZOOKEEPER | {"broker.id": "1", "zookeeper.connect": zookeeper.connect}
@@ -81,6 +91,17 @@ def use_rare_features(client):
     add_scram_user(client)
 
 
+def use_archive(server, client):
+    client.create_topic("old", **TIERED)
+    records = [{"name": "old", "partition_data": [{"records": batch(bytes(SEGMENT_BYTES // 2))}]}]
+    for _ in range(3):
+        until_success(client, "Produce", 9, acks=1, topic_data=records)
+    first = server.partition_directory("old") / f"{0:020}.log"
+    wait_until(lambda: not first.exists(), timeout=60, what="the first segment is only in the store")
+    wait_until(lambda: client.fetch("old", 0).records, timeout=60, what="the archive is read")
+    ask(client, "DeleteTopics", 5, topic_names=["old"], timeout_ms=60_000)
+
+
 def test_no_api_or_codec_causes_a_late_import(server):
     server.wait_until_settled()
     server.signal(signal.SIGUSR1)
@@ -88,6 +109,8 @@ def test_no_api_or_codec_causes_a_late_import(server):
     with Client(server.port) as client:
         use_every_api(client)
         use_rare_features(client)
+        if HAS_TIERING in server.overrides:
+            use_archive(server, client)
     if server.login_port:
         with log_in(server.login_port, "alice") as client:
             assert client.produce("orders", batch(b"denied")).error_code
@@ -99,11 +122,28 @@ def test_no_api_or_codec_causes_a_late_import(server):
     assert [line.split()[1] for line in late.splitlines() if line.startswith("import ")] == []
 
 
+def test_features_work_while_the_modules_are_being_loaded(tmp_path):
+    with KstoreServer(tmp_path / "data", overrides=SETTINGS, environment={"PYTHONVERBOSE": "1"}) as server:
+        first = "import 'kstore.server.handlers.produce'"
+        wait_until(lambda: first in server.log_text(), timeout=60, what="the loading begins", interval=0.005)
+        use_features(server.bootstrap, "features")
+        server.wait_until_settled()
+        assert "level=ERROR" not in server.log_text()
+
+
+@pytest.mark.extended
+def test_import_that_hangs_does_not_prevent_a_clean_stop(tmp_path):
+    (tmp_path / "re2.py").write_text("import threading; print('hanging', flush=True); threading.Event().wait()")
+    with KstoreServer(tmp_path / "data", environment={"PYTHONPATH": f"{tmp_path}:{REPOSITORY}"}) as server:
+        wait_until(lambda: "hanging" in server.log_text(), timeout=60, what="the import hangs")
+        assert server.end(signal.SIGTERM, 60) == 0
+
+
 def test_module_that_cannot_be_loaded_is_reported_once(broker, monkeypatch, caplog):
     monkeypatch.setattr(preloading, "DELAY_S", 0)
-    monkeypatch.setattr(preloading, "FOR_ALL", (*preloading.FOR_TIERING, "first_missing", "second_missing"))
+    monkeypatch.setattr(preloading, "FOR_ALL", ("first_missing", "second_missing"))
     broker.run(lambda app: preloading.preload(app.context, asyncio.Event()))
-    assert "first_missing" in caplog.text
+    assert caplog.text.count("first_missing") == 1
     assert "second_missing" not in caplog.text
 
 
