@@ -5,6 +5,7 @@ from functools import partial
 
 import pytest
 
+from kstore._native.compression_types import GZIP
 from kstore._native.partition_set import PartitionSet
 from kstore.coordinator.writes import Marker
 from kstore.errors import TransactionAbortableError
@@ -114,11 +115,15 @@ def test_addition_counts_as_verification_until_a_marker(start_broker, monkeypatc
     assert other.requests == requests
 
 
-def test_batch_that_has_waited_for_the_disk_is_verified_after_its_addition(start_broker, monkeypatch):
+def test_batch_with_a_slow_check_is_verified_after_its_addition(start_broker, monkeypatch):
     broker = start(start_broker)
-    producer = Producer(broker.connect())
+    client = broker.connect()
+    client.produce("orders", batch(b"the first append waits for the disk"))
     other = OtherCoordinator(broker.app.context, monkeypatch, aborts=False)
-    assert producer.produce_to(0) == [TransactionAbortableError.code]
+    fields = {"producer_id": 1, "producer_epoch": 0, "base_sequence": 0, "is_transactional": True}
+    batches = {("orders", 0): batch(bytes(20_000_000), compression=GZIP, **fields)}
+    (topic,) = client.ask(produce_request(batches, transactional_id="t"), PRODUCE).responses
+    assert topic.partition_responses[0].error_code == TransactionAbortableError.code
     assert other.requests == ["add", "verify"]
 
 
