@@ -19,7 +19,8 @@ from kstore.log.partition import loading
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.cleaner_notes import CleanerNotes
-from tests.embedded.logs import fill, offsets, open_log
+from tests.embedded.logs import NOW, fill, offsets, open_log
+from tests.fix_broker import batch
 from tests.ordinary.life import no_warnings
 
 KEPT = [0, 1, 2, *range(14, 30)]
@@ -153,6 +154,15 @@ def test_unflushed_records_may_continue_the_epoch_of_deleted_ones(path):
     with open_log(path) as log:
         fill(log, 1)
         assert_intact(path)
+
+
+def test_emptied_log_remembers_its_producers(path):
+    with open_log(path) as log:
+        data = batch(b"value", producer_id=7, producer_epoch=0, base_sequence=0)
+        log._append_batch(bytearray(data), NOW, None, None)
+        log.delete_before(1)
+    with open_log(path) as log:
+        assert log._partition.log.producer_state.is_stored(7, epoch=0, sequence=0)
 
 
 def write_reset_epoch(path, monkeypatch):

@@ -64,9 +64,6 @@ class ProducerState(ProducerStateCore):
         was_incomplete, self._is_incomplete = self._is_incomplete, False
         return was_incomplete
 
-    def _is_too_old(self, snapshot_offset: int, log_start_offset: int) -> bool:
-        return snapshot_offset < log_start_offset if self.keeps_first_snapshot else snapshot_offset <= log_start_offset
-
     def has_fenced(self, producer_id: int, epoch: int) -> bool:
         """True if the log has a higher epoch of the producer."""
         entry = self.producers.get(producer_id)
@@ -100,7 +97,8 @@ class ProducerState(ProducerStateCore):
     def on_log_start_offset(self, log_start_offset: int) -> None:
         self.on_high_watermark(log_start_offset)
         self.map_end_offset = max(self.map_end_offset, log_start_offset)
-        self.snapshot_offset = self.snapshots.offsets[-1] if self.snapshots.offsets else log_start_offset
+        # The producers of an emptied log need a snapshot, because no batch shows their sequences any more.
+        self.snapshot_offset = max(self.snapshots.offsets[-1:], default=0 if self.producers else log_start_offset)
 
     # --- expiry and truncation ---
 
@@ -127,9 +125,7 @@ class ProducerState(ProducerStateCore):
     def truncate_and_reload(self, log_start_offset: int, log_end_offset: int, now_ms: int) -> None:
         """Deletes snapshots outside the log. Loads the latest remaining one, unless the state already ends at the log
         end."""
-        for offset in [
-            o for o in self.snapshots.offsets if o > log_end_offset or self._is_too_old(o, log_start_offset)
-        ]:
+        for offset in [o for o in self.snapshots.offsets if o > log_end_offset or o < log_start_offset]:
             self.snapshots.delete(offset)
         if log_end_offset == self.map_end_offset:
             self.on_log_start_offset(log_start_offset)
@@ -177,7 +173,7 @@ class ProducerState(ProducerStateCore):
     def _load_latest_snapshot(self, log_start_offset: int, now_ms: int, limit: int = LONG_MAX) -> None:
         while True:
             index = bisect_right(self.snapshots.offsets, limit)
-            if not index or self._is_too_old(self.snapshots.offsets[index - 1], log_start_offset):
+            if not index or self.snapshots.offsets[index - 1] < log_start_offset:
                 break
             offset = self.snapshots.offsets[index - 1]
             try:

@@ -385,7 +385,7 @@ def test_reload_drops_snapshots_outside_the_log() -> None:
         machine.append(offset, offset)
         machine.state.take_snapshot()
     assert machine.state.snapshots.offsets == [1, 2, 3, 4, 5]
-    machine.state.truncate_and_reload(1, 3, NOW)
+    machine.state.truncate_and_reload(2, 3, NOW)
     assert machine.state.snapshots.offsets == [2, 3]
     assert machine.state.map_end_offset == 3
     assert machine.append(2, 3) is not None
