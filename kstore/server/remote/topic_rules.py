@@ -78,7 +78,8 @@ class ChangeCheck:
         check_settings(name, before, after, self._shared.context)
         if _ends_turned_off(before, after) and (found := self._obstacles.get(name, "that has only just begun")):
             raise InvalidConfigError(
-                f"{KEY} and {DELETE_KEY} of {name!r} cannot change until its archive is deleted, and {found}; try again"
+                f"{KEY} and {DELETE_KEY} of {name!r} cannot change until its archive is deleted, and {found};"
+                " try again, or run `kstore remote close`"
             )
 
     def _has_stayed_tiered(self, topic: TopicImage, key: TopicPartition) -> bool:

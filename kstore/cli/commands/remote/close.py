@@ -4,7 +4,7 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.configs import read_topic_configs
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text
-from kstore.client.stores.archive_files import with_new_write_id
+from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.client.stores.store import Store
 from kstore.remote.manifest import Manifest
@@ -27,9 +27,15 @@ def close(store: Store, survey: Survey, name: str) -> None:
             f"tiering is not turned off for {name}; to delete its archive, run `kstore topics alter {name}"
             f" -c {tiered.KEY}=false -c {tiered.DELETE_KEY}=true`"
         )
-    closed = 0
+    closed = sum(manifest is None or not manifest.is_closed for manifest, _ in found)
     for number, (manifest, version) in enumerate(found):
-        if manifest is None or not manifest.is_closed:
-            topic.files(number).swap(with_new_write_id((manifest or Manifest(name, count)).closed()), version)
-            closed += 1
-    print(f"closed {count_text(closed, 'archive')} of {name}; the leaders delete the objects")
+        _close_partition(topic.files(number), manifest or Manifest(name, count), version)
+    print(f"closed {count_text(closed, 'archive')} of {name}, and deleted the objects")
+
+
+def _close_partition(files: ArchiveFiles, manifest: Manifest, version: str | None) -> None:
+    """A leader that found no archive when tiering was turned off has stopped looking for its objects."""
+    if not manifest.is_closed:
+        manifest = manifest.closed()
+        files.swap(with_new_write_id(manifest), version)
+    files.delete_objects(lambda name: name.claim < manifest.claim)
