@@ -63,6 +63,16 @@ def test_topic_that_was_deleted_after_the_backup_keeps_its_archive_and_tail(tier
     assert tiered.broker.call(lambda app: app.context.replicas.get("plain", 0).leader_epoch) > 0
 
 
+def test_unfinished_copy_of_the_store_is_not_adopted(tiered, remote, copy, monkeypatch):
+    backup(tiered.create().fill(13).settle().directory, copy)
+    switch_to(tiered, copy)
+    tiered.store.delete([key for _, key in tiered.files.list_objects()])
+    monkeypatch.setattr(ArchiveFiles, "read_manifest", lambda *_: None)
+    assert "no manifest of t-0" in remote("adopt", status=1).err
+    assert (copy / ADOPT_FILE).exists()
+    assert "adopted 0 archives" in remote("adopt", "--allow-missing").out
+
+
 def test_backup_without_tiered_topics_needs_no_adoption(tiered, copy):
     backup(tiered.start().directory, copy)
     switch_to(tiered, copy)

@@ -58,7 +58,7 @@ class Step(NamedTuple):
     has_deleted_records: bool
 
 
-def adopt(config: ServerConfig, *, keep: str | None) -> None:
+def adopt(config: ServerConfig, *, keep: str | None, allows_missing: bool = False) -> None:
     """`keep` is "log" or "archive", for the partitions where they differ. Raises CommandError, KstoreError, OSError."""
     if config.zookeeper_connect or config.controllers is not None:
         raise UsageError("only a standalone broker adopts archives; the leaders of a cluster take them over themselves")
@@ -70,7 +70,7 @@ def adopt(config: ServerConfig, *, keep: str | None) -> None:
     raise_descriptor_limit()
     try:
         with ExitStack() as opened:
-            count = Adoption(config, store, opened).run(keep)
+            count = Adoption(config, store, opened).run(keep, allows_missing=allows_missing)
     except DirectoryInUseError as error:
         raise CommandError(f"{error}; stop the broker first") from None
     print(f"adopted {count_text(count, 'archive')}; start the broker now")
@@ -86,13 +86,15 @@ class Adoption:
         self._config = effective_config(config, self._metadata.image, self._logs.node_id, None)
         self._cluster_id = self._logs.cluster_id or ""
 
-    def run(self, keep: str | None) -> int:
+    def run(self, keep: str | None, *, allows_missing: bool) -> int:
         """Returns the number of archives."""
         require_initialized(self._store, self._cluster_id)
         self._load_logs()
         image = self._metadata.image
         names = [name for name in tiered.tiered_topics(image) if name in image.topics]
         topics = [ArchivedTopic(self._store, self._cluster_id, name, image.topics[name].id) for name in names]
+        if not allows_missing:
+            self._require_manifests(topics)
         steps = _decide([step for topic in topics for step in self._compare(topic)], keep)
         replace_file(os.path.join(self._config.log_dirs[0], ADOPT_FILE), b"")
         self._spare_other_archives(topics)
@@ -123,6 +125,21 @@ class Adoption:
             written = self._metadata.append(records, now_ms=self._now_ms)
             written.run()
             self._metadata.complete(written, now_ms=self._now_ms)
+
+    def _require_manifests(self, topics: Sequence[ArchivedTopic]) -> None:
+        """If an archive arrived after the adoption, the backup's older retention and offsets would apply to it."""
+        missing = [
+            str(TopicPartition(topic.name, number))
+            for topic in topics
+            for number in self._metadata.image.topics[topic.name].partitions
+            if topic.files(number).read_manifest() is None
+        ]
+        if missing:
+            raise CommandError(
+                f"the store has no manifest of {some_of(missing)}, so nothing was adopted. If the store is being"
+                " copied, finish that first. If only manifests are lost, run `kstore remote rebuild`. If these"
+                " archives are gone for good, add --allow-missing"
+            )
 
     def _compare(self, topic: ArchivedTopic) -> Iterator[Step]:
         count = len(self._metadata.image.topics[topic.name].partitions)

@@ -180,6 +180,7 @@ def add_adopt(group: Commands) -> None:
     parser.add_argument(
         "--keep", choices=("archive", "log"), help="the side that counts if the backup has other or deleted records"
     )
+    parser.add_argument("--allow-missing", action="store_true", help="continue if the archive of a partition is gone")
 
 
 def add_close(group: Commands) -> None:
@@ -277,7 +278,7 @@ def run_adopt(options: argparse.Namespace) -> int:
             config = ServerConfig.from_file(options.server_config, options.override)
         else:
             config = ServerConfig.from_arguments(options.data_dir, 0, options.override)
-        adopt(config, keep=options.keep)
+        adopt(config, keep=options.keep, allows_missing=options.allow_missing)
     return 0
 
 
