@@ -27,6 +27,7 @@ from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.producers.producer_snapshots import CorruptSnapshotError, decode_snapshot
+from kstore.log.segment.gap_verdict import stored_facts
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
@@ -179,7 +180,7 @@ class Planner:
         """None if the log may be continued."""
         if key.topic in INTERNAL_TOPICS:
             return "internal"
-        if key.topic in self._compacted or log.is_compacted:
+        if key.topic in self._compacted or log.is_compacted or stored_facts(log.directory.path).clean_offset >= 0:
             return "compacted"
         return "transactional" if _has_transactions(log) else None
 

@@ -83,17 +83,22 @@ def judge_gap(offset: int, facts: GapFacts) -> Gap:
     return Gap.LOST if facts.has_known_history and facts.clean_offset < 0 else Gap.UNEXPLAINED
 
 
-def judge_stored_gap(
-    directory: str, offset: int, *, is_compacted: bool | None = None, has_inner_gaps: bool = False
-) -> Gap:
-    """`judge_gap` with the facts in the files of a partition, and those that its reader has found."""
-    facts = collect_facts(
+def stored_facts(directory: str, *, is_compacted: bool | None = None) -> GapFacts:
+    """`collect_facts` for a reader that has only the files of a partition."""
+    return collect_facts(
         stored_offset(directory, LOG_START_OFFSET_CHECKPOINT),
         stored_offset(directory, CLEANER_OFFSET_CHECKPOINT),
         read_notes(DiskDirectory(directory)),
         is_compacted=is_compacted,
         is_replica=os.path.exists(f"{directory}/../{INCARNATION_FILE}"),
     )
+
+
+def judge_stored_gap(
+    directory: str, offset: int, *, is_compacted: bool | None = None, has_inner_gaps: bool = False
+) -> Gap:
+    """`judge_gap` with the facts in the files of a partition, and those that its reader has found."""
+    facts = stored_facts(directory, is_compacted=is_compacted)
     if judge_gap(offset, facts) is Gap.LEGITIMATE:  # This saves listing the segments.
         return Gap.LEGITIMATE
     names = [name for name in DiskDirectory(directory).names() if offset_of(name) >= 0]

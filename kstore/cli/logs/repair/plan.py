@@ -81,7 +81,8 @@ class Planner:
                 segment, found = flushed, cut
         self._has_inner_gaps |= found.has_gaps
         if found.damaged_ranges or found.doubtful_runs or found.missing_end:
-            self._has_gaps = found.has_gaps or not self._judge_gap(segment.end_offset - 1, False).is_damage
+            first_offset = max(segment.base_offset, self._log.start_offset)  # A cleaning may end inside the segment.
+            self._has_gaps = found.has_gaps or not self._judge_gap(first_offset, False).is_damage
         for damaged in found.damaged_ranges:
             if not self._log.is_unused(segment, damaged):
                 self._plan_range(segment, damaged)
