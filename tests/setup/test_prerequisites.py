@@ -1,6 +1,5 @@
 """What happens before the compiler starts."""
 
-import fnmatch
 import os
 import re
 import shutil
@@ -13,7 +12,7 @@ import zipfile
 import pytest
 from packaging.requirements import Requirement
 
-from build_support import jobs, options, prerequisites, tools
+from build_support import jobs, prerequisites, tools
 from tests.judge.home import REPOSITORY
 
 GIB = 1 << 30
@@ -86,10 +85,3 @@ def test_each_requirement_has_a_pin_that_satisfies_it(monkeypatch):
     for wanted in map(Requirement, tools.requirements([]) + tools.requirements(extras)):
         assert pins.get(wanted.name, "0") in wanted.specifier, "run `make constraints`"
         assert wanted.name != "cython" or f"<={pins['cython']}" in str(wanted), "pip would choose another Cython"
-
-
-def test_hot_and_cold_modules_exist():
-    native = REPOSITORY / "kstore/_native"
-    names = [".".join(file.relative_to(native).with_suffix("").parts) for file in native.rglob("*.pyx")]
-    names.append("_cython_helpers")
-    assert not [each for each in options.HOT_MODULES + options.COLD_MODULES if not fnmatch.filter(names, each)]

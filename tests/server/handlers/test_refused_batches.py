@@ -115,7 +115,10 @@ def silent_coordinator_on_another_broker(producer, patch):
         for each in verifications:
             each.response = errors.CoordinatorNotAvailableError("no response")
 
-    patch.setattr(TransactionCoordinator, "verify", lambda _, *facts, **options: Verification(*facts, **options))
+    def verify(_coordinator, partition, name, epoch, _addition, **options):
+        return Verification(partition, name, epoch, **options)
+
+    patch.setattr(TransactionCoordinator, "verify", verify)
     patch.setattr(TransactionCoordinator, "ask_other_coordinator", ask)
     yield from absent_coordinator(producer, patch)
 
