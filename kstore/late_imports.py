@@ -26,6 +26,8 @@ _loaded: set[str] = set()
 _other_locks: "list[tuple[Callable[[], object], Callable[[], object]]]" = []
 # The calls that release the locks of each thread that is forking.
 _releases: "dict[int, list[Callable[[], object]]]" = {}
+# The S3 client does not survive a fork. The program may have used it before `client/stores/s3.py` is loaded.
+has_inherited_obstore = False
 
 
 def load(*names: str) -> None:
@@ -71,7 +73,8 @@ def _after_fork_in_parent() -> None:
 
 
 def _after_fork_in_child() -> None:
-    global _lock
+    global _lock, has_inherited_obstore
+    has_inherited_obstore = "obstore" in sys.modules
     _lock = RLock()
     _releases.clear()
 

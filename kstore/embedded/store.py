@@ -20,6 +20,7 @@ from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
 from kstore.embedded.options import OptionValue, codec, topic_configs, warn_of_large_segments
 from kstore.embedded.partitioner import partition_of
+from kstore.embedded.paths.directories import refuse_archives
 from kstore.embedded.paths.home import expand_home, is_store_address
 from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
@@ -231,6 +232,8 @@ class LogStore(Closable):
             from kstore.embedded.archives.store import ArchiveStore
 
             return ArchiveStore(str(path), endpoint=endpoint, region=region)
+        if path is not None:
+            refuse_archives(os.path.expanduser(path))
         if readonly:
             load("kstore.embedded.readonly.store")
             from kstore.embedded.readonly.store import ReadonlyStore

@@ -36,7 +36,7 @@ class Archives(NamedTuple):
         address, name, partition = folder.groups() if folder else (self.address, self.topic, None)
         if folder and self.topic is not None:
             raise UsageError("the address already names a topic, so leave out --topic")
-        store = open_store(address, endpoint=self.endpoint, region=self.region)
+        store = open_store(address, endpoint=self.endpoint, region=self.region, is_patient=True)
         topics = list_topics(store) if name is None else [find_topic(store, name)]
         if partition is not None:
             topics[0].check_partition(int(partition))

@@ -3,9 +3,12 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
+from itertools import compress
+from operator import attrgetter
 
 from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.background import Call, map_ahead
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.mark_files import read_marks
 from kstore.client.stores.store import Store, StoreError
@@ -61,9 +64,18 @@ class ArchivedTopic:
                     yield stored.manifest
 
     @cached_property
+    def stated_partition_count(self) -> int | None:
+        """None if no manifest can be read."""
+        return next((each.partition_count for each in self.readable_manifests()), None)
+
+    @cached_property
     def partition_count(self) -> int:
-        last = next(self.readable_manifests(), Manifest(self.name))
-        return max(last.partition_count, max(self.stored_partitions, default=0) + 1)
+        return max(self.stated_partition_count or 1, max(self.stored_partitions, default=0) + 1)
+
+    @cached_property
+    def has_files(self) -> bool:
+        """With versioning, some stores still list the folder of a removed topic."""
+        return next(self.store.list_files(self.folder), None) is not None
 
     def manifest(self, partition: int) -> Manifest:
         """An empty one for a partition that has never been archived. Raises DamagedArchiveError."""
@@ -91,19 +103,36 @@ class ArchivedTopic:
 
 def list_topics(store: Store) -> list[ArchivedTopic]:
     """Includes the deleted topics whose objects still exist."""
+    return with_files(list_topic_folders(store))
+
+
+def with_files(topics: Sequence[ArchivedTopic]) -> list[ArchivedTopic]:
+    return list(compress(topics, map_ahead(attrgetter("has_files"), topics)))
+
+
+def list_topic_folders(store: Store) -> list[ArchivedTopic]:
+    """Includes empty folders, which are not topics. It takes a request for each folder to tell them apart."""
     folders = [each for each in store.list_folders("") if each != "lost+found"]  # Only root may read that one.
-    clusters = [each for each in folders if is_initialized(store, each)]
+    # A single folder is almost certainly that of a cluster, so its listing need not wait for the check.
+    only = Call(lambda: list(_folders_of(store, folders[0]))) if len(folders) == 1 else None
+    clusters = list(compress(folders, map_ahead(partial(is_initialized, store), folders)))
     if not clusters:
         raise StoreError(
             f"{store.address} is not the store of any cluster, because none of its folders contains {STORE_FILE}; use"
             " the address in the brokers' rsm.config.url"
         )
-    return sorted((topic for each in clusters for topic in topics_of(store, each)), key=lambda topic: topic.name)
+    topics = only.result() if only else [topic for each in clusters for topic in _folders_of(store, each)]
+    return sorted(topics, key=lambda topic: topic.name)
 
 
-def topics_of(store: Store, cluster_id: str) -> Iterator[ArchivedTopic]:
+def topics_of(store: Store, cluster_id: str) -> list[ArchivedTopic]:
+    return with_files(list(_folders_of(store, cluster_id)))
+
+
+def _folders_of(store: Store, cluster_id: str) -> Iterator[ArchivedTopic]:
+    folders = Call(partial(store.list_folders, cluster_id))
     deleted = {topic_id: mark.deleted_ms for topic_id, mark in read_marks(store, cluster_id).items()}
-    for folder in store.list_folders(cluster_id):
+    for folder in folders.result():
         if (name := folder.rpartition(".")[0]) and (topic_id := parse_topic_id(folder)):
             topic = ArchivedTopic(store, cluster_id, name, topic_id, deleted.get(topic_id))
             if len(name) == MAX_TOPIC_LENGTH:
@@ -113,9 +142,11 @@ def topics_of(store: Store, cluster_id: str) -> Iterator[ArchivedTopic]:
 
 def topics_named(store: Store, topics: Sequence[ArchivedTopic], name: str) -> list[ArchivedTopic]:
     """`name` may also be an id, or a full name. Raises UnknownTopicOrPartitionError if there is no such topic."""
-    if found := [each for each in topics if name in (each.name, each.full_name, uuid_to_text(each.id))]:
+    found = [each for each in topics if name in (each.name, each.full_name, uuid_to_text(each.id))]
+    # A manifest shows that the folder is not empty, and the caller needs its partition count anyway.
+    if (len(found) == 1 and found[0].stated_partition_count) or (found := with_files(found)):
         return found
-    names = sorted({each.name for each in topics})
+    names = sorted({each.name for each in with_files(topics)})
     shown = ", ".join(names[:SHOWN_NAMES]) + (" and others" if names[SHOWN_NAMES:] else "")
     raise UnknownTopicOrPartitionError(f"{store.address} contains no topic {name!r}; it has {shown or 'none'}")
 
@@ -133,4 +164,4 @@ def only_one(namesakes: Sequence[ArchivedTopic]) -> ArchivedTopic:
 
 
 def find_topic(store: Store, name: str) -> ArchivedTopic:
-    return only_one(topics_named(store, list_topics(store), name))
+    return only_one(topics_named(store, list_topic_folders(store), name))

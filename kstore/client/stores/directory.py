@@ -46,12 +46,13 @@ class DirectoryStore(Store):
         with self._errors("create", ""):
             _create_with_parents(self._root)
 
-    def read(self, key: str, max_bytes: int) -> Stored | None:
+    def read(self, key: str, max_bytes: int, known_version: str | None = None) -> Stored | None:
         with self._errors("read", key), suppress(FileNotFoundError), open(self._path(key), "rb") as file:
             size = os.fstat(file.fileno()).st_size
-            content = file.read(size if size <= max_bytes else VERSION_BYTES)
-            version = f"{size}-{blake2b(content[:VERSION_BYTES], digest_size=16).hexdigest()}"
-            return Stored(content if size <= max_bytes else b"", version, size)
+            if (version := _version_of(file.read(VERSION_BYTES), size)) == known_version:
+                return Stored(b"", version, 0)
+            file.seek(0)
+            return Stored(file.read(size) if size <= max_bytes else b"", version, size)
         return None
 
     def read_range(self, key: str, position: int, size: int) -> bytes | None:
@@ -65,7 +66,7 @@ class DirectoryStore(Store):
             self._create_folder(os.path.dirname(key))
             self._replace(key, content, f".{os.urandom(8).hex()}.tmp")
 
-    def swap(self, key: str, content: bytes, version: str | None) -> None:
+    def swap(self, key: str, content: bytes, version: str | None) -> str:
         with self._errors("write", key):
             if version is None:
                 self._create_folder(os.path.dirname(key))
@@ -74,6 +75,7 @@ class DirectoryStore(Store):
                 if (None if stored is None else stored.version) != version:
                     raise SwapConflictError(f"{self.address}/{key} has changed since it was read")
                 self._replace(key, content, ".tmp")
+        return _version_of(content[:VERSION_BYTES], len(content))
 
     def copy(self, key: str, new_key: str) -> bool:
         stored = self.read(key, 1 << 32)
@@ -155,6 +157,10 @@ class DirectoryStore(Store):
                 yield
             finally:
                 fcntl.flock(file, fcntl.LOCK_UN)  # A forked child may have a copy of the descriptor.
+
+
+def _version_of(head: bytes, size: int) -> str:
+    return f"{size}-{blake2b(head, digest_size=16).hexdigest()}"
 
 
 def _create_with_parents(path: str) -> None:

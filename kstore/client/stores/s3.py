@@ -1,156 +1,273 @@
-"""A store in an S3 bucket, through obstore. Credentials come from the environment or from the machine's role."""
+"""A store in an S3 bucket, through obstore. Credentials come from the environment, a profile or the machine's role."""
 
 import os
-import re
-from collections.abc import Iterator, Sequence
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import timedelta
+from enum import Enum, auto
+from functools import partial
+from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING
 
 from obstore import exceptions
 from obstore.store import S3Store as Client
 
-from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreFullError, SwapConflictError
+from kstore import late_imports
+from kstore.client.stores.background import Result
+from kstore.client.stores.patience import Patience
+from kstore.client.stores.s3_errors import SECRETS, explain, kind_of, status_of
+from kstore.client.stores.s3_profile import profile_provider
+from kstore.client.stores.store import Listed, Store, Stored, StoreError, SwapConflictError
 from kstore.errors import ForkedError
 
 if TYPE_CHECKING:
-    from obstore import PutMode
+    from obstore import ObjectMeta, PutMode
     from obstore.store import S3Config
 
+# These two limit the time in which the store sends nothing. A download on a slow link may take longer.
 REQUEST_TIMEOUT = timedelta(seconds=30)
 UPLOAD_TIMEOUT = timedelta(minutes=5)
+TOTAL_TIMEOUT = timedelta(minutes=15)
 # Smaller writes get the short timeout, so that a silent store does not hold up claims for minutes.
 LARGE_WRITE_BYTES = 1 << 20
-# Brokers repeat failed work themselves, and a person wants to hear of a wrong address soon.
+# These retries take less than a second. Brokers repeat failed work themselves, and others use `Patience`.
 RETRIES = 3
 KEYS_PER_REQUEST = 1000
 
 # obstore's threads do not survive a fork. A call in the child would hang both processes.
-_PROCESS_ID = os.getpid()
+_PROCESS_ID = None if late_imports.has_inherited_obstore else os.getpid()
 
-_PERMISSIONS = {
-    "read": "s3:GetObject and s3:ListBucket",
-    "write": "s3:PutObject and s3:GetObject",
-    "delete": "s3:DeleteObject",
-    "list": "s3:ListBucket",
-}
-_ADVICE = {
-    "InvalidAccessKeyId": "check AWS_ACCESS_KEY_ID",
-    "SignatureDoesNotMatch": "check AWS_SECRET_ACCESS_KEY",
-    "ExpiredToken": "renew AWS_SESSION_TOKEN",
-    "InvalidToken": "check AWS_SESSION_TOKEN",
-    "InvalidTokenId": "check AWS_SESSION_TOKEN",
-    "NoSuchBucket": "the bucket does not exist",
-    "AuthorizationHeaderMalformed": "check the region",
-    "RequestTimeTooSkewed": "check this machine's clock",
-}
-_SECRETS = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
 # obstore panics if one of these is not valid in a header, which happens to secrets that were read from a file.
-_VARIABLES_IN_HEADERS = (*_SECRETS, "AWS_REGION", "AWS_DEFAULT_REGION")
+_VARIABLES_IN_HEADERS = (*SECRETS, "AWS_REGION", "AWS_DEFAULT_REGION")
+# obstore takes these words for an error if the response to a bulk deletion contains them, even within a key.
+_ERROR_WORDS = ("InternalError", "SlowDown")
+
+
+class Form(Enum):
+    """The ways to send a request. Each needs a client of its own."""
+
+    SIGNED = auto()
+    # A CRC costs a quarter of the CPU time of a signed payload, which only a connection without TLS needs.
+    WITH_CRC = auto()
+    WITH_SHA = auto()
+    SINGLE_DELETIONS = auto()
+
+
+_SETTINGS: "dict[Form, S3Config]" = {
+    Form.SIGNED: {},
+    Form.WITH_CRC: {"checksum_algorithm": "CRC64NVME", "unsigned_payload": True},
+    Form.WITH_SHA: {"checksum_algorithm": "SHA256"},
+    Form.SINGLE_DELETIONS: {"disable_bulk_delete": True},
+}
+# The next form of a write after a refusal with this status.
+_FALLBACKS: dict[tuple[Form, str | None], Form] = {
+    # Some stores do not know the CRC, or refuse unsigned payloads.
+    **{(Form.WITH_CRC, status): Form.SIGNED for status in ("400", "403", "501")},
+    # Amazon's Object Lock requires a checksum.
+    (Form.SIGNED, "400"): Form.WITH_SHA,
+}
 
 
 class S3Store(Store):
-    def __init__(self, bucket: str, prefix: str, *, endpoint: str | None, region: str | None) -> None:
+    def __init__(self, bucket: str, prefix: str, *, endpoint: str | None, region: str | None, is_patient: bool) -> None:
         self.address = f"s3://{bucket}/{prefix}".rstrip("/")
         self.has_tls = not (endpoint or "").lower().startswith("http://")
         self._at_endpoint = f" at {endpoint}" if endpoint else ""
         for name in _VARIABLES_IN_HEADERS:
             if not os.environ.get(name, "").isprintable():
                 raise StoreError(f"cannot open {self.address}: {name} contains a line break or a control character")
-        plain: S3Config = {}
-        if endpoint:
-            plain["endpoint"] = plain["aws_endpoint_url_s3"] = endpoint
-        if region:
-            plain["region"] = region
-        # A CRC costs a quarter of the CPU time of a signed payload, which only a connection without TLS needs.
-        cheap: S3Config = {**plain, "checksum_algorithm": "CRC64NVME", "unsigned_payload": True}
-
-        def connect(config: "S3Config", timeout: timedelta) -> Client:
-            return Client(
-                bucket,
-                prefix=prefix or None,
-                config=config,
-                client_options={"allow_http": not self.has_tls, "timeout": timeout},
-                retry_config={"max_retries": RETRIES, "retry_timeout": REQUEST_TIMEOUT},
-            )
-
+        self._bucket, self._prefix = bucket, prefix
+        self._config, self._provider = _config_of(endpoint, region), profile_provider()
+        self._patience = Patience() if is_patient else None
+        self._clients: dict[tuple[Form, timedelta], Client] = {}
+        self._connecting = threading.Lock()
+        # The forms in which the last small write and the last large one have succeeded.
+        self._write_forms = {
+            REQUEST_TIMEOUT: Form.SIGNED,
+            UPLOAD_TIMEOUT: Form.WITH_CRC if self.has_tls else Form.SIGNED,
+        }
+        self._needs_bare_etag = False
         with self._errors("open", ""):
-            self._client = connect(plain, REQUEST_TIMEOUT)
-            self._signing_uploader = connect(plain, UPLOAD_TIMEOUT)
-            self._uploader = connect(cheap, UPLOAD_TIMEOUT) if self.has_tls else self._signing_uploader
+            self._client = self._connect(Form.SIGNED, REQUEST_TIMEOUT)
+
+    def _connect(self, form: Form, timeout: timedelta) -> Client:
+        """Creates a client at its first use, because each one loads the trusted certificates."""
+        with self._connecting:
+            if (form, timeout) not in self._clients:
+                self._clients[form, timeout] = Client(
+                    self._bucket,
+                    prefix=self._prefix or None,
+                    config=self._config | _SETTINGS[form],
+                    client_options={"allow_http": not self.has_tls, "read_timeout": timeout, "timeout": TOTAL_TIMEOUT},
+                    retry_config={"max_retries": RETRIES, "retry_timeout": REQUEST_TIMEOUT},
+                    credential_provider=self._provider,
+                )
+            return self._clients[form, timeout]
 
     @contextmanager
-    def _errors(self, action: str, key: str, *, is_swap: bool = False) -> Iterator[None]:
+    def _errors(self, action: str, key: str) -> Iterator[None]:
         if os.getpid() != _PROCESS_ID:
             raise ForkedError(
-                f"{self.address} cannot be used after a fork, because the parent process has used S3; start the child"
-                " with the method 'spawn'"
+                f"{self.address} cannot be used after a fork, because the parent process has loaded the S3 client"
+                " obstore; start the child with the method 'spawn'"
             )
         try:
             yield
         except (exceptions.BaseError, OSError, ValueError) as error:
-            if is_swap and isinstance(error, exceptions.PreconditionError | exceptions.AlreadyExistsError):
-                raise SwapConflictError(f"{self.address}/{key} has changed since it was read") from None
-            reason = _explain(str(error), action)
-            kind = StoreFullError if _is_full(str(error)) else StoreError
+            kind, reason = kind_of(str(error)), explain(str(error), action)
             raise kind(f"cannot {action} {self.address}/{key}{self._at_endpoint}: {reason}") from None
 
-    def read(self, key: str, max_bytes: int) -> Stored | None:
-        with self._errors("read", key), _unless_absent():
-            response = self._client.get(key)
-            size, version = response.meta["size"], response.meta["e_tag"] or ""
-            return Stored(response.bytes().to_bytes() if size <= max_bytes else b"", version, size)
-        return None
+    def _request(self, action: str, key: str, send: Callable[[], Result]) -> Result:
+        def attempt() -> Result:
+            with self._errors(action, key):
+                return send()
+
+        return attempt() if self._patience is None else self._patience.run(attempt)
+
+    # --- reading ---
+
+    def read(self, key: str, max_bytes: int, known_version: str | None = None) -> Stored | None:
+        def send() -> Stored | None:
+            with _unless_absent():
+                try:
+                    response = self._client.get(key, options={"if_none_match": known_version} if known_version else {})
+                except exceptions.NotModifiedError:
+                    return Stored(b"", known_version or "", 0)
+                size, version = response.meta["size"], response.meta["e_tag"] or ""
+                return Stored(response.bytes().to_bytes() if size <= max_bytes else b"", version, size)
+            return None
+
+        return self._request("read", key, send)
 
     def read_range(self, key: str, position: int, size: int) -> bytes | None:
-        with self._errors("read", key), _unless_absent():
-            try:
-                return self._client.get_range(key, start=position, length=size or 1).to_bytes()[:size]
-            except exceptions.GenericError as error:
-                if _status_of(str(error)) != "416":
-                    raise
-                return b""
-        return None
+        return self.read_parts(key, position, [size])[0]
 
-    def write(self, key: str, content: bytes) -> None:
-        self._put(key, content, "overwrite")
+    def read_parts(self, key: str, position: int, sizes: Sequence[int]) -> list[bytes | None]:
+        def send() -> list[bytes | None]:
+            with _unless_absent():
+                try:
+                    content = memoryview(self._client.get_range(key, start=position, length=sum(sizes) or 1))
+                except exceptions.GenericError as error:
+                    if status_of(str(error)) != "416":
+                        raise
+                    return [b""] * len(sizes)
+                return [bytes(content[start:end]) for start, end in pairwise(accumulate(sizes, initial=0))]
+            return [None] * len(sizes)
 
-    def swap(self, key: str, content: bytes, version: str | None) -> None:
-        self._put(key, content, "create" if version is None else {"e_tag": version})
-
-    def _put(self, key: str, content: bytes, mode: "PutMode") -> None:
-        client = self._client if len(content) < LARGE_WRITE_BYTES else self._uploader
-        with self._errors("write", key, is_swap=mode != "overwrite"):
-            try:
-                client.put(key, content, mode=mode, use_multipart=False)
-            except (exceptions.GenericError, exceptions.PermissionDeniedError) as error:
-                is_signed = client is self._client or client is self._signing_uploader
-                if is_signed or _status_of(str(error)) not in ("400", "403", "501"):
-                    raise
-                # Some stores do not know the CRC, or refuse unsigned payloads.
-                self._signing_uploader.put(key, content, mode=mode, use_multipart=False)
-                self._uploader = self._signing_uploader
-
-    def copy(self, key: str, new_key: str) -> bool:
-        with self._errors("write", new_key), _unless_absent():
-            self._signing_uploader.copy(key, new_key)
-            return True
-        return False
-
-    def delete(self, keys: Sequence[str]) -> None:
-        for first in range(0, len(keys), KEYS_PER_REQUEST):
-            with self._errors("delete", keys[first]):
-                self._client.delete(list(keys[first : first + KEYS_PER_REQUEST]))
+        return self._request("read", key, send)
 
     def list_files(self, folder: str) -> Iterator[Listed]:
-        with self._errors("list", folder):
-            for page in self._client.list(folder or None, chunk_size=KEYS_PER_REQUEST):
-                yield from (Listed(each["path"].removeprefix(f"{folder}/"), each["size"]) for each in page)
+        pages: Iterator[Sequence[ObjectMeta]] | None = None
+        last_key = None
+
+        def next_page() -> "Sequence[ObjectMeta]":
+            """A listing cannot continue after an error, so a retry begins a new one."""
+            nonlocal pages
+            current, pages = (
+                pages or self._client.list(folder or None, offset=last_key, chunk_size=KEYS_PER_REQUEST),
+                None,
+            )
+            page, pages = next(current, ()), current
+            return page
+
+        while page := self._request("list", folder, next_page):
+            last_key = page[-1]["path"]
+            yield from (Listed(each["path"].removeprefix(f"{folder}/"), each["size"]) for each in page)
 
     def list_folders(self, folder: str) -> list[str]:
-        with self._errors("list", folder):
-            found = self._client.list_with_delimiter(folder or None)["common_prefixes"]
-        return sorted(each.rpartition("/")[2] for each in found)
+        found = self._request("list", folder, lambda: self._client.list_with_delimiter(folder or None))
+        return sorted(each.rpartition("/")[2] for each in found["common_prefixes"])
+
+    # --- writing ---
+
+    def write(self, key: str, content: bytes) -> None:
+        self._request("write", key, lambda: self._put(key, content, "overwrite"))
+
+    def swap(self, key: str, content: bytes, version: str | None) -> str:
+        attempts = 0
+
+        def send() -> str | None:
+            nonlocal attempts
+            attempts += 1
+            with suppress(exceptions.PreconditionError, exceptions.AlreadyExistsError):
+                return self._put(key, content, "create") if version is None else self._replace(key, content, version)
+            return None
+
+        if (written := self._request("write", key, send)) is not None:
+            return written
+        # An attempt that got no response may have succeeded.
+        if attempts > 1 and (stored := self.read(key, len(content))) is not None and stored.content == content:
+            return stored.version
+        raise SwapConflictError(f"{self.address}/{key} has changed since it was read")
+
+    def _replace(self, key: str, content: bytes, version: str) -> str:
+        """Ceph accepts an ETag only without its quotes. Another store might ignore such a condition, so it is sent only
+        after the store has refused the current version."""
+        if not self._needs_bare_etag:
+            try:
+                return self._put(key, content, {"e_tag": version})
+            except exceptions.PreconditionError:
+                if not self._has_version(key, version):
+                    raise
+        written = self._put(key, content, {"e_tag": version.strip('"')})
+        self._needs_bare_etag = True
+        return written
+
+    def _has_version(self, key: str, version: str) -> bool:
+        with suppress(exceptions.BaseError, OSError):
+            return self._client.head(key)["e_tag"] == version
+        return False
+
+    def _put(self, key: str, content: bytes, mode: "PutMode") -> str:
+        timeout = REQUEST_TIMEOUT if len(content) < LARGE_WRITE_BYTES else UPLOAD_TIMEOUT
+        form = self._write_forms[timeout]
+        while True:
+            try:
+                result = self._connect(form, timeout).put(key, content, mode=mode, use_multipart=False)
+            except (exceptions.GenericError, exceptions.PermissionDeniedError) as error:
+                fallback = _FALLBACKS.get((form, status_of(str(error))))
+                if fallback is None or kind_of(str(error)) is not StoreError:
+                    raise
+                form = fallback
+            else:
+                self._write_forms[timeout] = form
+                return result["e_tag"] or ""
+
+    def copy(self, key: str, new_key: str) -> bool:
+        # An object is copied within seconds, and a patient caller must have time left for a retry.
+        timeout = 2 * REQUEST_TIMEOUT
+
+        def send() -> bool:
+            with _unless_absent():
+                self._connect(Form.SIGNED, timeout).copy(key, new_key)
+                return True
+            return False
+
+        return self._request("write", new_key, send)
+
+    def delete(self, keys: Sequence[str]) -> None:
+        def send(some: list[str]) -> None:
+            has_word = any(word in key for key in (self._prefix, *some) for word in _ERROR_WORDS)
+            self._connect(Form.SINGLE_DELETIONS if has_word else Form.SIGNED, REQUEST_TIMEOUT).delete(some)
+
+        for first in range(0, len(keys), KEYS_PER_REQUEST):
+            self._request("delete", keys[first], partial(send, list(keys[first : first + KEYS_PER_REQUEST])))
+
+
+def _config_of(endpoint: str | None, region: str | None) -> "S3Config":
+    """Includes the keys, because a program may change its environment before all clients are created."""
+    config: S3Config = {}
+    if endpoint:
+        config["endpoint"] = config["aws_endpoint_url_s3"] = endpoint
+    if region := region or os.environ.get("AWS_REGION"):
+        config["region"] = region
+    key, secret, token = map(os.environ.get, SECRETS)
+    if key and secret:
+        config["access_key_id"], config["secret_access_key"] = key, secret
+    if token:
+        config["session_token"] = token
+    return config
 
 
 @contextmanager
@@ -161,35 +278,3 @@ def _unless_absent() -> Iterator[None]:
     except FileNotFoundError as error:
         if "<Code>NoSuchBucket<" in str(error):
             raise
-
-
-def _status_of(message: str) -> str | None:
-    found = re.search(r"status code: (\d{3})", message)
-    return found[1] if found else None
-
-
-def _is_full(message: str) -> bool:
-    """Stores with quotas have codes of their own, such as XMinioAdminBucketQuotaExceeded."""
-    return _status_of(message) == "507" or re.search(r"<Code>\w*(QuotaExceeded|StorageFull)<", message) is not None
-
-
-def _explain(message: str, action: str) -> str:
-    """Leaves out the body of the response, because it may quote the request with its token."""
-    status, found = _status_of(message), re.search(r"(?:<Code>|\(code: )(\w{1,64})", message)
-    code = found[1] if found else ""
-    if "/latest/api/token" in message or "/latest/meta-data" in message:
-        return "there are no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
-    if status or code:
-        advice = _ADVICE.get(code)
-        if advice is None and not _is_full(message) and (status == "403" or code == "AccessDenied"):
-            advice = f"the credentials need {_PERMISSIONS[action]}"
-        return " ".join(filter(None, ["the store responds with", status, code])) + (f"; {advice}" if advice else "")
-    if fault := re.search(r"InvalidCertificate\(\s*(\w+)", message):
-        advice = "; to trust a private authority, name its PEM file in SSL_CERT_FILE"
-        return f"the store's certificate is refused ({fault[1]}){advice if fault[1] == 'UnknownIssuer' else ''}"
-    reason = re.sub(r"\?\S+", "", message.partition("\n")[0].rpartition(" - ")[2])
-    with suppress(IndexError):
-        reason += ": " + re.findall(r'message: "([^"\n,]+)', message)[-1]
-    for secret in filter(None, map(os.environ.get, _SECRETS)):
-        reason = reason.replace(secret, "(hidden)")
-    return reason[:300]

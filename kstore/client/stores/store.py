@@ -2,6 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
+from itertools import accumulate
 from typing import NamedTuple
 
 from kstore.errors import KafkaStorageError
@@ -13,6 +14,14 @@ class StoreError(KafkaStorageError):
 
 class SwapConflictError(StoreError):
     """The stored version was another one. That may be the result of this swap, if the client had to repeat it."""
+
+
+class StoreBusyError(StoreError):
+    """The store throttles its clients, or has failed in a way that usually passes."""
+
+
+class NoResponseError(StoreError):
+    """The store is silent or unreachable. A wrong address looks the same."""
 
 
 class StoreFullError(StoreError):
@@ -45,19 +54,23 @@ class Store(ABC):
         """Creates the place of a new store, if that is possible."""
 
     @abstractmethod
-    def read(self, key: str, max_bytes: int) -> Stored | None:
-        """None only if the store says that the key does not exist."""
+    def read(self, key: str, max_bytes: int, known_version: str | None = None) -> Stored | None:
+        """None only if the store says that the key does not exist. The known version has no content and the size 0."""
 
     @abstractmethod
     def read_range(self, key: str, position: int, size: int) -> bytes | None:
         """Returns fewer bytes at the end of the object, and None if it does not exist."""
 
+    def read_parts(self, key: str, position: int, sizes: Sequence[int]) -> list[bytes | None]:
+        """As `read_range`, for ranges that follow each other."""
+        return [self.read_range(key, *each) for each in zip(accumulate(sizes, initial=position), sizes, strict=False)]
+
     @abstractmethod
     def write(self, key: str, content: bytes) -> None: ...
 
     @abstractmethod
-    def swap(self, key: str, content: bytes, version: str | None) -> None:
-        """Writes only if the key still has this version, or with None, if it does not exist."""
+    def swap(self, key: str, content: bytes, version: str | None) -> str:
+        """Writes only if the key still has this version, or with None, if it does not exist. Returns the new one."""
 
     @abstractmethod
     def copy(self, key: str, new_key: str) -> bool:

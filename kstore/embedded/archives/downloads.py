@@ -1,14 +1,15 @@
 """The downloads of one open store. All its logs share them, so the memory does not grow with the partitions."""
 
 import os
+import sys
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 from concurrent.futures import CancelledError, Future
-from concurrent.futures.thread import ThreadPoolExecutor
 from contextlib import suppress
 from typing import Generic, TypeVar
 
 from kstore.errors import KafkaError
+from kstore.server.lazy_threads import LazyThreads
 
 THREADS = 8
 
@@ -24,12 +25,12 @@ class Downloads(Generic[Value]):
 
     def _begin(self) -> None:
         self._process_id = os.getpid()
-        self._threads = ThreadPoolExecutor(THREADS, "kstore-download")
+        self._threads = LazyThreads("kstore-download", THREADS)
         self._results: OrderedDict[Hashable, Future[Value]] = OrderedDict()
 
     def get(self, key: Hashable, load: Callable[[], Value]) -> Value:
         """Calls `load` in this thread, unless a download has succeeded or will succeed."""
-        if (known := self._find(key)) is not None:
+        if (known := self._find(key)) is not None and (known.done() or not sys.is_finalizing()):
             with suppress(KafkaError, CancelledError):
                 return known.result()
         loaded: Future[Value] = Future()
@@ -40,7 +41,7 @@ class Downloads(Generic[Value]):
     def start(self, key: Hashable, load: Callable[[], Value]) -> Value | None:
         """Returns the result if it has already arrived. A failure is left to `get`, which tries again."""
         if (known := self._find(key)) is None:
-            with suppress(RuntimeError):  # No thread starts after `close`, or while the program exits.
+            if not sys.is_finalizing():  # Python freezes the threads when the program exits.
                 self._add(key, self._threads.submit(load))
             return None
         with suppress(KafkaError, CancelledError):
@@ -49,7 +50,7 @@ class Downloads(Generic[Value]):
 
     def close(self) -> None:
         self._notice_fork()
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        self._threads.close()
         self._results.clear()
 
     def _notice_fork(self) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from weakref import WeakSet
 
-from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named
+from kstore.client.stores.catalog import ArchivedTopic, list_topic_folders, only_one, topics_named, with_files
 from kstore.client.stores.opening import open_store
 from kstore.embedded.archives.log import ArchivedLog, Caches
 from kstore.embedded.readonly.store import ReadonlyStore
@@ -16,14 +16,15 @@ class ArchiveStore(ReadonlyStore):
     """It knows the topics that existed when it was opened. The methods raise KafkaStorageError if the store fails."""
 
     def __init__(self, address: str, *, endpoint: str | None = None, region: str | None = None) -> None:
-        self._store = open_store(address, endpoint=endpoint, region=region)
-        self._topics = list_topics(self._store)
+        self._store = open_store(address, endpoint=endpoint, region=region, is_patient=True)
+        self._topics = list_topic_folders(self._store)
         self._caches = Caches()
         self.path, self._logs, self._is_closed = self._store.address, WeakSet(), False
 
     def _by_name(self) -> dict[str, ArchivedTopic]:
         """Topics that share a name have their ids in it."""
         self._check()
+        self._topics = with_files(self._topics)
         counts = Counter(each.name for each in self._topics)
         return {each.name if counts[each.name] == 1 else each.full_name: each for each in self._topics}
 

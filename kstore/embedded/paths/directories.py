@@ -14,6 +14,7 @@ OWN_PREFIXES = ("partition.metadata", "leader-epoch-checkpoint", "quorum-state",
 RENAMED = r"\.[0-9a-f]{32}-(delete|stray|future)$"
 # The partitions that are created before the file meta.properties, and that a crash may leave empty.
 FIRST_PARTITIONS = ("log-0", "__cluster_metadata-0")
+CLUSTER_ID = r"[A-Za-z0-9_-]{22}"
 
 
 def has_segments(directory: str) -> bool:
@@ -30,6 +31,16 @@ def refuse_partition(directory: str) -> None:
             f"{directory} is the directory of one partition: open its log directory {parent}, or only this partition"
             f" with Log.open({directory!r}, readonly=True)"
         )
+
+
+def refuse_archives(directory: str) -> None:
+    """Raises ConfigError for the store of tiered storage, in which a store of logs would find no topics."""
+    names = os.listdir(directory) if os.access(os.path.join(directory, os.curdir), os.R_OK) else []
+    if META_PROPERTIES in names or any(map(parse_partition_dir_name, names)):
+        return
+    if any(re.fullmatch(CLUSTER_ID, name) and os.path.isfile(f"{directory}/{name}/store.json") for name in names):
+        address = f"file://{os.path.abspath(directory)}"
+        raise ConfigError(f"{directory} contains archives: read them with LogStore.open({address!r}, readonly=True)")
 
 
 def refuse_foreign_folders(directory: str) -> None:

@@ -4,11 +4,15 @@ Earlier versions took `~` for the name of a directory. Data in such a directory 
 """
 
 import os
+import re
 import warnings
 from collections.abc import Callable
 
 from kstore.embedded.paths.directories import has_segments
 from kstore.errors import ConfigError
+
+# pathlib leaves only one of the two slashes.
+ADDRESS = r"(?i)[a-z][a-z0-9+.-]*://|(s3[an]?|file|gc?s|az|abfss?|r2|hdfs|https?):/"
 
 
 def _has_log(directory: str) -> bool:
@@ -18,16 +22,16 @@ def _has_log(directory: str) -> bool:
 
 
 def is_store_address(path: object) -> bool:
-    """True for the store of tiered storage, unless an earlier version has created a directory of that name."""
-    return isinstance(path, str) and path.startswith(("s3://", "file://")) and not os.path.exists(path)
+    """True for the address of any store, unless an earlier version has created a directory of that name."""
+    return isinstance(path, str) and re.match(ADDRESS, path) is not None and not os.path.exists(path)
 
 
 def expand_home(path: str | os.PathLike[str], has_data: Callable[[str], bool] = _has_log) -> str:
     literal = os.fspath(path)
     if is_store_address(literal):
         raise ConfigError(
-            f"an address with {literal.partition(':')[0]}:// names the store of tiered storage, which only brokers"
-            " write; read it with LogStore.open(address, readonly=True), or pass a plain path"
+            f"an address with {literal.partition(':')[0]}:// is not a local path. To read the store of tiered storage,"
+            " pass a str like s3://bucket/prefix or file:///path to LogStore.open(address, readonly=True)"
         )
     expanded = os.path.expanduser(literal)
     if expanded == literal or not has_data(literal):

@@ -3,6 +3,8 @@
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from kstore.client.stores.opening import check_address
+from kstore.client.stores.store import StoreError
 from kstore.model import LONG_MAX
 from kstore.server.config.config_keys import MIB, STORE_PREFIX
 
@@ -23,6 +25,10 @@ def read_remote_store(given: Mapping[str, str], warn: Callable[[str], None]) -> 
     own = {name.removeprefix(STORE_PREFIX): text for name, text in given.items() if name.startswith(STORE_PREFIX)}
     for name in sorted(own.keys() - KEYS):
         warn(f"{STORE_PREFIX}{name} has no effect: kstore reads {', '.join(KEYS)}, and credentials in its environment")
+    try:
+        check_address(own["url"], own.get("endpoint"), own.get("region"))
+    except StoreError as error:
+        warn(f"{STORE_PREFIX}url cannot be used, so the store counts as down: {error}")
 
     def number(name: str, default: int, least: int, if_invalid: int) -> int:
         text = own.get(name, str(default))

@@ -16,6 +16,8 @@ READERS = 8
 MANIFEST_THREADS = 4
 # A network file system may block a call forever, without an error.
 HUNG_AFTER_S = 30
+# The upload of an object gets this many times as long.
+UPLOAD_FACTOR = 2
 
 Result = TypeVar("Result")
 
@@ -36,13 +38,12 @@ class StoreCalls:
         self._store: Store | None = None
         self._opening = threading.Lock()
         self._running: dict[asyncio.Future[Any], None] = {}
-        # The loop's time at which threads began calls that should be quick.
-        self._began_s: dict[object, float] = {}
+        # The threads of each running call that should be quick, and the loop's time at which it began.
+        self._watched: dict[object, tuple[LazyThreads, float]] = {}
 
     async def run(self, threads: LazyThreads, call: Callable[[Store], Result]) -> Result:
         """Runs `call` in one of these threads. An address that cannot be used raises StoreError, like an outage."""
-        should_be_quick = threads in (self.readers, self.manifests)
-        future = self._loop.run_in_executor(threads, lambda: self._call(call, should_be_quick))
+        future = self._loop.run_in_executor(threads, lambda: self._call(call, threads))
         self._running[future] = None
         try:
             return await future
@@ -56,23 +57,23 @@ class StoreCalls:
             # The future holds its error, whose traceback holds this frame and the records of the call.
             del future
 
-    def _call(self, call: Callable[[Store], Result], should_be_quick: bool) -> Result:
+    def _call(self, call: Callable[[Store], Result], threads: LazyThreads) -> Result:
         """Runs in a thread, which goes on even if its caller is cancelled."""
         ticket = object()
-        if should_be_quick:
-            self._began_s[ticket] = self._loop.time()
+        if threads is not self.deleter:
+            self._watched[ticket] = threads, self._loop.time()
         try:
             return call(self._open())
         finally:
-            self._began_s.pop(ticket, None)
+            self._watched.pop(ticket, None)
 
     def hang(self) -> tuple[int, str] | None:
         """For how many milliseconds a call has blocked its thread, and a message. None if that is still short."""
-        now_s = self._loop.time()
-        waited_s = now_s - min(self._began_s.copy().values(), default=now_s)
-        if waited_s <= HUNG_AFTER_S:
-            return None
-        return round(1000 * waited_s), f"{self.address} has not responded for {waited_s:.0f} s"
+        for threads, began_s in self._watched.copy().values():
+            waited_s = self._loop.time() - began_s
+            if waited_s > HUNG_AFTER_S * (UPLOAD_FACTOR if threads is self.uploader else 1):
+                return round(1000 * waited_s), f"{self.address} has not responded for {waited_s:.0f} s"
+        return None
 
     def warn_of_hang(self) -> None:
         if (hang := self.hang()) is not None:

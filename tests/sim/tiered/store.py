@@ -132,10 +132,12 @@ class SimStore(Store):
             raise StoreError(f"cannot {method} {key}: no response")
         return result
 
-    def read(self, key: str, max_bytes: int) -> Stored | None:
+    def read(self, key: str, max_bytes: int, known_version: str | None = None) -> Stored | None:
         def effect() -> Stored | None:
             if (content := self._content_of(key)) is None:
                 return None
+            if self._bucket.version_of(key) == known_version:
+                return Stored(b"", known_version, 0)
             return Stored(content if len(content) <= max_bytes else b"", self._bucket.version_of(key), len(content))
 
         return self._request("read", key, effect)
@@ -153,7 +155,7 @@ class SimStore(Store):
         self._check_space(key, content)
         self._request("write", key, effect)
 
-    def swap(self, key: str, content: bytes, version: str | None) -> None:
+    def swap(self, key: str, content: bytes, version: str | None) -> str:
         if version is None and self._is_hidden(key):
             self._bucket.world.fail(f"{self._broker} creates {key} in place of a hidden manifest")
 
@@ -165,6 +167,7 @@ class SimStore(Store):
         self._check_space(key, content)
         if not self._request("swap", key, effect) or self._meets(Trouble.FALSE_CONFLICT, "swap"):
             raise SwapConflictError(f"{key} has changed")
+        return str(digest_of(content))
 
     def copy(self, key: str, new_key: str) -> bool:
         raise AssertionError(f"a broker copies {key}")

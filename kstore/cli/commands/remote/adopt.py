@@ -66,7 +66,7 @@ def adopt(config: ServerConfig, *, keep: str | None, allows_missing: bool = Fals
         raise UsageError("the configuration needs remote.log.storage.system.enable=true and rsm.config.url")
     if not os.path.isdir(os.path.join(config.metadata_dir, str(METADATA_PARTITION))):
         raise UsageError(f"{config.metadata_dir} has no metadata log; restore the backup there first")
-    store = open_store(remote.address, endpoint=remote.endpoint, region=remote.region)
+    store = open_store(remote.address, endpoint=remote.endpoint, region=remote.region, is_patient=True)
     raise_descriptor_limit()
     try:
         with ExitStack() as opened:

@@ -216,7 +216,7 @@ def store_of(options: argparse.Namespace) -> "Iterator[Store]":
 
     refuse_unused_store_options(options, options.url)
     with reporting(without_secrets(options.url)):
-        yield open_store(options.url, endpoint=options.endpoint, region=options.region)
+        yield open_store(options.url, endpoint=options.endpoint, region=options.region, is_patient=True)
 
 
 def run_init(options: argparse.Namespace) -> int:

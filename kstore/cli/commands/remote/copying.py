@@ -1,19 +1,21 @@
 """Copies the archives of a topic within their store. A partition's copy is complete when it has a manifest."""
 
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 
-from kstore.cli.clients.survey import MAX_THREADS
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
+from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import SAVED_SUFFIX, parse_object_name, parse_partition
 from kstore.remote.recovery import restored, restored_row
 from kstore.remote.rows import Row
+
+# A copy counts with this part of its size, so that eight full objects are copied at a time.
+COPY_SHARE = 4
 
 
 def choose_saved(source: ArchivedTopic, addresses: Sequence[str]) -> dict[int, str]:
@@ -70,6 +72,5 @@ def _copy_objects(source: ArchiveFiles, manifest: Manifest, target: ArchiveFiles
         target.read_footer(restored_row(row))
         return row.size
 
-    with ThreadPoolExecutor(MAX_THREADS) as threads:
-        for size in threads.map(copy, (row for row in manifest.rows if row.has_object)):
-            progress.advance(size)
+    for size in map_ahead(copy, (row for row in manifest.rows if row.has_object), lambda row: row.size // COPY_SHARE):
+        progress.advance(size)

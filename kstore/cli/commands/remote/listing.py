@@ -1,12 +1,12 @@
 """`kstore remote list`: the topics in a store, or the partitions of one."""
 
 from collections.abc import Iterable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from kstore.cli.clients.survey import MAX_THREADS, Survey
+from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.output import Column, Row, print_table, size_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
+from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic, find_topic
 from kstore.client.stores.store import Store
 from kstore.model import uuid_to_text
@@ -79,8 +79,7 @@ def _partition_rows(topic: ArchivedTopic) -> list[Row]:
     if topic.is_unfinished_copy:
         warn(f"{topic.full_name} is only a partial copy, until `kstore remote restore` has finished")
         return []
-    with ThreadPoolExecutor(MAX_THREADS) as threads:
-        return list(threads.map(partial(_partition_row, topic), range(topic.partition_count)))
+    return list(map_ahead(partial(_partition_row, topic), range(topic.partition_count)))
 
 
 def _partition_row(topic: ArchivedTopic, partition: int) -> Row:

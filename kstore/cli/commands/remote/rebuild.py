@@ -2,16 +2,15 @@
 
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import NamedTuple
 
-from kstore.cli.clients.survey import MAX_THREADS
 from kstore.cli.commands.remote.listing import offsets_texts
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import with_new_write_id
+from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
 from kstore.client.stores.store import SwapConflictError
 from kstore.remote import rebuilding
@@ -115,10 +114,9 @@ class PartitionRebuild:
             return self._intact.setdefault(name, found)
 
         try:
-            with ThreadPoolExecutor(MAX_THREADS) as threads:
-                for name, found in zip(sizes, threads.map(inspect, sizes), strict=True):
-                    objects[name] = found
-                    progress.advance(sizes[name])
+            for name, found in zip(sizes, map_ahead(inspect, sizes), strict=True):
+                objects[name] = found
+                progress.advance(sizes[name])
         finally:
             progress.clear()
         return objects

@@ -1,0 +1,53 @@
+"""Makes calls to a store in daemon threads, so that they overlap, and so that a silent store delays no exit."""
+
+import os
+import sys
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import partial
+from typing import Generic, TypeVar
+
+MAX_CALLS = 32
+AHEAD_BYTES = 32 << 20
+
+Item = TypeVar("Item")
+Result = TypeVar("Result")
+
+
+class Call(Generic[Result]):
+    """Begins at once, in a thread of its own. Without that thread, for example after a fork, `result` does the work."""
+
+    def __init__(self, work: Callable[[], Result]) -> None:
+        self._work = work
+        self._future: Future[Result] = Future()
+        self._process_id: int | None = None
+        if not sys.is_finalizing():
+            with suppress(RuntimeError):
+                threading.Thread(target=self._run, name="kstore-store", daemon=True).start()
+                self._process_id = os.getpid()
+
+    def _run(self) -> None:
+        try:
+            self._future.set_result(self._work())
+        except BaseException as error:
+            self._future.set_exception(error)
+
+    def result(self) -> Result:
+        has_thread = self._process_id == os.getpid() and not sys.is_finalizing()
+        return self._future.result() if has_thread else self._work()
+
+
+def map_ahead(
+    work: Callable[[Item], Result], items: Iterable[Item], size_of: Callable[[Item], int] = lambda item: 0
+) -> Iterator[Result]:
+    """Like `map`, but works on the next items meanwhile, until they reach MAX_CALLS or AHEAD_BYTES."""
+    calls: deque[tuple[Call[Result], int]] = deque()
+    for item in items:
+        calls.append((Call(partial(work, item)), size_of(item)))
+        while len(calls) >= MAX_CALLS or sum(size for _, size in calls) >= AHEAD_BYTES:
+            yield calls.popleft()[0].result()
+    while calls:
+        yield calls.popleft()[0].result()
