@@ -45,7 +45,7 @@ class Envelope(NamedTuple):
     def wrap(self, sections: Iterable[bytes]) -> bytes:
         body = b"".join(part for section in sections for part in (SIZE.pack(len(section)), section))
         self.check_size(HEAD.size + len(body))
-        return HEAD.pack(self.magic, VERSION, crc32c(body)) + body
+        return b"".join([HEAD.pack(self.magic, VERSION, crc32c(body)), body])  # Unlike `+`, it releases the GIL.
 
     def unwrap(self, content: bytes) -> list[memoryview]:
         self.check_size(len(content))

@@ -13,7 +13,7 @@ from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError, Envelope, pack_table, require
 from kstore.remote.marks import is_topic_name
 from kstore.remote.objects import EPOCH, BatchId, decode_epochs, epochs_between
-from kstore.remote.rows import GIVEN_UP, HOLE, Row, Rows
+from kstore.remote.rows import GIVEN_UP, HOLE, ROW_BYTES, Row, Rows
 
 # That is enough for a million rows, or 16 TB in one partition.
 ENVELOPE = Envelope("manifest", b"KSTM", 4, 64 << 20)
@@ -55,6 +55,11 @@ class Manifest(NamedTuple):
     def is_open(self) -> bool:
         """False if it is closed, or only stands for a missing manifest."""
         return bool(self.write_id) and not self.is_closed
+
+    @property
+    def table_bytes(self) -> int:
+        """The size of the parts that grow."""
+        return ROW_BYTES * len(self.rows) + len(self.producers) + EPOCH.size * len(self.epochs)
 
     def encode(self) -> bytes:
         """Raises DamagedArchiveError for a manifest that could not be read again."""

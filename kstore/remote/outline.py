@@ -16,9 +16,9 @@ def spans_of(rows: Rows, count: int) -> list[SegmentFacts]:
     """The first `count` objects as retention sees them, and all others as one. A hole expires with the next object."""
     first = list(islice((row for row in rows if row.has_object), count))
     spans = [SegmentFacts(row.first_offset, row.end_offset, row.size, row.max_timestamp) for row in first]
-    rest = rows.between(first[-1].end_offset if first else LONG_MAX, LONG_MAX)
-    if size := rest.size_in_bytes:
-        spans.append(SegmentFacts(rest[0].first_offset, rest[-1].end_offset, size, rest.max_timestamp))
+    offset = first[-1].end_offset if first else LONG_MAX
+    if size := rows.facts("size", offset).total:
+        spans.append(SegmentFacts(offset, rows[-1].end_offset, size, rows.facts("max_timestamp", offset).largest))
     return spans
 
 
@@ -44,7 +44,7 @@ class Outline(NamedTuple):
             manifest.epochs,
             spans_of(rows, 1),
             rows.holes(),
-            rows.between(0, local_start).max_timestamp,
+            rows.facts("max_timestamp", 0, local_start).largest,
         )
 
     @property

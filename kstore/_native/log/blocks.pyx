@@ -1,6 +1,6 @@
-"""The work of tiered storage for each batch. A block is a run of whole batches that is downloaded as one piece."""
+"""The work of tiered storage for each batch and each row. A block is a run of whole batches with one checksum."""
 
-from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
+from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t, uint32_t
 
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
@@ -123,3 +123,27 @@ def replay_sequences(
             state, producer_id, epoch, sequence, ks_load64(batch + KS_BATCH_BASE_OFFSET), ks_batch_last_offset(batch),
             ks_load64(batch + KS_BATCH_MAX_TIMESTAMP), now_ms, False,
         )
+
+
+def column_facts(const int64_t[:] column not None):
+    """The smallest value, the largest value and the sum of a column of a manifest. The sum stops at INT64_MAX, and
+    leaves out negative values."""
+    cdef int64_t value, smallest = INT64_MAX, largest = INT64_MIN, total = 0
+    cdef Py_ssize_t index
+    for index in range(column.shape[0]):
+        value = column[index]
+        smallest, largest = min(smallest, value), max(largest, value)
+        if value > 0:
+            total += min(value, INT64_MAX - total)
+    return smallest, largest, total
+
+
+def are_consecutive(const int64_t[:] firsts not None, const int64_t[:] ends not None):
+    """True if no range is empty, and each one begins at the end of the previous one."""
+    cdef Py_ssize_t index
+    if firsts.shape[0] != ends.shape[0]:
+        return False
+    for index in range(firsts.shape[0]):
+        if firsts[index] >= ends[index] or (index and firsts[index] != ends[index - 1]):
+            return False
+    return True

@@ -5,12 +5,12 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import takewhile
-from typing import NamedTuple
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.checksum import crc32c
 from kstore._native.log.blocks import with_first_epoch
 from kstore.client.stores.initializing import require_initialized
+from kstore.client.stores.manifest_cache import ManifestCache, StoredManifest
 from kstore.client.stores.reserve import write_with_reserve
 from kstore.client.stores.store import Store
 from kstore.log.segment.segment_reader import TimestampAndOffset
@@ -23,9 +23,11 @@ from kstore.remote.pieces import LoadedBlock, Location, locate
 from kstore.remote.rows import Row, Rows
 
 
-class StoredManifest(NamedTuple):
-    manifest: Manifest
-    version: str
+class LargeManifestError(Exception):
+    """The manifest is larger than the memory that its reader has reserved."""
+
+    def __init__(self, size: int) -> None:
+        self.size = size
 
 
 def with_new_write_id(manifest: Manifest) -> Manifest:
@@ -35,7 +37,15 @@ def with_new_write_id(manifest: Manifest) -> Manifest:
 class ArchiveFiles:
     """The methods raise StoreError, and DamagedArchiveError with the address of the file."""
 
-    def __init__(self, store: Store, cluster_id: str, partition: TopicPartition, topic_id: bytes) -> None:
+    def __init__(
+        self,
+        store: Store,
+        cluster_id: str,
+        partition: TopicPartition,
+        topic_id: bytes,
+        manifests: ManifestCache | None = None,
+    ) -> None:
+        self._manifests = manifests or ManifestCache()
         self.store = store
         self.cluster_id = cluster_id
         self.folder = f"{topic_folder(cluster_id, partition.topic, topic_id)}/{partition.partition}"
@@ -55,18 +65,25 @@ class ArchiveFiles:
 
     # --- the manifest ---
 
-    def read_manifest(self, name: str = MANIFEST) -> StoredManifest | None:
-        stored = self.store.read(self.key_of(name), ENVELOPE.max_bytes)
+    def read_manifest(self, name: str = MANIFEST, max_bytes: int = ENVELOPE.max_bytes) -> StoredManifest | None:
+        """Raises LargeManifestError instead of downloading more than `max_bytes`."""
+        known = self._manifests.find(key := self.key_of(name))
+        stored = self.store.read(key, min(max_bytes, ENVELOPE.max_bytes), known.version if known else None)
         if stored is None:
             require_initialized(self.store, self.cluster_id)
             return None
-        with self._naming(name):
-            ENVELOPE.check_size(stored.size)
-            return StoredManifest(decode_manifest(stored.content), stored.version)
+        if known is None or known.version != stored.version:
+            with self._naming(name):
+                ENVELOPE.check_size(stored.size)
+                if stored.size > max_bytes:
+                    raise LargeManifestError(stored.size)
+                known = StoredManifest(decode_manifest(stored.content), stored.version)
+        self._manifests.add(key, known)
+        return known
 
-    def read_latest_manifest(self) -> StoredManifest | None:
+    def read_latest_manifest(self, max_bytes: int = ENVELOPE.max_bytes) -> StoredManifest | None:
         """Also refuses a missing or closed manifest if the objects show that there was a later one."""
-        stored = self.read_manifest()
+        stored = self.read_manifest(MANIFEST, max_bytes)
         if stored is not None and not stored.manifest.is_closed:
             return stored
         claim, version = (-1, None) if stored is None else (stored.manifest.claim, stored.version)
@@ -104,7 +121,8 @@ class ArchiveFiles:
 
     def swap(self, manifest: Manifest, version: str | None) -> None:
         key, content = self.key_of(MANIFEST), manifest.encode()
-        write_with_reserve(self.store, self.cluster_id, lambda: self.store.swap(key, content, version))
+        written = write_with_reserve(self.store, self.cluster_id, lambda: self.store.swap(key, content, version))
+        self._manifests.add(key, StoredManifest(manifest, written))
 
     def save(self, manifest: Manifest) -> str:
         """Keeps a copy, which expires like an object with the same end. Returns its address."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from itertools import compress
 from operator import attrgetter
@@ -10,6 +10,7 @@ from operator import attrgetter
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.background import Call, map_ahead
 from kstore.client.stores.initializing import is_initialized
+from kstore.client.stores.manifest_cache import ManifestCache, StoredManifest
 from kstore.client.stores.mark_files import read_marks
 from kstore.client.stores.store import Store, StoreError
 from kstore.errors import ConfigError, UnknownTopicOrPartitionError
@@ -39,6 +40,7 @@ class ArchivedTopic:
     name: str
     id: bytes
     deleted_ms: int | None = None
+    manifests: ManifestCache = field(default_factory=ManifestCache, compare=False, repr=False)
 
     @property
     def full_name(self) -> str:
@@ -50,7 +52,7 @@ class ArchivedTopic:
         return topic_folder(self.cluster_id, self.name, self.id)
 
     def files(self, partition: int) -> ArchiveFiles:
-        return ArchiveFiles(self.store, self.cluster_id, TopicPartition(self.name, partition), self.id)
+        return ArchiveFiles(self.store, self.cluster_id, TopicPartition(self.name, partition), self.id, self.manifests)
 
     @cached_property
     def stored_partitions(self) -> list[int]:
@@ -79,11 +81,17 @@ class ArchivedTopic:
 
     def manifest(self, partition: int) -> Manifest:
         """An empty one for a partition that has never been archived. Raises DamagedArchiveError."""
+        return self.stored_manifest(partition).manifest
+
+    def stored_manifest(self, partition: int, known: StoredManifest | None = None) -> StoredManifest:
+        """As `manifest`, with its version. It does not download the known one again."""
         files = self.files(partition)
+        if known is not None:
+            self.manifests.add(files.key_of(MANIFEST), known)
         if (stored := files.read_manifest()) is not None:
-            return stored.manifest
+            return stored
         if next(files.list_objects(), None) is None:
-            return Manifest(self.name)
+            return StoredManifest(Manifest(self.name), "")
         raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest is missing, but there are objects")
 
     @cached_property
@@ -130,11 +138,11 @@ def topics_of(store: Store, cluster_id: str) -> list[ArchivedTopic]:
 
 
 def _folders_of(store: Store, cluster_id: str) -> Iterator[ArchivedTopic]:
-    folders = Call(partial(store.list_folders, cluster_id))
+    folders, manifests = Call(partial(store.list_folders, cluster_id)), ManifestCache()
     deleted = {topic_id: mark.deleted_ms for topic_id, mark in read_marks(store, cluster_id).items()}
     for folder in folders.result():
         if (name := folder.rpartition(".")[0]) and (topic_id := parse_topic_id(folder)):
-            topic = ArchivedTopic(store, cluster_id, name, topic_id, deleted.get(topic_id))
+            topic = ArchivedTopic(store, cluster_id, name, topic_id, deleted.get(topic_id), manifests)
             if len(name) == MAX_TOPIC_LENGTH:
                 topic = replace(topic, name=next((each.topic for each in topic.readable_manifests()), name))
             yield topic

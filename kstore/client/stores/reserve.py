@@ -7,6 +7,7 @@ The functions raise StoreError.
 from collections.abc import Callable
 from hashlib import shake_128
 
+from kstore.client.stores.background import Result
 from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.store import Store, StoreFullError
 from kstore.remote.names import reserve_key
@@ -21,9 +22,9 @@ def ensure_reserve(store: Store, cluster_id: str, manifest_bytes: int) -> None:
         store.write(key, shake_128().digest(size))  # A store that compresses would keep no space for zeros.
 
 
-def write_with_reserve(store: Store, cluster_id: str, write: Callable[[], None]) -> None:
+def write_with_reserve(store: Store, cluster_id: str, write: Callable[[], Result]) -> Result:
     try:
-        write()
+        return write()
     except StoreFullError:
         store.delete([reserve_key(cluster_id)])
-        write()
+        return write()

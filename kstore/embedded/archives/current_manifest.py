@@ -6,6 +6,7 @@ from threading import RLock
 from time import monotonic
 
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
+from kstore.client.stores.manifest_cache import StoredManifest
 from kstore.embedded.archives.downloads import Downloads
 from kstore.errors import KafkaError, UnknownTopicOrPartitionError
 from kstore.log.checks.epochs import epoch_at
@@ -20,10 +21,9 @@ class CurrentManifest:
 
     def __init__(self, topic: ArchivedTopic, partition: int, background: Downloads[None]) -> None:
         self._topic, self._partition, self._background = topic, partition, background
-        self.last = topic.manifest(partition)
+        self.last, self._version = topic.stored_manifest(partition)
         if not self.last.write_id:
             logging.getLogger(__name__).warning("%s-%d reads as empty: %s", topic.name, partition, NO_MANIFEST)
-        self._version: str | None = None
         self._background_error: KafkaError | None = None
         # For each cut that was noticed, the offset from which records were removed.
         self.cuts: list[int] = []
@@ -51,8 +51,7 @@ class CurrentManifest:
     def reload(self) -> None:
         with self._lock:
             old, old_version = self.last, self._version
-        version = self._topic.files(self._partition).read_version()
-        new = old if version and version == old_version else self._topic.manifest(self._partition)
+        new, version = self._topic.stored_manifest(self._partition, StoredManifest(old, old_version))
         if old.write_id and not new.write_id:
             raise UnknownTopicOrPartitionError(f"the archive of {self._topic.name}-{self._partition} was deleted")
         with self._lock:

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping
 from enum import Enum, auto
 
 from kstore._native.replica.partition import ArchiveCore
-from kstore.client.stores.archive_files import ArchiveFiles, StoredManifest, with_new_write_id
+from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
+from kstore.client.stores.manifest_cache import StoredManifest
 from kstore.client.stores.store import SwapConflictError
 from kstore.errors import KafkaStorageError, NotLeaderOrFollowerError, OffsetOutOfRangeError
 from kstore.log.checks.epochs import epoch_at
@@ -82,6 +83,8 @@ class Archive(ArchiveCore):
         delay_ms = self.context.config.log_retention_check_interval_ms
         self.wanted_limits = WantedLimits(total_limits(self.log.config), delay_ms, self.began_ms)
         self.claim = Claim()
+        # About the size of the manifest at its last read.
+        self.manifest_bytes = 0
         self.outline: Outline | None = None
         # The write id and the local start from which the outline was made.
         self._outlined: tuple[str, int] | None = None
@@ -231,7 +234,7 @@ class Archive(ArchiveCore):
 
         Afterwards no earlier swap of this leader can succeed any more, even if `decide` has changed nothing.
         """
-        async with self.swapping, self.shared.manifest_turns.take(self.log.segments.size_in_bytes):
+        async with self.swapping, self.shared.manifest_turn(self.log.segments.size_in_bytes, self.manifest_bytes):
             attempts = SWAP_ATTEMPTS
             while True:
                 manifest, version = await self._read_own()
@@ -283,6 +286,7 @@ class Archive(ArchiveCore):
     def _serve(self, manifest: Manifest, start_offset: int) -> None:
         if (source := (manifest.write_id, self.log.log_start_offset)) != self._outlined:
             self.outline, self._outlined = Outline.of(manifest, self.log.log_start_offset), source
+        self.manifest_bytes = manifest.table_bytes
         self.start_epoch = epoch_at(manifest.epochs, start_offset)
         if start_offset != self.start_offset:
             self.start_offset = start_offset

@@ -2,8 +2,9 @@
 
 import logging
 from contextlib import suppress
+from functools import partial
 
-from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.archive_files import ArchiveFiles, LargeManifestError
 from kstore.client.stores.store import StoreError, SwapConflictError
 from kstore.cluster.standalone_election import raise_epoch_above
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError
@@ -18,6 +19,7 @@ from kstore.server.metadata.tiered import is_tiered
 from kstore.server.remote import local_log, remedies
 from kstore.server.remote.archive import REPLACED_ALARM_MS, Alarm, Archive, describe_hole
 from kstore.server.remote.reader import DoubtError
+from kstore.server.remote.shared import SMALLEST_TURN_BYTES
 
 logger = logging.getLogger(__name__)
 
@@ -38,9 +40,18 @@ def hold_clients(archive: Archive) -> None:
 async def claim(archive: Archive) -> None:
     """Makes one attempt. Afterwards the claim is held, or the archive is stopped. Raises KafkaError."""
     await archive.shared.initialize_if_new()
+    try:
+        await _claim_within(archive, archive.manifest_bytes + SMALLEST_TURN_BYTES)
+    except LargeManifestError as error:
+        archive.manifest_bytes = error.size
+        await _claim_within(archive, LONG_MAX)
+
+
+async def _claim_within(archive: Archive, max_bytes: int) -> None:
+    read = partial(ArchiveFiles.read_latest_manifest, max_bytes=max_bytes)
     async with archive.swapping:
-        async with archive.shared.manifest_turns.take(LONG_MAX if archive.holds_clients else 0):
-            manifest, version = await archive.files.run(ArchiveFiles.read_latest_manifest) or (None, None)
+        async with archive.shared.manifest_turn(LONG_MAX if archive.holds_clients else 0, archive.manifest_bytes):
+            manifest, version = await archive.files.run(read) or (None, None)
             if manifest is not None and not manifest.is_closed:
                 await _compare_and_claim(archive, manifest, version)
                 return

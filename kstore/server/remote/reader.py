@@ -263,4 +263,4 @@ def _read_rows(files: ArchiveFiles, offset: int) -> Rows:
         raise KafkaStorageError(f"offset {offset} of {files.folder} is being deleted")
     if (row := manifest.rows.find(offset)) is None:
         raise DamagedArchiveError(f"{files.address_of(MANIFEST)}: the manifest ends before offset {offset}")
-    return manifest.rows.between(row.first_offset, LONG_MAX).first(ROWS_PER_RUN)
+    return manifest.rows.between(row.first_offset, LONG_MAX, ROWS_PER_RUN)

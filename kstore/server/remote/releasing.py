@@ -63,7 +63,7 @@ def _end_of_surplus(segments: list[SegmentFacts], config: LogConfig, bound_offse
 
 
 async def release_up_to(archive: Archive, offset: int) -> None:
-    rows = (await archive.confirm()).rows.between(archive.log.log_start_offset, offset).first(OBJECTS_PER_STEP)
+    rows = (await archive.confirm()).rows.between(archive.log.log_start_offset, offset, OBJECTS_PER_STEP)
     if not rows:
         return
     for row in rows:

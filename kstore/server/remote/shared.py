@@ -4,11 +4,13 @@ import asyncio
 import logging
 import os
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.initializing import initialize, is_initialized, require_initialized
+from kstore.client.stores.manifest_cache import ManifestCache
 from kstore.client.stores.store import Store
 from kstore.cluster.image import ClusterImage
 from kstore.log.file_table import ADOPT_FILE
@@ -27,6 +29,8 @@ logger = logging.getLogger(__name__)
 
 # Footers have their own part of the cache, because blocks would evict them before their next use.
 INDEX_SHARE = 8
+# A manifest stays in memory from its read until its swap. Its turn counts with its size, within these bounds.
+SMALLEST_TURN_BYTES, LARGEST_TURN_BYTES = 1 << 20, 12 << 20
 
 
 @dataclass(slots=True)
@@ -47,8 +51,8 @@ class Shared:
         self.recent_readers: dict[TopicPartition, float] = {}
         self.settings = SettingsCheck(context)
         self.upload_turns = Turns(1)
-        # A manifest stays in memory from its read until its swap.
-        self.manifest_turns = Turns(2 * MANIFEST_THREADS)
+        self._manifest_turns = Turns(MANIFEST_THREADS * SMALLEST_TURN_BYTES)
+        self.manifests = ManifestCache()
         self.traffic = Traffic()
         # True for a restored backup, whose original may still use the archives.
         self.awaits_adoption = any(os.path.exists(os.path.join(each, ADOPT_FILE)) for each in context.config.log_dirs)
@@ -57,6 +61,9 @@ class Shared:
         has_archives = has_archives or any(log.tiered_note for log in context.replicas.logs.logs.values())
         self._may_initialize = not (context.backend.has_other_brokers or self.awaits_adoption or has_archives)
         self._initializing = asyncio.Lock()
+
+    def manifest_turn(self, urgency: int, manifest_bytes: int) -> AbstractAsyncContextManager[None]:
+        return self._manifest_turns.take(urgency, min(max(manifest_bytes, SMALLEST_TURN_BYTES), LARGEST_TURN_BYTES))
 
     async def initialize_if_new(self) -> None:
         """A standalone broker that started without any archive cannot have the wrong store. Raises StoreError."""
@@ -89,5 +96,7 @@ class PartitionCalls(NamedTuple):
         calls, cluster_id = self.shared.calls, self.shared.context.cluster_id
         return await calls.run(
             threads or calls.manifests,
-            lambda store: call(ArchiveFiles(store, cluster_id, self.topic_partition, self.topic_id)),
+            lambda store: call(
+                ArchiveFiles(store, cluster_id, self.topic_partition, self.topic_id, self.shared.manifests)
+            ),
         )

@@ -13,7 +13,7 @@ from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.lazy_threads import LazyThreads
 
 READERS = 8
-MANIFEST_THREADS = 4
+MANIFEST_THREADS = 48
 # A network file system may block a call forever, without an error.
 HUNG_AFTER_S = 30
 # The upload of an object gets this many times as long.

@@ -16,7 +16,7 @@ from kstore.model import LONG_MAX
 from kstore.remote.manifest import Manifest
 from kstore.remote.objects import OBJECT_BYTES, Aborted, BatchId, describe_batches, encode_object
 from kstore.remote.producers import ProducerTable
-from kstore.remote.rows import ROW_BYTES, Row
+from kstore.remote.rows import Row
 from kstore.server.remote import local_log
 from kstore.server.remote.archive import Archive
 
@@ -50,7 +50,7 @@ class Upload:
         self.first_offset = self.end_offset = self.bound_offset = manifest.end_offset
         self.rows: list[Row] = []
         self._claim, self._start_offset = manifest.claim, manifest.start_offset
-        self._manifest_bytes = ROW_BYTES * len(manifest.rows) + len(manifest.producers)
+        self._manifest_bytes = manifest.table_bytes
         self._now_ms = archive.context.clock.now_ms()
         self._epochs: list[EpochEntry] = []
         self._last_batch = BatchId()
