@@ -14,6 +14,7 @@ from kstore.remote.envelope import DamagedArchiveError, Envelope, pack_table, re
 from kstore.remote.marks import is_topic_name
 from kstore.remote.objects import EPOCH, BatchId, decode_epochs, epochs_between
 from kstore.remote.rows import GIVEN_UP, HOLE, ROW_BYTES, Row, Rows
+from kstore.remote.time_hints import Hint, decode_hints, encode_hints, within
 
 # That is enough for a million rows, or 16 TB in one partition.
 ENVELOPE = Envelope("manifest", b"KSTM", 4, 64 << 20)
@@ -50,6 +51,8 @@ class Manifest(NamedTuple):
     epochs: tuple[EpochEntry, ...] = ()
     producers: bytes = b""
     rows: Rows = Rows()
+    # It stays encoded, because most readers of a manifest do not need it. Release 0.6 ignores this key, and drops it.
+    time_hints: str = ""
 
     @property
     def is_open(self) -> bool:
@@ -59,12 +62,16 @@ class Manifest(NamedTuple):
     @property
     def table_bytes(self) -> int:
         """The size of the parts that grow."""
-        return ROW_BYTES * len(self.rows) + len(self.producers) + EPOCH.size * len(self.epochs)
+        return ROW_BYTES * len(self.rows) + len(self.producers) + EPOCH.size * len(self.epochs) + len(self.time_hints)
+
+    @property
+    def hints(self) -> list[Hint]:
+        return within(decode_hints(self.time_hints), self.start_offset, self.end_offset)
 
     def encode(self) -> bytes:
         """Raises DamagedArchiveError for a manifest that could not be read again."""
         self._check_rows()
-        header = json.dumps({name: getattr(self, name) for name in _HEADER_FIELDS}).encode()
+        header = json.dumps({name: getattr(self, name) for name in (*_HEADER_FIELDS, "time_hints")}).encode()
         _decode_header(memoryview(header))
         return ENVELOPE.wrap([header, pack_table(EPOCH, self.epochs), self.producers, self.rows.encode()])
 
@@ -74,9 +81,14 @@ class Manifest(NamedTuple):
         require(covered == (start, end), f"the rows of the manifest do not cover its offsets, [{start}, {end})")
 
     def with_rows(
-        self, rows: Sequence[Row], epochs: Sequence[EpochEntry], last_batch: BatchId, producers: bytes
+        self,
+        rows: Sequence[Row],
+        epochs: Sequence[EpochEntry],
+        last_batch: BatchId,
+        producers: bytes,
+        hints: Sequence[Hint] = (),
     ) -> "Manifest":
-        """Adds rows at the end. `epochs` may cover more offsets (rule continue-exactly)."""
+        """Adds rows at the end. `epochs` and `hints` may cover more offsets (rule continue-exactly)."""
         assert rows[0].first_offset == self.end_offset
         end_offset, latest = rows[-1].end_offset, self.epochs[-1].epoch if self.epochs else -1
         later = [each for each in epochs_between(epochs, self.end_offset, end_offset) if each.epoch > latest]
@@ -86,6 +98,7 @@ class Manifest(NamedTuple):
             epochs=(*self.epochs, *later),
             producers=producers,
             rows=self.rows + Rows(rows),
+            time_hints=encode_hints(self.hints + within(hints, self.end_offset, end_offset)),
         )
 
     def with_hole(self, end_offset: int) -> "Manifest":
@@ -119,6 +132,7 @@ class Manifest(NamedTuple):
             end_offset=end_offset,
             epochs=epochs_between(self.epochs, start_offset, end_offset),
             rows=self.rows.between(start_offset, end_offset),
+            time_hints=encode_hints(within(self.hints, start_offset, end_offset)),
         )
         return changed if end_offset == self.end_offset else changed._replace(last_batch=last_batch, producers=b"")
 
@@ -151,4 +165,4 @@ def _decode_header(section: memoryview) -> Manifest:
     }
     for name, condition in is_valid.items():
         require(condition, f"the manifest has an invalid {name}")
-    return manifest
+    return manifest._replace(time_hints=hints) if isinstance(hints := stored.get("time_hints"), str) else manifest

@@ -174,6 +174,11 @@ def describe_batches(
     )
 
 
+def is_small(row: Row) -> bool:
+    """True for an object that has a single block, which a reader downloads together with the footer."""
+    return row.has_object and row.size <= BLOCK_BYTES
+
+
 def encode_object(batches: bytes, footer: Footer) -> bytes:
     encoded = footer.encode()
     return b"".join([memoryview(batches)[: footer.size], encoded, SIZE.pack(len(encoded))])

@@ -10,6 +10,8 @@ from kstore.remote.objects import Aborted, Block, Footer, overlapping
 from kstore.remote.rows import Row
 
 MAX_BATCH_OFFSETS = 2**31 - 1
+# A reader of many blocks asks for this much in one request.
+RUN_BYTES = 4 << 20
 
 
 class Location(NamedTuple):
@@ -25,6 +27,10 @@ def locate(row: Row, footer: Footer, offset: int) -> Location:
     block = footer.block_at(offset)
     offsets = range(max(row.first_offset, block.first_offset), min(row.end_offset, block.end_offset))
     return Location(row, block, offsets, overlapping(footer.aborted, offsets.start, offsets.stop))
+
+
+def locate_all(row: Row, footer: Footer) -> list[Location]:
+    return [each for block in footer.blocks if (each := locate(row, footer, block.first_offset)).offsets]
 
 
 class Piece(NamedTuple):

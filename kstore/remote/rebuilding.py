@@ -94,17 +94,22 @@ def in_place_of_lost(empty: Manifest, objects: Objects) -> Manifest:
 def rebuild(manifest: Manifest, objects: Objects, *, gives_up: bool) -> Rebuilt:
     """Keeps the bounds and the claim number, and the row of a missing object unless it `gives_up`."""
     spares = Spares(_spare_rows(objects, manifest.epochs))
-    rows, lost = [], []
+    rows, lost, has_spare = [], [], False
     for old in manifest.rows:
         own = objects.get(old.name)
         for part, is_intact in _cover(old, own.intact_parts(old) if own else ()):
             for row, is_found in [(part, True)] if is_intact else _cover(part, spares.for_row(part)):
+                has_spare |= is_found and not is_intact
                 if not is_found and row.claim != GIVEN_UP:
                     lost.append(range(row.first_offset, row.end_offset))
                 rows.append(Row(row.first_offset, row.end_offset, GIVEN_UP) if gives_up and not is_found else row)
     if Rows(rows) == manifest.rows:
         return Rebuilt(manifest, lost)
-    return Rebuilt(manifest._replace(rows=Rows(rows), epochs=tuple(_epochs_of(rows, objects, manifest.epochs))), lost)
+    epochs = tuple(_epochs_of(rows, objects, manifest.epochs))
+    # The hints were made from other objects than the spares.
+    return Rebuilt(
+        manifest._replace(rows=Rows(rows), epochs=epochs, time_hints="" if has_spare else manifest.time_hints), lost
+    )
 
 
 def _part(row: Row, first_offset: int, end_offset: int) -> Row:

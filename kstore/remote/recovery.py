@@ -44,6 +44,7 @@ def restored(source: Manifest, topic: str, partition_count: int) -> Manifest:
         last_batch=source.last_batch._replace(epoch=0),
         epochs=epochs_between(RESTORED_EPOCHS, source.start_offset, source.end_offset),
         rows=Rows(map(restored_row, source.rows)),
+        time_hints=source.time_hints,
     )
 
 

@@ -37,6 +37,10 @@ class Row(NamedTuple):
         return self.claim >= 0
 
     @property
+    def offsets(self) -> range:
+        return range(self.first_offset, self.end_offset)
+
+    @property
     def name(self) -> ObjectName:
         return ObjectName(self.object_end_offset, self.claim, self.digest)
 

@@ -1,6 +1,6 @@
 """`kstore log dump` for the store of tiered storage. It shows each object like a segment."""
 
-from kstore.cli.logs.archives import Archives, walk_object
+from kstore.cli.logs.archives import Archives, Walk, walk_objects
 from kstore.cli.logs.dump import Dump
 from kstore.cli.logs.files import OTHER, SEGMENT, LogFile
 from kstore.cli.logs.rows import BATCH_TITLE
@@ -25,10 +25,11 @@ class ArchiveDump(Dump):
                 address = files.address_of(MANIFEST)
                 self._damage(LogFile(address, address, OTHER, -1, "", key), None, Damage(0, str(error), False))
                 continue
-            for row in rows.between(given.first_offset, given.last_offset + 1):
-                self._object(files, key, row)
+            wanted = rows.between(given.first_offset, given.last_offset + 1)
+            for _, row, walk in walk_objects((files, row) for row in wanted):
+                self._object(files, key, row, walk)
 
-    def _object(self, files: ArchiveFiles, key: TopicPartition, row: Row) -> None:
+    def _object(self, files: ArchiveFiles, key: TopicPartition, row: Row, walk: Walk) -> None:
         if row.claim == GIVEN_UP:
             warn(f"{key}: the offsets {row.first_offset} to {row.end_offset - 1} were given up")
             return
@@ -37,7 +38,7 @@ class ArchiveDump(Dump):
         self._begin(file, row.size)
         if not self.options.as_json:
             self.out.write(BATCH_TITLE + "\n")
-        for position, found in walk_object(files, row):
+        for position, found in walk:
             if isinstance(found, str):
                 self._damage(file, position, Damage(0, found, False))
             else:

@@ -1,19 +1,20 @@
 """Finds and reads the archives of tiered storage for the commands that only read. Everything raises KstoreError."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import chain, groupby
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch, iter_batches
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import some_of
 from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic, find_topic, list_topics
 from kstore.client.stores.opening import open_store
+from kstore.client.stores.read_ahead import Part, read_rows
 from kstore.embedded.archives.log import ArchivedLog, Caches
 from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.remote.envelope import DamagedArchiveError
-from kstore.remote.pieces import locate
 from kstore.remote.rows import Row
 
 # The address of a topic's or a partition's folder: the store, the topic's id, and the partition.
@@ -41,7 +42,8 @@ class Archives(NamedTuple):
         if partition is not None:
             topics[0].check_partition(int(partition))
             return [(topics[0], int(partition))]
-        return [(topic, number) for topic in topics for number in range(topic.partition_count)]
+        counts = zip(topics, map_ahead(lambda topic: topic.partition_count, topics), strict=True)
+        return [(topic, number) for topic, count in counts for number in range(count)]
 
     def logs_of_one_topic(self, numbers: Sequence[int] = ()) -> list[ReadonlyLog]:
         found, caches = self.partitions(), Caches()
@@ -49,22 +51,24 @@ class Archives(NamedTuple):
             raise UsageError(f"name one topic of {self.address} with --topic; it has {some_of(names) or 'none'}")
         if missing := set(numbers) - {number for _, number in found}:
             raise UsageError(f"{self.address} has no partition {min(missing)} of '{found[0][0].name}'")
-        return [ArchivedLog(topic, number, caches) for topic, number in found if not numbers or number in numbers]
+        chosen = [(topic, number) for topic, number in found if not numbers or number in numbers]
+        return list(map_ahead(lambda each: ArchivedLog(*each, caches), chosen))
 
 
-def walk_object(files: ArchiveFiles, row: Row) -> Iterator[tuple[int, RecordBatch | str]]:
-    """The position of each batch of the row, with the batch, or with the reason why its block cannot be read."""
-    try:
-        footer = files.read_footer(row)
-    except DamagedArchiveError as error:
-        yield 0, str(error)
-        return
-    for block in footer.blocks:
-        location, position = locate(row, footer, block.first_offset), block.position
-        try:
-            for batch in iter_batches(files.read_block(location).batches) if location.offsets else ():
-                if batch.next_offset > row.first_offset and batch.base_offset < row.end_offset:
-                    yield position, batch
-                position += batch.size_in_bytes
-        except DamagedArchiveError as error:
-            yield position, str(error)
+# The position of each batch in its object, with the batch, or with the reason why its block cannot be read.
+Walk = Iterator[tuple[int, RecordBatch | str]]
+
+
+def walk_objects(rows: Iterable[tuple[ArchiveFiles, Row]]) -> Iterator[tuple[ArchiveFiles, Row, Walk]]:
+    for (files, row), parts in groupby(read_rows(rows), lambda part: (part.files, part.row)):
+        yield files, row, chain.from_iterable(map(_walk, parts))
+
+
+def _walk(part: Part) -> Walk:
+    position = part.position
+    if part.damage is not None:
+        yield position, part.damage
+    for batch in iter_batches(part.block.batches):
+        if batch.next_offset > part.row.first_offset and batch.base_offset < part.row.end_offset:
+            yield position, batch
+        position += batch.size_in_bytes

@@ -29,8 +29,12 @@ FORMATS = {".parquet": "parquet", ".csv": "csv", ".jsonl": "jsonl", ".ndjson": "
 
 class ShownScan(Scan):
     def __init__(self, logs: list[ReadonlyLog], options: argparse.Namespace) -> None:
+        is_from_start = options.start.kind == BEGINNING
         super().__init__(
-            [(log, offset_in(log, options.start), offset_in(log, options.until)) for log in logs],
+            [
+                (log, None if is_from_start else offset_in(log, options.start), offset_in(log, options.until))
+                for log in logs
+            ],
             time_of(options.start),
             time_of(options.until),
             "read_uncommitted" if options.uncommitted else "read_committed",
@@ -83,7 +87,7 @@ def export(options: argparse.Namespace, archives: "Archives | None" = None) -> N
         with scan.showing_progress(), output as out:
             count = write(scan, out, decoders)
             out.flush()
-        if not options.uncommitted:
+        if archives is None and not options.uncommitted:
             scan.warn_of_open_transactions(logs)
     except KstoreError as error:
         raise CommandError(str(error)) from error

@@ -2,7 +2,7 @@
 
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import takewhile
 
@@ -19,7 +19,7 @@ from kstore.remote.envelope import SIZE, DamagedArchiveError, UnknownVersionErro
 from kstore.remote.manifest import ENVELOPE, Manifest, decode_manifest
 from kstore.remote.names import MANIFEST, RESTORED, SAVED_SUFFIX, ObjectName, digest_of, parse_object_name, topic_folder
 from kstore.remote.objects import FOOTER, Block, Footer, decode_footer
-from kstore.remote.pieces import LoadedBlock, Location, locate
+from kstore.remote.pieces import LoadedBlock, Location, locate_all
 from kstore.remote.rows import Row, Rows
 
 
@@ -153,23 +153,23 @@ class ArchiveFiles:
         self.store.delete([key for name, key in listed if is_unwanted(name)])
         require_initialized(self.store, self.cluster_id)  # An unmounted directory lists no objects either.
 
-    def _read_part(self, name: ObjectName, position: int, size: int) -> bytes:
-        content = self.store.read_range(self.key_of(name), position, size)
-        if content is None:
+    def _read_parts(self, name: ObjectName, position: int, sizes: Sequence[int]) -> list[bytes]:
+        parts = [each for each in self.store.read_parts(self.key_of(name), position, sizes) if each is not None]
+        if len(parts) < len(sizes):
             require_initialized(self.store, self.cluster_id)
             raise DamagedArchiveError("the object is missing")
-        require(len(content) == size, f"the object ends before byte {position + size}")
-        return content
+        require(sum(map(len, parts)) == sum(sizes), f"the object ends before byte {position + sum(sizes)}")
+        return parts
+
+    def _read_part(self, name: ObjectName, position: int, size: int) -> bytes:
+        return self._read_parts(name, position, [size])[0]
 
     def read_footer(self, row: Row) -> Footer:
         if not row.has_object:
             offsets = f"{row.first_offset} to {row.end_offset - 1}"
             raise DamagedArchiveError(f"{self.address_of(MANIFEST)}: the offsets {offsets} have no object")
         with self._naming(row.name):
-            footer = self._footer_at(row.name, row.size, row.footer_size)
-            is_covered = footer.first_offset <= row.first_offset and row.end_offset <= footer.end_offset
-            require(is_covered, "the footer does not match the manifest")
-            return footer
+            return _covering(row, self._footer_at(row.name, row.size, row.footer_size))
 
     def find_footer(self, name: ObjectName, object_size: int) -> Footer:
         """Reads the footer of an object without its row."""
@@ -181,20 +181,28 @@ class ArchiveFiles:
 
     def _footer_at(self, name: ObjectName, position: int, size: int) -> Footer:
         FOOTER.check_size(size)
-        content = self._read_part(name, position, size)
-        require(digest_of(content) == name.digest, "the footer does not match the object's name")
-        footer = decode_footer(content)
-        require((footer.size, footer.end_offset) == (position, name.end_offset), "the footer is of another object")
-        return footer
+        return _checked_footer(name, position, self._read_part(name, position, size))
 
     def read_block(self, location: Location) -> LoadedBlock:
-        row, block = location.row, location.block
+        return self.read_blocks([location])[0]
+
+    def read_blocks(self, run: Sequence[Location]) -> list[LoadedBlock]:
+        """Reads adjacent blocks of one object with one request."""
+        with self._naming(name := run[0].row.name):
+            return list(
+                map(_loaded, run, self._read_parts(name, run[0].block.position, [each.block.size for each in run]))
+            )
+
+    def read_object(self, row: Row) -> LoadedBlock:
+        """Reads a small object and its footer with one request."""
         with self._naming(row.name):
-            batches = self._read_part(row.name, block.position, block.size)
-            _check_block(block, memoryview(batches))
-        # The epochs of a restored partition begin again.
-        batches = with_first_epoch(batches) if row.claim == RESTORED else batches
-        return LoadedBlock(location.offsets, batches, location.aborted)
+            FOOTER.check_size(row.footer_size)
+            content, encoded = self._read_parts(row.name, 0, [row.size, row.footer_size])
+            footer = _covering(row, _checked_footer(row.name, row.size, encoded))
+            blocks = [
+                _loaded(each, content[each.block.position :][: each.block.size]) for each in locate_all(row, footer)
+            ]
+        return LoadedBlock(row.offsets, b"".join(each.batches for each in blocks), footer.aborted)
 
     def verify(self, row: Row, *, in_full: bool) -> None:
         footer = self.read_footer(row)
@@ -227,10 +235,7 @@ class ArchiveFiles:
         return self.find_timestamp(rows, max(times))
 
     def _locations(self, row: Row) -> list[Location]:
-        if not row.has_object:
-            return []
-        footer = self.read_footer(row)
-        return [each for block in footer.blocks if (each := locate(row, footer, block.first_offset)).offsets]
+        return locate_all(row, self.read_footer(row)) if row.has_object else []
 
     def _find_in(self, location: Location, timestamp: int) -> TimestampAndOffset | None:
         for batch in iter_batches(self.read_block(location).batches):
@@ -238,6 +243,26 @@ class ArchiveFiles:
                 result = TimestampAndOffset(*found, batch.partition_leader_epoch)
                 return result if result.offset in location.offsets else None
         return None
+
+
+def _checked_footer(name: ObjectName, position: int, content: bytes) -> Footer:
+    require(digest_of(content) == name.digest, "the footer does not match the object's name")
+    footer = decode_footer(content)
+    require((footer.size, footer.end_offset) == (position, name.end_offset), "the footer is of another object")
+    return footer
+
+
+def _covering(row: Row, footer: Footer) -> Footer:
+    is_covered = footer.first_offset <= row.first_offset and row.end_offset <= footer.end_offset
+    require(is_covered, "the footer does not match the manifest")
+    return footer
+
+
+def _loaded(location: Location, batches: bytes) -> LoadedBlock:
+    _check_block(location.block, memoryview(batches))
+    # The epochs of a restored partition begin again.
+    batches = with_first_epoch(batches) if location.row.claim == RESTORED else batches
+    return LoadedBlock(location.offsets, batches, location.aborted)
 
 
 def _check_block(block: Block, batches: memoryview) -> None:

@@ -1,17 +1,20 @@
 """The archive of one partition as a read-only log. It contains no open transactions, and nothing compacts it."""
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import NoReturn, TypeVar
+from typing import NoReturn, TypeVar, cast
 
 from kstore._native.library.lookup import Place
+from kstore._native.library.piece import Piece
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.embedded.archives.current_manifest import CurrentManifest
 from kstore.embedded.archives.downloads import THREADS, Downloads
-from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
+from kstore.embedded.archives.scanning import PartitionScan, scan_archives
+from kstore.embedded.reading.isolation import FindCommitted, Isolation, VisibleRange
 from kstore.embedded.reading.reader import check_range
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
+from kstore.embedded.reading.views.scan import OwnScanner, Range
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.model import LONG_MAX, TopicPartition
@@ -42,7 +45,7 @@ class Caches:
             each.close()
 
 
-class ArchivedLog(ReadonlyLog):
+class ArchivedLog(ReadonlyLog, OwnScanner):
     """It closes and waits like the log of another process, but reads objects instead of segments."""
 
     _may_be_kafkas = False
@@ -99,6 +102,14 @@ class ArchivedLog(ReadonlyLog):
         raise ValueError(f"{self.path} is an archive, which has no queues; use log.cursor(path=...)")
 
     # --- content ---
+
+    @staticmethod
+    def _scan(
+        ranges: Sequence[Range], since_ms: int, last_ms: int, isolation: Isolation
+    ) -> Iterator[tuple[int, Piece]]:
+        logs = ((each, cast(ArchivedLog, each.log)) for each in ranges)
+        scans = [PartitionScan(each, log._files, log._manifest) for each, log in logs]
+        return scan_archives(scans, since_ms, last_ms, isolation)
 
     def _find_record(self, offset: int, place: Place | None = None) -> None:
         return None

@@ -1,13 +1,15 @@
 """The archived topics in a bucket or directory of tiered storage, as a read-only store."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from weakref import WeakSet
 
+from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic, list_topic_folders, only_one, topics_named, with_files
 from kstore.client.stores.opening import open_store
 from kstore.embedded.archives.log import ArchivedLog, Caches
+from kstore.embedded.reading.source import Source
 from kstore.embedded.readonly.store import ReadonlyStore
 from kstore.errors import UnknownTopicOrPartitionError
 
@@ -53,6 +55,9 @@ class ArchiveStore(ReadonlyStore):
         found.check_partition(partition)
         self._logs.add(log := ArchivedLog(found, partition, self._caches))
         return log
+
+    def _open_all(self, log_of: Callable[[int], Source], numbers: list[int]) -> Iterable[Source]:
+        return map_ahead(log_of, numbers)
 
     def close(self) -> None:
         super().close()

@@ -1,13 +1,14 @@
 """The topics in a log directory that another process may be writing."""
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from weakref import WeakSet
 
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.paths.directories import refuse_partition
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
+from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in, warn_if_tail
 from kstore.embedded.readonly.tail_warnings import TailWarnings
@@ -81,8 +82,13 @@ class ReadonlyStore(Closable):
         """Returns the records of a topic for a data frame, like `LogStore.scan`. It covers only the partitions that are
         in this directory.
         """
-        ranges = topic_ranges(lambda n: self.log(topic, n), self._partitions_of(topic), partitions, offset, until)
+        ranges = topic_ranges(
+            lambda n: self.log(topic, n), self._partitions_of(topic), partitions, offset, until, self._open_all
+        )
         return Scan(ranges, since, before, isolation)
+
+    def _open_all(self, log_of: Callable[[int], Source], numbers: list[int]) -> Iterable[Source]:
+        return map(log_of, numbers)
 
     def close(self) -> None:
         """Closes the store's logs. It is safe to call `close` twice."""

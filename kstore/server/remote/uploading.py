@@ -17,6 +17,7 @@ from kstore.remote.manifest import Manifest
 from kstore.remote.objects import OBJECT_BYTES, Aborted, BatchId, describe_batches, encode_object
 from kstore.remote.producers import ProducerTable
 from kstore.remote.rows import Row
+from kstore.remote.time_hints import Hint, hints_of
 from kstore.server.remote import local_log
 from kstore.server.remote.archive import Archive
 
@@ -54,6 +55,7 @@ class Upload:
         self._now_ms = archive.context.clock.now_ms()
         self._epochs: list[EpochEntry] = []
         self._last_batch = BatchId()
+        self._hints: list[Hint] = []
         expiration_ms = archive.log.producer_state.expiration_ms
         self._producers = ProducerTable(manifest.producers, now_ms=self._now_ms, expiration_ms=expiration_ms)
 
@@ -86,6 +88,7 @@ class Upload:
         del batches
         files.store.write(files.key_of(row.name), content)
         self._producers.add(content, footer)
+        self._hints += hints_of(content, footer)
         self.rows.append(row)
         self.end_offset, self._last_batch = footer.end_offset, footer.last_batch
 
@@ -95,7 +98,7 @@ class Upload:
             return manifest
         first, *others = (row for row in self.rows if row.end_offset > manifest.end_offset)
         rows = [first._replace(first_offset=manifest.end_offset), *others]
-        return manifest.with_rows(rows, self._epochs, self._last_batch, self._producers.encode())
+        return manifest.with_rows(rows, self._epochs, self._last_batch, self._producers.encode(), self._hints)
 
 
 async def upload(archive: Archive) -> bool:

@@ -35,7 +35,7 @@ def test_manifest_is_replaced_while_the_leader_runs(tiered, remote, damage):
     before = tiered.create().fill(13).settle().start().settle().fill(10).settle().manifest
     damage(manifest_file(tiered))
     assert "deleted records may return" in remote("rebuild", "t").err
-    assert tiered.manifest._replace(write_id=before.write_id, config=before.config) == before
+    assert tiered.manifest._replace(write_id=before.write_id, config=before.config) == before._replace(time_hints="")
     assert_leader_continues(tiered)
     assert tiered.read() == list(range(28))
 

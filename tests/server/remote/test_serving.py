@@ -90,7 +90,7 @@ def test_search_for_a_time_in_the_tail_needs_no_store(tiered):
 def test_download_outlives_its_requests_and_wakes_a_waiting_one(tiered):
     store = tiered.create().fill(6).settle().store
     store.calls.clear()
-    store.holds = lambda method, key: method == "read_range"
+    store.holds = lambda method, key: method == "read_parts"
     for _ in range(3):
         result = tiered.client.fetch("t", 0, max_wait_ms=10, min_bytes=1)
         assert (result.error_code, result.records) == (0, b"")
@@ -99,7 +99,7 @@ def test_download_outlives_its_requests_and_wakes_a_waiting_one(tiered):
     assert tiered.fill(1).read(5) == [5, 6]
     store.resume.set()
     assert len(list(records_in(waiting.receive().responses[0].partitions[0].records))) == 5
-    assert store.calls["read_range"] == 2  # the footer and the block
+    assert store.calls["read_parts"] == 2  # the footer and the block
 
 
 def test_fetch_gets_only_its_first_batch_beyond_the_limits(tiered):

@@ -1,5 +1,6 @@
 """A fixed range of records as a stream of Apache Arrow, for data frames and databases."""
 
+from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple, TypeAlias
 
@@ -29,6 +30,18 @@ class Range(NamedTuple):
     stable_end: int
     watch: TruncationWatch
     hold: ReadHold
+    is_from_start: bool
+
+
+class OwnScanner:
+    """A kind of log that reads all ranges of a scan itself, so that it can work ahead across partitions."""
+
+    @staticmethod
+    @abstractmethod
+    def _scan(
+        ranges: Sequence[Range], since_ms: int, last_ms: int, isolation: Isolation
+    ) -> Iterator[tuple[int, Piece]]:
+        """As `Scan._pieces`. The pieces may also contain records of other times."""
 
 
 class Scan:
@@ -53,15 +66,15 @@ class Scan:
 
     def _fix(self, log: Source, offset: int | None, until: int | None) -> Range:
         log._isolate(self._isolation)  # It raises for an unknown one.
-        is_stable = self._isolation == READ_COMMITTED
+        is_stable, is_from_start = self._isolation == READ_COMMITTED, offset is None
         offset, until, hold = log._held_range(offset, until, is_stable=is_stable)
         watch = log._truncation_watch(until)
-        if self._since_ms > 0:
+        if self._since_ms > 0 and not isinstance(log, OwnScanner):
             # No search finds the end for `before`, because timestamps need not increase.
             first = log._find(self._since_ms)
             # The search checks no CRC. The batch before its result is read too, in case its timestamp is damaged.
             offset = max(offset, (until if first is None else min(first, until)) - 1)
-        return Range(log, offset, until, log._stable_end() if is_stable else until, watch, hold)
+        return Range(log, offset, until, log._stable_end() if is_stable else until, watch, hold, is_from_start)
 
     def __repr__(self) -> str:
         ranges = ", ".join(f"{each.log._topic_partition} [{each.offset}, {each.until})" for each in self._ranges)
@@ -79,10 +92,18 @@ class Scan:
 
     def _pieces(self) -> Iterator[tuple[int, Piece]]:
         """Each piece with the number of its partition. A piece must be used up before the next one is taken."""
-        for log, offset, until, stable_end, watch, hold in self._ranges:
+        if self._ranges and isinstance(log := self._ranges[0].log, OwnScanner):
+            pieces = log._scan(self._ranges, self._since_ms, self._last_ms, self._isolation)
+        else:
+            pieces = self._read_in_turn()
+        for partition, piece in pieces:
+            piece.since_ms, piece.last_ms = self._since_ms, self._last_ms
+            yield partition, piece
+
+    def _read_in_turn(self) -> Iterator[tuple[int, Piece]]:
+        for log, offset, until, stable_end, watch, hold, _ in self._ranges:
             watch.check(until)
             for piece in Progress(log, offset, until, log._isolate(self._isolation, stable_end), hold=hold).pieces():
-                piece.since_ms, piece.last_ms = self._since_ms, self._last_ms
                 yield log._topic_partition.partition, piece
             watch.check(until)
 
@@ -93,15 +114,19 @@ def topic_ranges(
     partitions: Iterable[int] | None,
     offset: Offsets,
     until: Offsets,
+    open_all: Callable[[Callable[[int], Source], list[int]], Iterable[Source]] = map,
 ) -> Iterator[tuple[Source, int | None, int | None]]:
     """The ranges of a Scan for the arguments of `LogStore.scan`. `log_of` raises for an unknown partition."""
     if partitions is not None and not isinstance(partitions, Iterable):
         raise TypeError(f"partitions must be a list of ints or None, not {partitions!r:.80}")
     for offsets in (offset, until):
         for number in offsets if isinstance(offsets, Mapping) else ():
-            log_of(offset_of("a partition", number))
-    for number in known if partitions is None else dict.fromkeys(partitions):
-        log = log_of(offset_of("each of partitions", number))
+            if (checked := offset_of("a partition", number)) not in known:
+                log_of(checked)
+    numbers = [
+        offset_of("each of partitions", each) for each in dict.fromkeys(known if partitions is None else partitions)
+    ]
+    for number, log in zip(numbers, open_all(log_of, numbers), strict=True):
         first, end = (each.get(number) if isinstance(each, Mapping) else each for each in (offset, until))
         if first is not None and not isinstance(offset, Mapping):
             first = min(offset_of("offset", first), log._bounds()[1])  # Some partitions may be shorter.

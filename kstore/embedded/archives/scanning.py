@@ -1,0 +1,94 @@
+"""Reads the ranges of a scan from their archives, while brokers may be deleting the oldest records."""
+
+import logging
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from kstore._native.library.piece import Piece, piece_of
+from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.client.stores.read_ahead import Part, read_rows
+from kstore.embedded.archives.current_manifest import CurrentManifest
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation, VisibleRange
+from kstore.embedded.reading.reader import check_range
+from kstore.embedded.reading.views.scan import Range
+from kstore.log.segment.transaction_index import AbortedTxn
+from kstore.model import LONG_MAX
+from kstore.remote.envelope import DamagedArchiveError
+from kstore.remote.manifest import Manifest
+from kstore.remote.pieces import LoadedBlock
+from kstore.remote.rows import HOLE, Row
+from kstore.remote.time_hints import ranges_up_to
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass
+class PartitionScan:
+    """One pass over one range."""
+
+    wanted: Range
+    files: ArchiveFiles
+    manifest: CurrentManifest
+    # The scan has reported that the records below this offset are gone.
+    deleted_offset: int = 0
+
+    def check(self) -> None:
+        self.wanted.log._check()
+        self.wanted.watch.check(self.wanted.until)
+
+    def rows(self, since_ms: int, last_ms: int) -> Iterator[Row]:
+        """The rows that may contain records of these times."""
+        self.check()
+        manifest, offset, until = self.manifest.last, self.wanted.offset, self.wanted.until
+        if since_ms > 0 and manifest.rows.holes():  # Only a search tells whether the wanted records may be in a hole.
+            offset = max(offset, until if (first := self.wanted.log._find(since_ms)) is None else first)
+        if offset < min(until, manifest.start_offset):
+            yield Row(offset, min(until, manifest.start_offset), HOLE)  # `blocks` reports the deletion in its turn.
+        for offsets in ranges_up_to(manifest.hints if last_ms < LONG_MAX else (), range(offset, until), last_ms):
+            for row in manifest.rows.between(offsets.start, offsets.stop):
+                if since_ms <= 0 or row.max_timestamp >= since_ms or not row.has_object:
+                    yield row
+
+    def blocks(self, part: Part, *, is_repeated: bool = False) -> Iterator[LoadedBlock]:
+        """An object may be missing only because the manifest is outdated."""
+        offsets = part.block.offsets
+        if part.damage is None:
+            yield part.block
+        elif offsets.stop > self.deleted_offset:
+            self.manifest.reload()
+            self.check()
+            manifest = self.manifest.last
+            if offsets.start < manifest.start_offset:
+                self._pass_deleted(offsets.start, manifest)
+            elif is_repeated:
+                raise DamagedArchiveError(part.damage)
+            for again in read_rows((self.files, row) for row in manifest.rows.between(offsets.start, offsets.stop)):
+                yield from self.blocks(again, is_repeated=True)
+
+    def _pass_deleted(self, offset: int, manifest: Manifest) -> None:
+        name = self.wanted.log._topic_partition
+        if not self.wanted.is_from_start or manifest.is_closed:
+            check_range(name, offset, manifest.start_offset, manifest.end_offset)
+        if (end_offset := min(manifest.start_offset, self.wanted.until)) > self.deleted_offset:
+            line = "%s: the offsets %d to %d expired or were deleted during the scan, which continues after them"
+            logger.warning(line, name, max(offset, self.deleted_offset), end_offset - 1)
+            self.deleted_offset = end_offset
+
+
+def scan_archives(
+    scans: Sequence[PartitionScan], since_ms: int, last_ms: int, isolation: Isolation
+) -> Iterator[tuple[int, Piece]]:
+    by_files = {scan.files: scan for scan in scans}
+    rows = ((scan.files, row) for scan in scans for row in scan.rows(since_ms, last_ms))
+    for part in read_rows(rows, since_ms if since_ms > 0 else None):
+        scan = by_files[part.files]
+        scan.check()
+        for block in scan.blocks(part):
+            offset, until = max(block.offsets.start, scan.deleted_offset), block.offsets.stop
+            if block.batches and offset < until:
+                piece = piece_of(block.read(offset, until, LONG_MAX).batches, offset, until)
+                if isolation == READ_COMMITTED:
+                    piece.is_visible = VisibleRange(until, (AbortedTxn(*each, -1) for each in block.aborted)).has
+                yield scan.wanted.log._topic_partition.partition, piece
+    for scan in scans:
+        scan.check()
