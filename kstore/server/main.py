@@ -219,6 +219,10 @@ def run_broker(options: argparse.Namespace) -> int:
     gc.freeze()  # until the logs are loaded
     gc.enable()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
+    if config.remote_store is not None:
+        from kstore._native.system import calls
+
+        calls.share_freed_memory()
     try:
         topics, scrub = dict(options.create_topic), scrub_settings(options)
         run(config, options.metrics_port, topics, scrub, maps_appends=options.mapped_appends)

@@ -55,12 +55,18 @@ class FetchHandlerCore:
 
     @abstractmethod
     def archived_result(
-        self, partition: Partition, wanted: FetchPartition, max_bytes: int, min_one_batch: bool, lists_aborted: bool
+        self,
+        request: Request,
+        partition: Partition,
+        wanted: FetchPartition,
+        max_bytes: int,
+        min_one_batch: bool,
+        lists_aborted: bool,
     ) -> FetchResult:
         """The result for a consumer whose offset may be in remote storage."""
 
     @abstractmethod
-    def has_archived_result(self, partition: Partition, wanted: FetchPartition) -> bool:
+    def has_archived_result(self, request: Request, partition: Partition, wanted: FetchPartition) -> bool:
         """True if such a consumer need not wait any longer."""
 
     @abstractmethod

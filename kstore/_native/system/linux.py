@@ -197,6 +197,22 @@ def flock_holder(path: str) -> int | None:
     return int(max(found, key=lambda each: each[1] == device)[0]) if found else None
 
 
+def share_freed_memory() -> None:
+    """Lets all threads reuse each other's large buffers. glibc would keep up to 32 MB of freed ones for each thread.
+
+    With a single arena it would return them to the kernel too eagerly, so this also sets the thresholds (mallopt(3)).
+    """
+    import ctypes
+
+    is_tuned = any(name.startswith("MALLOC_") for name in os.environ) or "malloc" in os.environ.get(
+        "GLIBC_TUNABLES", ""
+    )
+    if not is_tuned and (mallopt := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+        trim_threshold, mmap_threshold, arena_max = -1, -3, -8
+        for option, value in ((arena_max, 1), (mmap_threshold, 20 << 20), (trim_threshold, 48 << 20)):
+            mallopt(option, value)
+
+
 def _find_locks(pattern: bytes) -> list[tuple[bytes, ...]]:
     import re
 

@@ -140,3 +140,7 @@ def has_posix_lock(inode: int) -> bool:
 
 def flock_holder(path: str) -> int | None:
     return None
+
+
+def share_freed_memory() -> None:
+    """Only glibc needs it."""

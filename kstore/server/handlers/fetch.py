@@ -138,16 +138,29 @@ class FetchHandler(FetchHandlerCore):
     # --- archived records (KIP-405) ---
 
     def archived_result(
-        self, partition: Partition, wanted: FetchPartition, max_bytes: int, min_one_batch: bool, lists_aborted: bool
+        self,
+        request: Request,
+        partition: Partition,
+        wanted: FetchPartition,
+        max_bytes: int,
+        min_one_batch: bool,
+        lists_aborted: bool,
     ) -> FetchResult:
         if partition.archive is None:
             raise NotLeaderOrFollowerError(f"only the leader of {partition.topic_partition} may have older records")
         return self.context.archives.fetch(
-            partition.archive, wanted.fetch_offset, max_bytes, min_one_batch=min_one_batch, lists_aborted=lists_aborted
+            partition.archive,
+            wanted.fetch_offset,
+            request.connection,
+            max_bytes,
+            min_one_batch=min_one_batch,
+            lists_aborted=lists_aborted,
         )
 
-    def has_archived_result(self, partition: Partition, wanted: FetchPartition) -> bool:
-        return partition.archive is None or self.context.archives.should_respond(partition.archive, wanted.fetch_offset)
+    def has_archived_result(self, request: Request, partition: Partition, wanted: FetchPartition) -> bool:
+        return partition.archive is None or self.context.archives.should_respond(
+            partition.archive, wanted.fetch_offset, request.connection
+        )
 
     # --- questions of cleaners (rule all-have-it) ---
 

@@ -3,7 +3,6 @@
 from typing import TYPE_CHECKING
 
 from kstore.errors import CorruptRecordError, KafkaStorageError
-from kstore.model import LONG_MAX
 from kstore.server.healing.workers import NotNowError, wait_until
 
 if TYPE_CHECKING:
@@ -20,11 +19,12 @@ async def read_archived(archive: "Archive | None", offset: int) -> bytes:
         raise CorruptRecordError(f"offset {offset} is not archived")
     if archive.is_stopped:
         raise NotNowError("the archive may hold the records of another broker")
+    wanted = offset, archive.outline.end_offset, archive
     try:
-        await wait_until(lambda: archive.has_ended or archive.reader.is_ready(offset), "the remote storage is slow")
+        await wait_until(lambda: archive.has_ended or archive.reader.is_ready(*wanted), "the remote storage is slow")
     except KafkaStorageError as error:
         raise NotNowError(str(error)) from None
-    piece = None if archive.has_ended else archive.reader.read(offset, LONG_MAX, READ_BYTES, min_one_batch=True)
+    piece = None if archive.has_ended else archive.reader.read(*wanted, READ_BYTES, min_one_batch=True)
     if piece is None:
         raise NotNowError("the leader or the settings have changed")
     return bytes(piece.batches)

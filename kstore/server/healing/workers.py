@@ -4,7 +4,7 @@ import asyncio
 import threading
 import time
 from asyncio.tasks import sleep
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from typing import TypeVar
 
 from kstore.errors import KstoreError
@@ -14,6 +14,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
 from kstore.server.core_context import CoreContext
 from kstore.server.lazy_threads import LazyThreads
+from kstore.server.task_set import TaskSet
 
 Result = TypeVar("Result")
 
@@ -43,14 +44,9 @@ class Workers:
     def __init__(self, context: CoreContext) -> None:
         self._context = context
         self._threads = LazyThreads("scrub", THREADS + len(context.replicas.logs.dirs))
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks = TaskSet(context.start_task)
+        self.start = self._tasks.start
         self._stopped = threading.Event()
-
-    def start(self, work: Coroutine[object, None, None]) -> asyncio.Task[None]:
-        task = self._context.start_task(work)
-        self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
-        return task
 
     async def run(self, function: Callable[..., Result], *arguments: object) -> Result:
         """Even a cancelled caller waits for the thread, because it uses the files."""
@@ -63,9 +59,8 @@ class Workers:
 
     async def stop(self) -> None:
         self._stopped.set()
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._tasks.cancel()
+        await self._tasks.wait()
         self._threads.close()
 
     def is_here(self, log: PartitionLog) -> bool:

@@ -6,7 +6,7 @@ manifest changes only through `swap`, one swap at a time, and each is based on a
 
 import asyncio
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from enum import Enum, auto
 
 from kstore._native.replica.partition import ArchiveCore
@@ -179,13 +179,17 @@ class Archive(ArchiveCore):
                 f"offset {offset} of {self.topic_partition} is before its start, {self.start_offset}"
             )
 
-    def read(self, offset: int, max_bytes: int, *, min_one_batch: bool = True) -> Piece | None:
+    def read(
+        self, offset: int, max_bytes: int, *, consumer: Hashable = None, min_one_batch: bool = True
+    ) -> Piece | None:
         """Reads below the local start. After None, `wake_readers` follows when the records have arrived.
 
         Raises the errors of `check_offset`, and CorruptRecordError.
         """
         self.check_offset(offset)
-        return self.reader.read(offset, self.log.log_start_offset, max_bytes, min_one_batch=min_one_batch)
+        return self.reader.read(
+            offset, self.log.log_start_offset, consumer or self, max_bytes, min_one_batch=min_one_batch
+        )
 
     def wake_readers(self) -> None:
         self.context.effects.fetches.on_offset_reached(self.topic_partition, self.log.high_watermark)

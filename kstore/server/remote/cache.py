@@ -1,8 +1,8 @@
 """A memory cache for parts of archives, which are found by an offset.
 
-A download reserves its space before it begins, and downloads that find none take turns. A block cannot be evicted for a
-few seconds unless it was read. Otherwise the blocks of many partitions would evict each other, and no consumer would
-advance.
+A download reserves its space before it begins, and downloads that find none take turns. The blocks that a consumer
+will read next have its *lease*. They are evicted last, and only for a request that waits. The block of such a request
+cannot be evicted for a few seconds unless it was read, because otherwise no consumer might advance.
 """
 
 import asyncio
@@ -22,12 +22,22 @@ ENTRY_BYTES = 2048
 Value = TypeVar("Value")
 
 
+@dataclass(slots=True)
+class Lease:
+    has_ended: bool = False
+
+
 @dataclass(eq=False, slots=True)
 class Entry(Generic[Value]):
     offsets: range
     size: int
     value: Value
     protected_until_s: float = 0
+    lease: Lease | None = None
+
+    @property
+    def is_leased(self) -> bool:
+        return self.lease is not None and not self.lease.has_ended
 
 
 class Cache:
@@ -44,11 +54,11 @@ class Cache:
         self._waiting = 0
 
     def make_room(self, size: int) -> bool:
-        """Evicts entries until `size` fits, unless others wait for space. The caller adds its entry at once."""
-        return not self._waiting and self._evict_for(size)
+        """Evicts entries without a lease until `size` fits, unless others wait. The caller adds its entry at once."""
+        return not self._waiting and self._evict_for(size, spares_leased=True)
 
     async def wait_for_room(self, size: int, is_wanted: Callable[[], bool]) -> bool:
-        """As `make_room`, but waits for its turn. False if the space is no longer wanted by then."""
+        """As `make_room`, but waits for its turn, and breaks leases. False if the space is no longer wanted."""
         self._waiting += 1
         try:
             async with self._turn:
@@ -63,10 +73,14 @@ class Cache:
         finally:
             self._waiting -= 1
 
-    def _evict_for(self, size: int) -> bool:
+    def _evict_for(self, size: int, *, spares_leased: bool = False) -> bool:
         now_s = self._loop.time()
         while self._entries and self.used_bytes + size + ENTRY_BYTES > self.max_bytes:
-            oldest = next((entry for entry in self._entries if entry.protected_until_s <= now_s), None)
+            oldest = next(
+                (each for each in self._entries if each.protected_until_s <= now_s and not each.is_leased), None
+            )
+            if oldest is None and not spares_leased:
+                oldest = next((each for each in self._entries if each.protected_until_s <= now_s), None)
             if oldest is None:
                 return False
             self._entries[oldest].remove(oldest)

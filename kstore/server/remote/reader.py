@@ -1,15 +1,15 @@
 """Reads the archive of one partition for requests, which never wait for the store themselves.
 
-A read that misses the cache starts a download, which outlives the request. The end of the download wakes the requests
-that wait for records of the partition. An offset leads to its row, the row to a footer, and the footer to a block.
+`replays` decides which downloads begin. They outlive their requests, and wake those that wait for records of the
+partition. An offset leads to its row, the row to a footer, and the footer to a block.
+A small object is read as a whole.
 """
 
 import asyncio
 import math
 from asyncio.tasks import sleep
 from collections import deque
-from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -19,13 +19,16 @@ from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST
-from kstore.remote.objects import BLOCK_BYTES, Footer
+from kstore.remote.objects import ABORTED, BLOCK_BYTES, Footer, is_small
 from kstore.remote.pieces import LoadedBlock, Location, Piece, locate
 from kstore.remote.rows import GIVEN_UP, Row, Rows
-from kstore.server.remote.cache import PROTECTED_S, Entry, Shelf
+from kstore.server.remote.cache import ENTRY_BYTES, PROTECTED_S, Entry, Lease, Shelf
+from kstore.server.remote.replays import LARGEST_WINDOW_BYTES, Held
 from kstore.server.remote.shared import PartitionCalls
+from kstore.server.task_set import TaskSet
 
-BLOCKS_AHEAD = 8
+# A block takes at least this much of a consumer's window, which thereby also limits the number of requests.
+LEAST_HELD_BYTES = 512 << 10
 # A partition keeps a few runs of rows, for consumers at different offsets. A run needs 4 KB.
 ROW_RUNS, ROWS_PER_RUN = 4, 64
 # The memory of a decoded block or aborted transaction in a footer.
@@ -60,6 +63,7 @@ class Demand:
 
     first_asked_s: float
     asked_s: float
+    lease: Lease
     failure: Failure | None = None
 
 
@@ -68,6 +72,10 @@ class Download:
     has_ended: asyncio.Event
     block: LoadedBlock | None = None
     failure: Failure | None = None
+
+
+# A block, or a row that is read as a whole.
+Source = Location | Row
 
 
 class Reader:
@@ -83,20 +91,17 @@ class Reader:
         self._blocks: Shelf[Download] = Shelf(shared.blocks)
         self._demands: dict[int, Demand] = {}
         self._locating = asyncio.Lock()
-        self._reading_ahead: asyncio.Task[None] | None = None
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._locating_ahead: asyncio.Task[None] | None = None
+        # Reading ahead pauses after a failure.
+        self._failed_s = -math.inf
+        self._is_closed = False
+        self._tasks = TaskSet(shared.context.start_task)
 
     def close(self) -> None:
-        for task in self._tasks:
-            task.cancel()
+        self._is_closed = True
+        self._tasks.cancel()
         for shelf in (self._rows, self._footers, self._blocks):
             shelf.clear()
-
-    def _start(self, work: Coroutine[object, None, None]) -> asyncio.Task[None]:
-        task = self._shared.context.start_task(work)
-        self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
-        return task
 
     def oldest_outage(self) -> tuple[int, str] | None:
         """For how many milliseconds a consumer has waited for a store that fails, and the error."""
@@ -107,24 +112,22 @@ class Reader:
 
     # --- requests ---
 
-    def is_ready(self, offset: int) -> bool:
-        """True if `read` has the block. Otherwise its download begins. Raises the error of the last attempt."""
+    def is_ready(self, offset: int, local_start: int, consumer: Hashable) -> bool:
+        """True if `read` has the block. Otherwise the consumer waits for it. Raises the error of the last attempt."""
         entry = self._blocks.find(offset)
-        if entry is not None and entry.value.block is not None:
-            return True
-        if (demand := self._demands.get(offset)) is not None:
+        is_ready = entry is not None and entry.value.block is not None
+        self._shared.replays.of(consumer).on_asked(self, offset, local_start, is_waiting=not is_ready)
+        if not is_ready and (demand := self._demands.get(offset)) is not None:
             demand.asked_s = self._loop.time()
             if demand.failure is not None:
                 raise demand.failure.error()
-        elif len(self._demands) < MAX_DEMANDS:
-            demand = self._demands[offset] = Demand(self._loop.time(), self._loop.time())
-            self._count_readers()
-            self._start(self._serve(offset, demand))
-        return False
+        return is_ready
 
-    def read(self, offset: int, local_start: int, max_bytes: int, *, min_one_batch: bool) -> Piece | None:
+    def read(
+        self, offset: int, local_start: int, consumer: Hashable, max_bytes: int, *, min_one_batch: bool
+    ) -> Piece | None:
         """Batches of one block that begin below `local_start`. None if they are not here yet, or do not fit."""
-        if not self.is_ready(offset) or (max_bytes <= 0 and not min_one_batch):
+        if not self.is_ready(offset, local_start, consumer) or (max_bytes <= 0 and not min_one_batch):
             return None
         entry = self._blocks.find(offset)
         assert entry is not None
@@ -132,22 +135,54 @@ class Reader:
         piece = entry.value.block.read(offset, local_start, max_bytes)
         if len(piece.batches) > max_bytes and not min_one_batch:
             return None
-        if piece.next_offset >= min(entry.offsets.stop, local_start):
+        if ends_block := piece.next_offset >= min(entry.offsets.stop, local_start):
             self._blocks.cache.end_protection(entry)
-        # Each partition that is being read gets the same share of the cache.
-        count = min(BLOCKS_AHEAD, self._blocks.cache.max_bytes // BLOCK_BYTES // self._count_readers() - 1)
-        if count > 0 and (self._reading_ahead is None or self._reading_ahead.done()):
-            self._reading_ahead = self._start(self._read_ahead(entry.offsets.stop, local_start, count))
+        self._shared.replays.of(consumer).on_served(self, piece.next_offset, ends_block=ends_block)
         return piece
 
-    def _count_readers(self) -> int:
-        """Notes a read of this partition, and returns the number of partitions that were read lately."""
-        recent, now_s = self._shared.recent_readers, self._loop.time()
-        recent.pop(self._files.topic_partition, None)
-        recent[self._files.topic_partition] = now_s
-        while recent[oldest := next(iter(recent))] < now_s - PROTECTED_S:
-            del recent[oldest]
-        return len(recent)
+    # --- plans ---
+
+    def keep(self, offset: int, lease: Lease) -> Held | None:
+        """Leases the blocks from this offset on. None if the offset cannot be read."""
+        demand, size = self._demands.get(offset), 0
+        if self._is_closed or (demand is not None and demand.failure is not None):
+            return None
+        while size < LARGEST_WINDOW_BYTES and (entry := self._blocks.find(offset)) is not None:
+            entry.lease = lease
+            offset, size = entry.offsets.stop, size + max(entry.size, LEAST_HELD_BYTES)
+        return Held(offset, size or (BLOCK_BYTES if demand else 0))
+
+    def is_downloading(self, offset: int) -> bool:
+        return offset in self._demands
+
+    def demand(self, offset: int, lease: Lease) -> None:
+        """Gets the block for a request that waits, and reports a failure."""
+        if (demand := self._demands.get(offset)) is not None:
+            demand.lease = lease
+        elif len(self._demands) < MAX_DEMANDS and not ((entry := self._blocks.find(offset)) and entry.value.block):
+            demand = self._demands[offset] = Demand(self._loop.time(), self._loop.time(), lease)
+            self._tasks.start(self._serve(offset, demand))
+
+    def read_ahead(self, offsets: range, max_bytes: int, lease: Lease) -> Held | None:
+        """Begins one request for the first of these offsets. None if that has to wait for a later plan."""
+        if self._loop.time() < self._failed_s + RETRY_S or self._blocks.find(offsets.start):
+            return None
+        if (first := self._locate_soon(offsets.start)) is None:
+            return None
+        run, size = [first], _size_of(first)
+        if isinstance(first, Location):
+            while (offset := run[-1].offsets.stop) in offsets and not self._blocks.find(offset):
+                later = self._known_source(offset)
+                if not isinstance(later, Location) or later.row != first.row or size + _size_of(later) > max_bytes:
+                    break
+                run.append(later)
+                size += _size_of(later)
+            if first.row.end_offset in offsets:
+                self._locate_soon(first.row.end_offset)
+        if not self._blocks.cache.make_room(size + ENTRY_BYTES * len(run)):
+            return None
+        self._begin_download(run, lease)
+        return self.keep(offsets.start, lease)
 
     # --- downloads ---
 
@@ -179,74 +214,96 @@ class Reader:
     async def _load(self, offset: int, is_wanted: Callable[[], bool]) -> Failure | None:
         if (entry := self._blocks.find(offset)) is None:
             try:
-                location = await self._locate(offset)
+                source = await self._locate(offset)
             except KafkaError as error:
                 return Failure.of(error)
-            if location is None or not await self._blocks.cache.wait_for_room(_size_of(location), is_wanted):
+            if not await self._blocks.cache.wait_for_room(_size_of(source), is_wanted):
                 return None
-            entry = self._blocks.find(offset) or self._begin_download(location)
+            entry = self._blocks.find(offset) or self._begin_download([source], self._demands[offset].lease)
         await entry.value.has_ended.wait()
         return entry.value.failure
 
-    async def _read_ahead(self, offset: int, end_offset: int, count: int) -> None:
-        with suppress(KafkaError):  # The request that needs the block reports the error.
-            while count and offset < end_offset:
-                if (entry := self._blocks.find(offset)) is None:
-                    location = await self._locate(offset)
-                    if location is None or not self._blocks.cache.make_room(_size_of(location)):
-                        return
-                    entry = self._blocks.find(offset) or self._begin_download(location)
-                offset, count = entry.offsets.stop, count - 1
+    def _begin_download(self, run: list[Source], lease: Lease) -> Entry[Download]:
+        entries = []
+        for source in run:
+            entries.append(entry := self._blocks.add(source.offsets, _size_of(source), Download(asyncio.Event())))
+            entry.lease = lease
+            self._blocks.cache.protect(entry, math.inf)
+        self._tasks.start(self._download(run, entries))
+        return entries[0]
 
-    def _begin_download(self, location: Location) -> Entry[Download]:
-        entry = self._blocks.add(location.offsets, _size_of(location), Download(asyncio.Event()))
-        self._blocks.cache.protect(entry, math.inf)
-        self._start(self._download(location, entry))
-        return entry
-
-    async def _download(self, location: Location, entry: Entry[Download]) -> None:
-        download = entry.value
+    async def _download(self, run: list[Source], entries: list[Entry[Download]]) -> None:
+        failure = Failure(False, "the download has failed")
         try:
-            download.block = await self._files.run(lambda files: files.read_block(location), self._shared.calls.readers)
-            self._shared.traffic.downloaded_bytes += location.block.size
-            self._blocks.cache.protect(entry)
+            blocks = await self._files.run(lambda files: _read_run(files, run), self._shared.calls.readers)
+            for entry, block in zip(entries, blocks, strict=True):
+                entry.value.block = block
+                self._shared.traffic.downloaded_bytes += len(block.batches)
         except KafkaError as error:
-            download.failure = Failure.of(error)
+            failure, self._failed_s = Failure.of(error), self._loop.time()
         finally:
-            if download.block is None:
-                download.failure = download.failure or Failure(False, "the download has failed")
-                self._blocks.remove(entry)
-            download.has_ended.set()
+            for entry in entries:
+                if entry.value.block is None:
+                    entry.value.failure = failure
+                    self._blocks.remove(entry)
+                elif any(offset in entry.offsets for offset in self._demands):
+                    self._blocks.cache.protect(entry)
+                else:
+                    self._blocks.cache.end_protection(entry)
+                entry.value.has_ended.set()
 
-    async def _locate(self, offset: int) -> Location | None:
-        """Returns None for offsets that were given up, and caches a block without batches for them."""
+    # --- rows and footers ---
+
+    def _known_row(self, offset: int) -> Row | None:
+        return next(filter(None, (rows.find(offset) for rows in self._rows)), None)
+
+    def _known_source(self, offset: int) -> Source | None:
         if (cached := self._footers.find(offset)) is not None:
             return locate(*cached.value, offset)
+        row = self._known_row(offset)
+        return row if row is not None and (is_small(row) or row.claim == GIVEN_UP) else None
+
+    def _locate_soon(self, offset: int) -> Source | None:
+        """After None, a later call probably has the result."""
+
+        async def locate_quietly() -> None:
+            try:
+                await self._locate(offset)
+            except KafkaError:  # The request that needs the block reports the error.
+                self._failed_s = self._loop.time()
+
+        source = self._known_source(offset)
+        if source is None and (self._locating_ahead is None or self._locating_ahead.done()):
+            self._locating_ahead = self._tasks.start(locate_quietly())
+        return source
+
+    async def _locate(self, offset: int) -> Source:
+        if (source := self._known_source(offset)) is not None:
+            return source
         async with self._locating:
-            if (cached := self._footers.find(offset)) is not None:
-                return locate(*cached.value, offset)
-            row = await self._row_of(offset)
-            offsets = range(row.first_offset, row.end_offset)
-            if row.claim == GIVEN_UP:
-                entry = self._blocks.add(offsets, 0, Download(asyncio.Event(), LoadedBlock(offsets)))
-                entry.value.has_ended.set()
-                self._blocks.cache.protect(entry)
-                return None
+            row = self._known_row(offset) or await self._load_row(offset)
+            if (source := self._known_source(offset)) is not None:
+                return source
             footer = await self._files.run(lambda files: files.read_footer(row), self._shared.calls.readers)
-            self._footers.add(offsets, ITEM_BYTES * (len(footer.blocks) + len(footer.aborted)), (row, footer))
+            self._footers.add(row.offsets, ITEM_BYTES * (len(footer.blocks) + len(footer.aborted)), (row, footer))
             return locate(row, footer, offset)
 
-    async def _row_of(self, offset: int) -> Row:
-        for rows in self._rows:
-            if (row := rows.find(offset)) is not None:
-                return row
+    async def _load_row(self, offset: int) -> Row:
         rows = await self._files.run(lambda files: _read_rows(files, offset), self._shared.calls.readers)
         self._rows.appendleft(rows)
         return rows[0]
 
 
-def _size_of(location: Location) -> int:
-    return location.block.size + ITEM_BYTES * len(location.aborted)
+def _size_of(source: Source) -> int:
+    if isinstance(source, Row):
+        return source.size + ITEM_BYTES * (max(0, source.footer_size) // ABORTED.size)
+    return source.block.size + ITEM_BYTES * len(source.aborted)
+
+
+def _read_run(files: ArchiveFiles, run: list[Source]) -> list[LoadedBlock]:
+    if isinstance(row := run[0], Row):
+        return [files.read_object(row) if row.has_object else LoadedBlock(row.offsets)]
+    return files.read_blocks([each for each in run if isinstance(each, Location)])
 
 
 def read_served_manifest(files: ArchiveFiles) -> Manifest:

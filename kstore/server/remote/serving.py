@@ -6,7 +6,7 @@ start for that reason, because it would skip records.
 
 import asyncio
 from asyncio.tasks import sleep
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 
 from kstore._native.codec.produce_fetch import FetchResult
 from kstore.client.stores.archive_files import ArchiveFiles
@@ -43,11 +43,13 @@ LocalSearch = Callable[[bool], TimestampAndOffset | None]
 # --- Fetch ---
 
 
-def fetch(archive: Archive, offset: int, max_bytes: int, *, min_one_batch: bool, lists_aborted: bool) -> FetchResult:
+def fetch(
+    archive: Archive, offset: int, consumer: Hashable, max_bytes: int, *, min_one_batch: bool, lists_aborted: bool
+) -> FetchResult:
     """A fetch that gets no records waits as usual, even with the error of an outage, so that clients do not spin."""
     index, log = archive.topic_partition.partition, archive.log
     try:
-        piece = archive.read(offset, max_bytes, min_one_batch=min_one_batch)
+        piece = archive.read(offset, max_bytes, consumer=consumer, min_one_batch=min_one_batch)
     except KafkaStorageError as error:
         return FetchResult(index, error.code)
     aborted = [(each.producer_id, each.first_offset) for each in piece.aborted] if piece and lists_aborted else []
@@ -62,10 +64,10 @@ def fetch(archive: Archive, offset: int, max_bytes: int, *, min_one_batch: bool,
     )
 
 
-def should_respond(archive: Archive, offset: int) -> bool:
+def should_respond(archive: Archive, offset: int, consumer: Hashable) -> bool:
     try:
         archive.check_offset(offset)
-        return archive.reader.is_ready(offset)
+        return archive.reader.is_ready(offset, archive.log.log_start_offset, consumer)
     except KafkaError as error:
         return not isinstance(error, KafkaStorageError)
 

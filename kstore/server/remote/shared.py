@@ -20,6 +20,7 @@ from kstore.server.core_context import CoreContext
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.metadata.tiered import may_have_archive
 from kstore.server.remote.cache import Cache
+from kstore.server.remote.replays import Replays
 from kstore.server.remote.settings_check import SettingsCheck
 from kstore.server.remote.store_calls import MANIFEST_THREADS, Result, StoreCalls
 from kstore.server.remote.turns import Turns
@@ -47,8 +48,7 @@ class Shared:
         self.calls = StoreCalls(context.loop, config)
         self.indexes = Cache(context.loop, config.cache_bytes // INDEX_SHARE)
         self.blocks = Cache(context.loop, config.cache_bytes - self.indexes.max_bytes)
-        # The loop's time of the last read of each partition. The oldest one comes first.
-        self.recent_readers: dict[TopicPartition, float] = {}
+        self.replays = Replays(context.loop, self.blocks)
         self.settings = SettingsCheck(context)
         self.upload_turns = Turns(1)
         self._manifest_turns = Turns(MANIFEST_THREADS * SMALLEST_TURN_BYTES)

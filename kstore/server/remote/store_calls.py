@@ -12,7 +12,7 @@ from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.lazy_threads import LazyThreads
 
-READERS = 8
+READERS = 16
 MANIFEST_THREADS = 48
 # A network file system may block a call forever, without an error.
 HUNG_AFTER_S = 30

@@ -27,7 +27,7 @@ LONGEST_PAUSE_S = 60
 
 class Switches:
     def __init__(
-        self, shared: Shared, image: ClusterImage, start_task: Callable[[Coroutine[object, None, None]], None]
+        self, shared: Shared, image: ClusterImage, start_task: Callable[[Coroutine[object, None, None]], object]
     ) -> None:
         self._shared, self._context = shared, shared.context
         self._start_task = start_task

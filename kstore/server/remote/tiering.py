@@ -13,7 +13,7 @@ gets a new archive.
 """
 
 import asyncio
-from collections.abc import Coroutine, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
 from kstore.cluster.image import ClusterImage
@@ -39,6 +39,7 @@ from kstore.server.remote.archive import Archive, Mode
 from kstore.server.remote.rounds import Rounds
 from kstore.server.remote.shared import Shared
 from kstore.server.remote.switches import Switches
+from kstore.server.task_set import TaskSet
 
 FOLLOWER_CHECK_MS = 5000
 
@@ -58,9 +59,9 @@ class Tiering:
         self._rounds: dict[TopicPartition, Rounds] = {}
         self._agenda = Agenda(context.replicas.logs.logs, context.replicas.logs.dirs)
         # The tasks that belong to no archive.
-        self._tasks: dict[asyncio.Task[None], None] = {}
+        self._tasks = TaskSet(context.start_task)
         self._left_unmarked = {} if self.shared.awaits_adoption else dict(self.shared.unmarked.names)
-        self._switches = Switches(self.shared, image, self._start_task)
+        self._switches = Switches(self.shared, image, self._tasks.start)
         context.replicas.has_store = True
         self._is_stopped = False
         self._disks_due_ms = 0
@@ -70,27 +71,21 @@ class Tiering:
         return (rounds.archive for rounds in list(self._rounds.values()))
 
     def start(self) -> None:
-        self._start_task(self._look_after_store())
+        self._tasks.start(self._look_after_store())
         for topic_id, topic in self._left_unmarked.items():
-            self._start_task(self._mark(topic, topic_id))
+            self._tasks.start(self._mark(topic, topic_id))
 
     async def _look_after_store(self) -> None:
         with suppress(KafkaError):  # It is logged, so a wrong address shows at startup.
             await self.shared.check_store()
         await deleted_topics.sweep_regularly(self.shared)
 
-    def _start_task(self, work: Coroutine[object, None, None]) -> None:
-        task = self._context.start_task(work)
-        self._tasks[task] = None
-        task.add_done_callback(self._tasks.pop)
-
     def stop(self) -> None:
         """To be called when no more requests arrive. It does not wait for the store."""
         self._is_stopped = True
         for key in list(self._rounds):
             self._end(key)
-        for task in self._tasks:
-            task.cancel()
+        self._tasks.cancel()
         self.shared.calls.close()
 
     # --- deleted topics ---
@@ -98,7 +93,7 @@ class Tiering:
     def on_topic_deleted(self, topic: str, topic_id: bytes) -> None:
         if not (self._is_stopped or self.shared.awaits_adoption or topic_id in self.shared.unmarked.names):
             self.shared.unmarked.add(topic, topic_id)
-            self._start_task(self._mark(topic, topic_id))
+            self._tasks.start(self._mark(topic, topic_id))
 
     async def _mark(self, topic: str, topic_id: bytes) -> None:
         await deleted_topics.write_mark(self.shared, topic, topic_id)
@@ -194,6 +189,7 @@ class Tiering:
         """Starts the rounds that are due, and lets each replica delete its segments below the local start."""
         logs, clock = self._context.replicas.logs, self._context.clock
         self.shared.calls.warn_of_hang()
+        self.shared.replays.forget_idle()
         due = self._agenda.due_logs(clock.now_ms(), clock.monotonic_ms())
         if self._context.backend.has_other_brokers and not self._is_stopped:
             self._switches.tend(due)

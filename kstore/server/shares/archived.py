@@ -5,6 +5,7 @@ only when they have an archive.
 """
 
 from asyncio.tasks import sleep
+from collections.abc import Hashable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -27,11 +28,11 @@ def archive_with(partition: Partition, offset: int) -> "Archive | None":
     return archive
 
 
-def is_ready(archive: "Archive", offset: int) -> bool:
+def is_ready(archive: "Archive", offset: int, group: Hashable) -> bool:
     """True if a read has a result. Otherwise waiting fetches are woken when it has."""
     from kstore.server.remote.serving import should_respond
 
-    return should_respond(archive, offset)
+    return should_respond(archive, offset, group)
 
 
 async def wait_for_start(partition: Partition) -> int:

@@ -254,7 +254,7 @@ class SharePartition:
         if self.phase is not SERVING or not 0 <= (offset := self.window.next_offset()) < self._bound():
             return False
         archive = self.partition.archive and archived.archive_with(self.partition, offset)
-        return archive is None or archived.is_ready(archive, offset)
+        return archive is None or archived.is_ready(archive, offset, self._readers)
 
     def available_bytes(self, max_bytes: int) -> int:
         """Old records count as enough, because waiting adds nothing to them. Raises KafkaError, NotCachedError."""
@@ -293,7 +293,7 @@ class SharePartition:
     def _acquire_archived(
         self, archive: "Archive", demand: Demand, max_bytes: int, is_first: bool, now_ms: int
     ) -> Acquired | None:
-        piece = archive.read(self.window.next_offset(), max_bytes, min_one_batch=is_first)
+        piece = archive.read(self.window.next_offset(), max_bytes, consumer=self._readers, min_one_batch=is_first)
         if piece is None:
             return None
         aborted = list(piece.aborted) if self._readers.settings.is_read_committed else None

@@ -99,7 +99,7 @@ def test_download_outlives_its_requests_and_wakes_a_waiting_one(tiered):
     assert tiered.fill(1).read(5) == [5, 6]
     store.resume.set()
     assert len(list(records_in(waiting.receive().responses[0].partitions[0].records))) == 5
-    assert store.calls["read_parts"] == 2  # the footer and the block
+    assert store.calls["read_parts"] == 1
 
 
 def test_fetch_gets_only_its_first_batch_beyond_the_limits(tiered):
