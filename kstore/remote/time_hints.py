@@ -1,4 +1,4 @@
-"""The smallest timestamps in ranges of offsets, with which a scan skips later records (rule optional-hints).
+"""The smallest timestamps in ranges of offsets, with which a scan skips later records.
 
     for each range, by rising offsets:  first offset i64 | end offset i64 | smallest timestamp i64
 

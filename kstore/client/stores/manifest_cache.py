@@ -1,4 +1,4 @@
-"""The manifests that a process has read or written last (rule ask-first).
+"""The manifests that a process has read or written last.
 
 An entry only saves the download. Each use asks the store whether its version is still the current one.
 """

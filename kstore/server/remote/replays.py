@@ -1,4 +1,4 @@
-"""Decides which blocks are downloaded for the consumers of archives (rule share-cache).
+"""Decides which blocks are downloaded for the consumers of archives.
 
 A fetch only notes the offsets that it asks for. Afterwards one plan covers all partitions of its consumer. The blocks
 that wait for that consumer must fit into its *window*, which is its share of the cache. The window goes first to the
