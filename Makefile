@@ -100,11 +100,11 @@ test: judges ## the tests for every change, in about ten minutes
 	$(PARALLEL_PYTEST) $(END_HANGS)
 
 test-extended: judges ## longer tests, which CI runs after `make test`
-	@$(PYTHON) tests/setup/prepare.py fuse minio
+	@$(PYTHON) tests/setup/prepare.py fuse minio seaweedfs
 	$(PARALLEL_PYTEST) $(END_HANGS) -m "extended and not slow"
 
 test-long: judges ## the tests of `make test` and `make test-extended`, with many more random cases
-	@$(PYTHON) tests/setup/prepare.py fuse minio
+	@$(PYTHON) tests/setup/prepare.py fuse minio seaweedfs
 	KSTORE_LONG=1 $(PARALLEL_PYTEST) $(END_HANGS) -m "not slow"
 
 # Kafka 4.3 judges here, and 4.4 in `make test`. KSTORE_KAFKA_4 chooses the other one for either.

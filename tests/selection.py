@@ -27,6 +27,7 @@ NEEDS = {
     "browser": ("Chromium", home.why_chromium_cannot_run),
     "postgres": ("Debezium", home.why_postgres_cannot_run),
     "minio": ("MinIO", home.why_minio_cannot_run),
+    "seaweedfs": ("SeaweedFS", home.why_seaweedfs_cannot_run),
     "fuse": ("FUSE", home.why_fuse_cannot_run),
     "namespaces": ("a network of their own", home.why_no_namespaces),
 }

@@ -18,6 +18,7 @@ VERSIONS = ("3.9.1", "4.3.0", "4.4.0")
 KAFKA_4 = os.environ.get("KSTORE_KAFKA_4", VERSIONS[-1])
 ARTIFACTS = ("kafka_2.13", "kafka-tools", "kafka-streams")  # as in pom.xml
 MINIO_VERSION = "2025.01.20.14.49.07"  # of conda-forge's minio-server
+SEAWEEDFS_VERSION = "4.18"
 UNSHARE = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 if os.geteuid() != 0:
     UNSHARE += ("--map-root-user",)
@@ -48,10 +49,22 @@ def minio_program() -> Path:
     return cache_directory() / f"minio-{MINIO_VERSION}"
 
 
+def seaweedfs_program() -> Path:
+    return cache_directory() / f"weed-{SEAWEEDFS_VERSION}"
+
+
 def why_minio_cannot_run() -> str | None:
-    if minio_program().exists():
+    return _why_not_installed(minio_program())
+
+
+def why_seaweedfs_cannot_run() -> str | None:
+    return _why_not_installed(seaweedfs_program())
+
+
+def _why_not_installed(program: Path) -> str | None:
+    if program.exists():
         return None
-    return f"{minio_program()} is missing: `make test-extended` installs it if micromamba is on the PATH"
+    return f"{program} is missing: `make test-extended` installs it if micromamba is on the PATH"
 
 
 def why_kafka_cannot_run() -> str | None:

@@ -4,6 +4,7 @@ Most inputs get correct checksums again, so that they reach the parsers. KSTORE_
 """
 
 import json
+from base64 import b64decode, b64encode
 from contextlib import suppress
 from random import Random
 
@@ -27,6 +28,7 @@ from kstore.remote.producers import ProducerTable
 from kstore.remote.rebuilding import FoundObject, in_place_of_lost, rebuild
 from kstore.remote.recovery import adopted, longest_retention, restored
 from kstore.remote.restore_notes import RestoreNote, decode_note
+from kstore.remote.time_hints import Hint, ranges_up_to
 from tests._native.test_decompression import seeds
 from tests.fix_broker import batch
 
@@ -65,7 +67,10 @@ def producers_after(stored):
 
 
 PRODUCERS = producers_after(b"")
-MANIFEST = Manifest("t").with_rows([ROW], EPOCHS, INTACT.last_batch, b"").with_hole(12)._replace(producers=PRODUCERS)
+HINTS = Hint(0, 2, 5), Hint(2, 4, 1), Hint(6, 8, 9)
+MANIFEST = (
+    Manifest("t").with_rows([ROW], EPOCHS, INTACT.last_batch, b"", HINTS).with_hole(12)._replace(producers=PRODUCERS)
+)
 
 
 def mutated(content, random):
@@ -94,8 +99,12 @@ def mutated_within(envelope, content, random):
 
 def use_manifest(random):
     manifest = decode_manifest(mutated_within(ENVELOPE, MANIFEST.encode(), random))
+    if random.random() < 0.3:
+        manifest = manifest._replace(time_hints=b64encode(mutated(b64decode(MANIFEST.time_hints), random)).decode())
     assert decode_manifest(manifest.encode()) == manifest
     offset = random.randrange(15)
+    read = [each for offsets in ranges_up_to(manifest.hints, range(offset), 3) for each in offsets]
+    assert read == sorted(set(read) & set(range(offset)))
     outline = Outline.of(manifest, offset)
     outline.epoch_end_offset(2, outline.before_holes(offset))
     Limits(100, 100).first_kept_offset(outline.spans, offset, 2000)

@@ -5,7 +5,7 @@ by Maven where `mvn` is present.
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
 
-    python3 tests/setup/prepare.py [packages] [jars] [clang] [podman] [fuse] [jmx-exporter] [minio]
+    python3 tests/setup/prepare.py [packages] [jars] [clang] [podman] [fuse] [jmx-exporter] [minio] [seaweedfs]
 
 Without an argument it does the first two.
 """
@@ -142,21 +142,24 @@ def fetch_jmx_exporter() -> None:
 
 
 def fetch_minio() -> None:
-    target = home.minio_program()
+    fetch_from_conda(f"minio-server={home.MINIO_VERSION}", "minio", home.minio_program())
+
+
+def fetch_from_conda(package: str, program: str, target: Path) -> None:
     if target.exists():
         return
     if shutil.which("micromamba") is None:
-        say("no micromamba: MinIO is not installed, and the tests with S3 are not run")
+        say(f"no micromamba: {package} is not installed, and its tests are not run")
         return
-    staging = target.with_name(f"minio.{os.getpid()}")
+    staging = target.with_name(f"{program}.{os.getpid()}")
     say(f"installing {target}")
     command = ["micromamba", "create", "--yes", "--quiet", "--always-copy", "--no-deps", "--prefix", str(staging)]
-    command += ["--override-channels", "--channel", "conda-forge", f"minio-server={home.MINIO_VERSION}"]
+    command += ["--override-channels", "--channel", "conda-forge", package]
     done = subprocess.run(command, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     if done.returncode:
-        say(f"micromamba could not install MinIO; its tests are not run\n{done.stdout[-2000:]}")
+        say(f"micromamba could not install {package}; its tests are not run\n{done.stdout[-2000:]}")
     else:
-        (staging / "bin" / "minio").replace(target)
+        (staging / "bin" / program).replace(target)
     shutil.rmtree(staging, ignore_errors=True)
 
 
@@ -176,6 +179,8 @@ def main(wanted: list[str]) -> int:
         fetch_jmx_exporter()
     if "minio" in wanted:
         fetch_minio()
+    if "seaweedfs" in wanted:
+        fetch_from_conda(f"seaweedfs={home.SEAWEEDFS_VERSION}", "weed", home.seaweedfs_program())
     return 0
 
 

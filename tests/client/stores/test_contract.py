@@ -1,4 +1,4 @@
-"""What brokers rely on, for both kinds of stores."""
+"""What brokers rely on, for all kinds of stores."""
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -6,14 +6,13 @@ from random import Random
 
 import pytest
 
+import kstore
+from kstore.cli.main import main
+from kstore.client.stores.catalog import find_topic
 from kstore.client.stores.initializing import NotInitializedError, initialize, require_initialized
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import StoreError, SwapConflictError
-
-
-@pytest.fixture(params=["directory", pytest.param("s3", marks=[pytest.mark.minio, pytest.mark.extended])])
-def address(request, tmp_path):
-    return request.getfixturevalue("minio").new_bucket() if request.param == "s3" else tmp_path.as_uri()
+from tests.fix_tiered import TieredBroker, WatchedStore
 
 
 @pytest.fixture
@@ -93,3 +92,40 @@ def test_store_is_initialized_at_its_own_address_only(address, store, name):
     assert store.list_folders("") == [name]
     with pytest.raises(NotInitializedError, match="kstore remote init"):
         require_initialized(store, "cluster")
+
+
+def test_known_version_is_not_downloaded(store):
+    first = store.swap("a/m", b"1", None)
+    assert store.read("a/m", 10, first) == (b"", first, 0)
+    second = store.swap("a/m", b"2", first)
+    assert store.read("a/m", 10, first) == (b"2", second, 1)
+    store.delete(["a/m"])
+    assert store.read("a/m", 10, second) is None
+
+
+def test_adjacent_ranges_are_read_together(store):
+    store.write("a/b", b"0123456")
+    assert store.read_parts("a/b", 1, [2, 3, 4, 1]) == [b"12", b"345", b"6", b""]
+
+
+@pytest.mark.parametrize("folder", ["InternalErrors", "SlowDown"])
+def test_key_with_the_name_of_an_error_is_deleted(store, folder):
+    store.write(f"{folder}/a", b"1")
+    store.delete([f"{folder}/a", f"{folder}/absent"])
+    assert not list(store.list_files(folder))
+
+
+def test_topic_is_archived_served_restored_and_removed(address, store, start_broker, tmp_path):
+    tiered = TieredBroker(start_broker, WatchedStore(tmp_path / "unused"), tmp_path / "data")
+    tiered.overrides["rsm.config.url"] = address
+    assert tiered.create().fill(23).settle().local_start == 20
+    assert tiered.start().read() == list(range(23))
+    assert tiered.delete_records(7) == (0, 7)
+    assert main(["remote", "restore", address, "t", "--as", "copy", "-b", f"127.0.0.1:{tiered.broker.port}"]) == 0
+    tiered.settle().broker.stop()
+    folder = find_topic(store, "t").folder
+    store.delete([f"{folder}/{each.name}" for each in store.list_files(folder)])  # The folder may remain.
+    assert main(["remote", "rebuild", address, "copy", "--give-up"]) == main(["log", "verify", address]) == 0
+    with kstore.LogStore.open(address, readonly=True) as archive:
+        assert ("t" in archive, archive.topics) == (False, {"copy": 1})
+        assert [record.offset for record in archive.log("copy")] == list(range(7, 20))

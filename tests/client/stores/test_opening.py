@@ -4,6 +4,7 @@ import pytest
 
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import StoreError
+from kstore.server.config.remote_store import read_remote_store
 from tests.fix_minio import client_environment, use_environment
 from tests.judge.java import free_port
 
@@ -33,6 +34,9 @@ def test_unusable_address_is_refused_without_its_secrets(address, options, messa
     with pytest.raises(StoreError, match=message) as raised:
         open_store(address, **options)
     assert "made-up" not in str(raised.value)
+    warnings = []
+    read_remote_store({f"rsm.config.{key}": text for key, text in {"url": address, **options}.items()}, warnings.append)
+    assert str(raised.value) in warnings[0]
 
 
 def test_only_s3_needs_obstore(monkeypatch, tmp_path):

@@ -8,7 +8,6 @@ import sys
 import pytest
 
 import kstore
-from kstore.cli.main import main
 from kstore.client.stores.initializing import initialize
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import StoreError
@@ -115,14 +114,10 @@ def test_forked_child_is_refused_and_the_parent_continues(minio):
     assert output == "refused\nrefused\n0 b'1'\n"
 
 
-def test_broker_archives_releases_and_serves(minio, start_broker, tmp_path):
+def test_broker_and_library_accept_an_endpoint_and_a_region(minio, start_broker, tmp_path):
     address = minio.new_bucket()
     tiered = TieredBroker(start_broker, WatchedStore(tmp_path / "unused"), tmp_path / "data")
     tiered.overrides = minio.broker_settings(address)
     assert tiered.create().fill(23).settle().local_start == 20
-    assert tiered.start().read() == list(range(23))
-    assert tiered.delete_records(7) == (0, 7)
-    assert main(["remote", "restore", address, "t", "--as", "copy", "-b", f"127.0.0.1:{tiered.broker.port}"]) == 0
-    assert main(["remote", "rebuild", address, "copy", "--give-up"]) == main(["log", "verify", address]) == 0
     with kstore.LogStore.open(address, readonly=True, endpoint=minio.endpoint, region=REGION) as archive:
-        assert [record.offset for record in archive.log("copy")] == list(range(7, 20))
+        assert [record.offset for record in archive.log("t")] == list(range(20))

@@ -1,15 +1,23 @@
 """The S3 client with responses that MinIO does not give."""
 
+import signal
 import ssl
+import subprocess
+import sys
 import threading
+from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from types import SimpleNamespace
 
 import pytest
 
+from kstore.client.stores import patience, s3
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.s3 import LARGE_WRITE_BYTES
+from kstore.client.stores.s3_profile import profile_provider
 from kstore.client.stores.store import StoreError, StoreFullError, SwapConflictError
 from tests.fix_minio import client_environment, use_environment
+from tests.judge.java import wait_until
 
 CRC = "x-amz-checksum-crc64nvme"
 
@@ -20,7 +28,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_PUT(self):
         self.rfile.read(int(self.headers.get("content-length", 0)))
         self.server.requests.append(self.headers)
-        body = f"<Error><Code>{self.server.code}</Code><Request>{self.headers}</Request></Error>".encode()
+        body = f"<Error><Code>{self.server.code}</Code>{self.server.message}<Request>{self.headers}</Request></Error>"
+        body = b"" if self.command == "HEAD" else body.encode()
         self.send_response(self.server.status_for(self.headers))
         for header in (("content-length", len(body)), ("etag", '"1"')):
             self.send_header(*header)
@@ -30,6 +39,9 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.do_PUT()
 
+    def do_HEAD(self):
+        self.do_PUT()
+
 
 @pytest.fixture
 def server(pki, monkeypatch):
@@ -37,7 +49,7 @@ def server(pki, monkeypatch):
     context.load_cert_chain(pki.broker)
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         server.socket, server.requests = context.wrap_socket(server.socket, server_side=True), []
-        server.code = "Refused"
+        server.code, server.message = "Refused", ""
         own = {"SSL_CERT_FILE": str(pki.trust), "AWS_SESSION_TOKEN": "made-up-token"}
         use_environment(monkeypatch, client_environment(f"https://127.0.0.1:{server.server_port}") | own)
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
@@ -89,3 +101,120 @@ def test_full_store_is_told_from_other_refusals(server, status, code):
     server.status_for, server.code = lambda _: status, code
     with pytest.raises(StoreFullError, match=f"{code}; the store is full.*versioning"):
         server.store.swap("a", b"1", None)
+
+
+def test_etag_loses_its_quotes_only_if_the_store_refuses_the_current_one(server):
+    server.status_for = lambda headers: 412 if '"' in headers.get("if-match", "") else 200
+    with pytest.raises(SwapConflictError):
+        server.store.swap("a", b"1", '"0"')
+    for _ in range(2):
+        server.store.swap("a", b"1", '"1"')
+    assert [each["if-match"] for each in server.requests if "if-match" in each] == ['"0"', '"1"', "1", "1"]
+
+
+@pytest.mark.parametrize("size", [1, LARGE_WRITE_BYTES])
+def test_bucket_with_object_lock_gets_a_checksum(server, size):
+    server.status_for = lambda headers: 200 if "x-amz-checksum-sha256" in headers else 400
+    server.store.write("a", bytes(size))
+    server.requests.clear()
+    server.store.swap("b", bytes(size), None)
+    assert len(server.requests) == 1
+
+
+def test_passing_timeout_does_not_turn_the_crc_off(server):
+    server.status_for, server.code = lambda _: 400 if len(server.requests) == 1 else 200, "RequestTimeout"
+    with pytest.raises(StoreError, match="RequestTimeout"):
+        server.store.write("a", bytes(LARGE_WRITE_BYTES))
+    server.store.write("a", bytes(LARGE_WRITE_BYTES))
+    assert all(CRC in each for each in server.requests)
+
+
+@pytest.mark.parametrize(("code", "said"), [("AccessDenied", "needs kms:Decrypt"), ("InvalidObjectState", "is frozen")])
+def test_error_quotes_the_store_without_secrets_or_wrong_advice(server, code, said):
+    server.status_for, server.code, server.message = lambda _: 403, code, f"<Message>made-up-token\n{said}</Message>"
+    with pytest.raises(StoreError, match=f"hidden. {said}") as raised:
+        server.store.read("a", 1)
+    assert "s3:GetObject" not in str(raised.value)
+
+
+@pytest.fixture
+def pauses(monkeypatch):
+    """The pauses of a patient store, which take no real time."""
+    pauses = []
+    monkeypatch.setattr(patience, "sleep", pauses.append)
+    monkeypatch.setattr(patience, "monotonic", lambda: sum(pauses))
+    monkeypatch.setattr(s3, "RETRIES", 0)
+    return pauses
+
+
+def test_patient_store_outlasts_a_minute_of_throttling_but_not_any_time(server, pauses, caplog):
+    server.status_for, server.code = lambda _: 503 if sum(pauses) < 60 else 200, "SlowDown"
+    store = open_store("s3://bucket", is_patient=True)
+    assert store.read("a", 0).version == '"1"'
+    assert "503 SlowDown; retrying" in caplog.text
+    server.status_for = lambda _: 503
+    with pytest.raises(StoreError, match="SlowDown"):
+        list(store.list_files("a"))
+    assert sum(pauses) >= 60 + patience.PATIENCE_S
+
+
+@pytest.mark.extended
+def test_patient_store_outlasts_silence(server, pauses, monkeypatch):
+    monkeypatch.setattr(s3, "REQUEST_TIMEOUT", timedelta(seconds=5))
+    store, server.status_for = open_store("s3://bucket", is_patient=True), lambda _: 200
+    first = store.read("a", 0)
+    server.status_for = lambda _: (wait_until(lambda: pauses, timeout=60, what="the timeout"), 200)[1]
+    assert store.read("a", 0).version == first.version
+    assert pauses
+
+
+@pytest.mark.parametrize("status", [403, 502])
+def test_patient_store_does_not_wait_for_a_wrong_key_or_address(server, pauses, status):
+    server.status_for = lambda _: status
+    with pytest.raises(StoreError, match=str(status)):
+        open_store("s3://bucket", is_patient=True).read("a", 0)
+    assert not pauses
+
+
+def test_signal_ends_a_command_during_a_silent_request(server):
+    has_ended = threading.Event()
+    server.status_for = lambda _: has_ended.wait() and 403
+    program = "import sys; from kstore.cli.main import main; sys.exit(main())"
+    with subprocess.Popen([sys.executable, "-c", program, "log", "verify", "s3://bucket"]) as process:
+        try:
+            wait_until(lambda: server.requests, timeout=60, what="the request")
+            process.terminate()
+            assert process.wait(25) == 128 + signal.SIGTERM
+        finally:
+            has_ended.set()
+
+
+FORKING = """
+import os, kstore, obstore
+if not os.fork():
+    kstore.LogStore.open("s3://bucket", readonly=True)
+os.wait()
+"""
+
+
+def test_child_of_a_program_with_its_own_client_is_refused(server):
+    done = subprocess.run([sys.executable, "-c", FORKING], check=True, capture_output=True, text=True, timeout=60)
+    assert "ForkedError" in done.stderr
+
+
+def test_profile_needs_boto3_and_yields_to_keys_in_the_environment(server, monkeypatch, caplog):
+    keys = {"access_key_id": "made-up-profile", "secret_access_key": "made-up", "token": None, "expires_at": None}
+    monkeypatch.setitem(
+        sys.modules, "obstore.auth.boto3", SimpleNamespace(Boto3CredentialProvider=lambda ttl: keys.copy)
+    )
+    monkeypatch.setenv("AWS_PROFILE", "analyst")
+    assert profile_provider() is None
+    monkeypatch.setenv("AWS_METADATA_ENDPOINT", f"https://127.0.0.1:{server.server_port}")
+    for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"):
+        monkeypatch.delenv(name)
+    server.status_for = lambda _: 200
+    open_store("s3://bucket").write("a", b"1")
+    assert "Credential=made-up-profile/" in server.requests[0]["authorization"]
+    monkeypatch.setitem(sys.modules, "obstore.auth.boto3", None)
+    assert profile_provider() is None
+    assert "AWS_PROFILE=analyst is ignored" in caplog.text

@@ -4,6 +4,7 @@ import asyncio
 import socket
 import threading
 from collections import Counter
+from pathlib import Path
 
 import polars
 import pytest
@@ -167,9 +168,9 @@ def test_asyncio_reads_and_follows_without_requests_in_its_loop(tiered, monkeypa
     tiered.create().fill(13).settle()
     read_manifest = ArchiveFiles.read_manifest
 
-    def watched(files):
+    def watched(files, *arguments):
         assert threading.current_thread() is not threading.main_thread()
-        return read_manifest(files)
+        return read_manifest(files, *arguments)
 
     async def read():
         async with kstore.AsyncLogStore.open(tiered.store.address, readonly=True) as archive:
@@ -231,3 +232,19 @@ def test_embedded_broker_does_not_pass_the_tail_off_as_the_topic(tiered):
         for read in (broker.log, broker.scan):
             with pytest.raises(kstore.errors.ConfigError, match="t is a tiered topic"):
                 read("t")
+
+
+@pytest.mark.parametrize(
+    "address", ["s3a://bucket/a", "gs://bucket", "S3://bucket", Path("s3://bucket"), Path("file:///a")]
+)
+def test_other_address_creates_no_local_store(tmp_path, monkeypatch, address):
+    monkeypatch.chdir(tmp_path)
+    for call in (kstore.LogStore.open, kstore.Log.open):
+        with pytest.raises(kstore.ConfigError, match="not a local path"):
+            call(address)
+    assert not list(tmp_path.iterdir())
+
+
+def test_plain_path_of_archives_is_refused_with_their_address(tiered, tmp_path):
+    with pytest.raises(kstore.ConfigError, match=tiered.create().settle().store.address):
+        kstore.LogStore.open(tmp_path / "store", readonly=True)

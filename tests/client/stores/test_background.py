@@ -1,0 +1,19 @@
+import threading
+
+import pytest
+
+from kstore.client.stores.background import AHEAD_BYTES, MAX_CALLS, map_ahead
+
+
+@pytest.mark.parametrize(("size", "count"), [(0, MAX_CALLS), (AHEAD_BYTES // 4, 4), (2 * AHEAD_BYTES, 1)])
+def test_calls_overlap_as_far_as_the_budget_allows(size, count):
+    barrier, items = threading.Barrier(count, timeout=60), iter(range(1000))
+    assert next(map_ahead(lambda item: (barrier.wait(), item)[1], items, lambda item: size)) == 0
+    assert next(items) == count
+
+
+def test_error_comes_after_the_earlier_results():
+    results = []
+    with pytest.raises(ZeroDivisionError):
+        results.extend(map_ahead(lambda item: 6 // item, [3, 2, 0, 1]))
+    assert results == [2, 3]
