@@ -54,7 +54,7 @@ BENCHMARKS = {
     ),
     "consumers": Benchmark("consumer_protocol", "a member joins a large group of the consumer protocol (10 minutes)"),
     "shares": Benchmark("share_groups", "the CPU time for a share group (10 minutes)"),
-    "tiered": Benchmark("tiered.figures", "CPU, memory, requests and speed of tiered storage (5 minutes)"),
+    "tiered": Benchmark("tiered.figures", "CPU, memory, requests and speed of tiered storage (9 minutes)"),
     "secured": Benchmark("secured.figures", "transactions and offset commits with TLS, logins and ACLs (15 minutes)"),
     "first-use": Benchmark("cloud_volume.first_use", "a producer's wait while others first use a feature (3 minutes)"),
     "kraft": Benchmark("kraft", "brokers under a KRaft controller (10 minutes)"),

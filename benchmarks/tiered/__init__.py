@@ -1,1 +1,1 @@
-"""The benchmark of tiered storage: `figures` runs the `loads`, partly through the relay `front`."""
+"""The benchmark of tiered storage: `figures` runs the `loads` and those of `cloud`, through `front` or `relay`."""

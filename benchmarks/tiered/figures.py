@@ -1,13 +1,15 @@
 """`make bench NAME=tiered`: the cost of tiered storage on one broker, with MinIO over TLS and with a directory.
 
 librdkafka writes batches of 16 KB. The peer is the bare S3 client, or for the directory Kafka 4.4 with its test plugin.
+For scans it is polars, with Parquet files in the same bucket.
 """
 
 import os
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
@@ -18,6 +20,7 @@ from benchmarks.side_by_side.brokers import KAFKA, running
 from benchmarks.side_by_side.compressed import cpu_per_gb, megabytes_per_s
 from benchmarks.side_by_side.load import build_programs, compiler_part
 from benchmarks.side_by_side.machine import description, memory_mb
+from benchmarks.tiered.cloud import LATENCY_S, LOADS, Cloud, running_cloud
 from benchmarks.tiered.front import Front
 from benchmarks.tiered.loads import RECORD_BYTES, BareClient, Topic
 from kstore.server.metadata.tiered import SEGMENT_BYTES
@@ -28,7 +31,7 @@ from tests.setup.prepare import fetch_minio
 
 # Four full segments, and the beginning of a fifth.
 SIZE = 4.02 * SEGMENT_BYTES
-LATENCY_S, IDLE_S, MAX_WARM_UP_S = 0.03, 5, 60
+IDLE_S, MAX_WARM_UP_S = 5, 60
 LOCAL_BYTES = 100_000_000
 WIDE_PARTITIONS, WIDE_SEGMENT_BYTES = 200, 2 << 20
 CPU = "s of CPU per GB"
@@ -48,9 +51,10 @@ def cpu_with_s3(setup: Setup) -> Iterator[Figure]:
     with running(KSTORE, setup.directory / "data", setup.settings()) as broker:
         uploads = {PEER: bare.upload, KSTORE: lambda: Topic(broker, f"t{next(numbers)}").fill(SIZE).upload()}
         reads = {PEER: bare.read, KSTORE: lambda: Topic(broker, "t0").read().cpu_per_gb}
-        for name, sides, goal in (("upload", uploads, 3.5), ("read", reads, 1.8)):
+        for name, sides, goal in (("upload", uploads, 3.5), ("read", reads, 1.45)):
             runs = run_pairs(SIDES, lambda side, sides=sides: sides[side](), 1 + setup.rounds, title=name)
             yield Figure(f"{name}-s3", CPU, runs[PEER][1:], runs[KSTORE][1:], goal)  # The first round warms up.
+        yield Figure("read-s3-memory", "MB at the peak", [], [memory_mb(broker.pid, "VmHWM")], limit="115")
 
 
 def cpu_with_directory(setup: Setup) -> Iterator[Figure]:
@@ -127,7 +131,13 @@ def memory(setup: Setup) -> Iterator[Figure]:
     )
 
 
+def in_cloud(load: Callable[[Cloud], Iterator[Figure]], setup: Setup) -> Iterator[Figure]:
+    with running_cloud(setup.directory, setup.rounds) as cloud:
+        yield from load(cloud)
+
+
 PARTS = {"s3": cpu_with_s3, "directory": cpu_with_directory, "distant": distant_store, "disk": disk, "memory": memory}
+PARTS |= {name: partial(in_cloud, load) for name, load in LOADS.items()}
 CHOICES = {"only": tuple(PARTS)}
 
 

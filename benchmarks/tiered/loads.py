@@ -14,7 +14,6 @@ from benchmarks.side_by_side.partitions.counters import compiler_seconds
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.remote.objects import BLOCK_BYTES, OBJECT_BYTES
 from kstore.server.metadata.tiered import SEGMENT_BYTES
-from kstore.server.remote.store_calls import READERS
 from tests.fix_broker import Client
 from tests.judge.java import wait_until
 from tests.judge.topics import create_topic
@@ -22,6 +21,7 @@ from tests.judge.wire_client import WireClient
 from tests.server.shares.share_clients import configure
 
 RECORD_BYTES = 1000
+BARE_READERS = 8
 
 
 class Topic(NamedTuple):
@@ -73,7 +73,7 @@ class Topic(NamedTuple):
 
 
 class BareClient:
-    """obstore with the broker's settings and sizes. The methods return CPU seconds for each GB."""
+    """obstore with the broker's settings. It reads single blocks. The methods return CPU seconds for each GB."""
 
     def __init__(self, address: str, size: float) -> None:
         self._store = S3Store.from_url(address, checksum_algorithm="CRC64NVME", unsigned_payload=True)
@@ -94,4 +94,4 @@ class BareClient:
             for position in range(0, OBJECT_BYTES, BLOCK_BYTES):
                 self._store.get_range(key, start=position, length=BLOCK_BYTES)
 
-        return self._measure(read_blocks, READERS)
+        return self._measure(read_blocks, BARE_READERS)
