@@ -333,10 +333,19 @@ class Archive(ArchiveCore):
             self.should_reread = True
             self.log.note_change()
 
+    @property
+    def has_damaged_read(self) -> bool:
+        """It ends when the records are read or deleted. It also ends with the reader, after a rebuild."""
+        until_ms, _ = self._events.get(Alarm.DAMAGE, (0, ""))
+        is_recent = self.context.clock.monotonic_ms() < until_ms
+        return is_recent and any(offset >= self.start_offset for offset in self.reader.damaged_offsets)
+
     def alarms(self) -> dict[Alarm, str]:
         """The faults that need a person. An outage of the store is not among them; see `failure`."""
         now_ms = self.context.clock.monotonic_ms()
         alarms = {kind: message for kind, (until_ms, message) in self._events.items() if now_ms < until_ms}
+        if not self.has_damaged_read:
+            alarms.pop(Alarm.DAMAGE, None)
         if self.outline is not None and self.outline.holes:
             alarms[Alarm.HOLE] = describe_hole(self.outline.holes[0])
         if self.failure is not None and self.failure.is_damage:

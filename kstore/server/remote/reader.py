@@ -95,6 +95,8 @@ class Reader:
         # Reading ahead pauses after a failure.
         self._failed_s = -math.inf
         self._is_closed = False
+        # The last offsets at which requests have met damage, until a download of them succeeds.
+        self.damaged_offsets: list[int] = []
         self._tasks = TaskSet(shared.context.start_task)
 
     def close(self) -> None:
@@ -193,6 +195,8 @@ class Reader:
         try:
             while (failure := await self._load_or_reload(offset, is_wanted)) is not None:
                 demand.failure = failure
+                if failure.is_damage and offset not in self.damaged_offsets:
+                    self.damaged_offsets = [offset, *self.damaged_offsets[:MAX_DEMANDS]]
                 self._on_failure(failure)
                 self._wake()
                 await sleep(RETRY_S)
@@ -238,6 +242,7 @@ class Reader:
             blocks = await self._files.run(lambda files: _read_run(files, run), self._shared.calls.readers)
             for entry, block in zip(entries, blocks, strict=True):
                 entry.value.block = block
+                self.damaged_offsets = [each for each in self.damaged_offsets if each not in block.offsets]
                 self._shared.traffic.downloaded_bytes += len(block.batches)
         except KafkaError as error:
             failure, self._failed_s = Failure.of(error), self._loop.time()

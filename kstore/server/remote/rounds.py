@@ -177,14 +177,15 @@ async def _claim(archive: Archive) -> int:
 
 
 async def _check_manifest(archive: Archive) -> int:
-    """A manifest with holes is read regularly, because `kstore remote rebuild` may have filled them."""
+    """A manifest with holes or damage is read regularly, because `kstore remote rebuild` may have repaired it."""
     outline = archive.require_outline()
     archive.apply_start()
+    needs_repair = outline.holes or archive.has_damaged_read
     has_settings = outline.config == archive.settings(outline.config)
-    if outline.holes or archive.should_reread or archive.claim.has_open_swap or not has_settings:
+    if needs_repair or archive.should_reread or archive.claim.has_open_swap or not has_settings:
         await archive.confirm()
     awaits_retention = archive.limits != total_limits(archive.log.config)
-    return archive.context.clock.now_ms() if outline.holes or awaits_retention else NEVER
+    return archive.context.clock.now_ms() if needs_repair or awaits_retention else NEVER
 
 
 async def _upload(archive: Archive) -> int:

@@ -4,6 +4,7 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from kstore._native.compression_types import ZSTD
+from kstore.cli.main import main
 from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetNotAvailableError, OffsetOutOfRangeError
 from kstore.server.remote import claiming
 from tests.fix_broker import batch, fetch_request, records_in
@@ -138,6 +139,15 @@ def test_damaged_object_is_an_error_until_it_is_put_back(tiered, position):
     assert path.name in tiered.alarms["DAMAGE"]
     path.write_bytes(intact)
     assert tiered.read(6) == list(range(6, 23))
+    assert not tiered.alarms
+
+
+def test_alarm_about_a_damaged_object_ends_with_the_rebuild(tiered):
+    tiered.create().fill(23).settle().objects[1].unlink()
+    assert tiered.fetch(5).error_code == CorruptRecordError.code
+    assert "DAMAGE" in tiered.settle().alarms
+    assert main(["remote", "rebuild", tiered.store.address, "t", "--give-up"]) == 0
+    assert not tiered.settle().alarms
 
 
 def test_unmounted_store_counts_as_down_and_not_as_damaged(tiered, tmp_path):
