@@ -10,17 +10,28 @@ from contextlib import suppress
 from functools import partial
 from typing import Generic, TypeVar
 
+from kstore.errors import KstoreError
+
 MAX_CALLS = 32
 AHEAD_BYTES = 32 << 20
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
+_of_thread = threading.local()
+
+
+def is_abandoned() -> bool:
+    """True in the thread of a call whose result nobody will take."""
+    call: Call[object] | None = getattr(_of_thread, "call", None)
+    return call is not None and call.is_abandoned
+
 
 class Call(Generic[Result]):
     """Begins at once, in a thread of its own. Without that thread, for example after a fork, `result` does the work."""
 
     def __init__(self, work: Callable[[], Result]) -> None:
+        self.is_abandoned = False
         self._work = work
         self._future: Future[Result] = Future()
         self._process_id: int | None = None
@@ -30,6 +41,7 @@ class Call(Generic[Result]):
                 self._process_id = os.getpid()
 
     def _run(self) -> None:
+        _of_thread.call = self
         try:
             self._future.set_result(self._work())
         except BaseException as error:
@@ -45,9 +57,25 @@ def map_ahead(
 ) -> Iterator[Result]:
     """Like `map`, but works on the next items meanwhile, until they reach MAX_CALLS or AHEAD_BYTES."""
     calls: deque[tuple[Call[Result], int]] = deque()
-    for item in items:
-        calls.append((Call(partial(work, item)), size_of(item)))
-        while len(calls) >= MAX_CALLS or sum(size for _, size in calls) >= AHEAD_BYTES:
+    failure: KstoreError | None = None
+
+    def until_failure() -> Iterator[Item]:
+        """An error of `items` must not overtake the earlier results."""
+        nonlocal failure
+        try:
+            yield from items
+        except KstoreError as error:
+            failure = error
+
+    try:
+        for item in until_failure():
+            calls.append((Call(partial(work, item)), size_of(item)))
+            while len(calls) >= MAX_CALLS or sum(size for _, size in calls) >= AHEAD_BYTES:
+                yield calls.popleft()[0].result()
+        while calls:
             yield calls.popleft()[0].result()
-    while calls:
-        yield calls.popleft()[0].result()
+    finally:
+        for call, _ in calls:
+            call.is_abandoned = True
+    if failure is not None:
+        raise failure

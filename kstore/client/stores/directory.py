@@ -12,7 +12,10 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from hashlib import blake2b
+from io import BytesIO
+from typing import BinaryIO
 
+from kstore._native.checksum import crc32c
 from kstore._native.system import calls
 from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreFullError, SwapConflictError
 from kstore.log.storage.checkpoint_file import fsync_directory
@@ -21,8 +24,7 @@ LOCK_FILE = ".lock"
 # A paused process may hold the lock for any time, and must not take all threads of the others.
 LOCK_WAIT_S = 2
 LOCK_RETRY_S = 0.01
-# The version of a file is a digest of its size and its first bytes, which contain the checksum of a manifest.
-VERSION_BYTES = 1 << 16
+CHUNK_BYTES = 1 << 16
 
 
 class DirectoryStore(Store):
@@ -49,7 +51,7 @@ class DirectoryStore(Store):
     def read(self, key: str, max_bytes: int, known_version: str | None = None) -> Stored | None:
         with self._errors("read", key), suppress(FileNotFoundError), open(self._path(key), "rb") as file:
             size = os.fstat(file.fileno()).st_size
-            if (version := _version_of(file.read(VERSION_BYTES), size)) == known_version:
+            if (version := _version_of(file)) == known_version:
                 return Stored(b"", version, 0)
             file.seek(0)
             return Stored(file.read(size) if size <= max_bytes else b"", version, size)
@@ -75,7 +77,7 @@ class DirectoryStore(Store):
                 if (None if stored is None else stored.version) != version:
                     raise SwapConflictError(f"{self.address}/{key} has changed since it was read")
                 self._replace(key, content, ".tmp")
-        return _version_of(content[:VERSION_BYTES], len(content))
+        return _version_of(BytesIO(content))
 
     def copy(self, key: str, new_key: str) -> bool:
         stored = self.read(key, 1 << 32)
@@ -159,8 +161,12 @@ class DirectoryStore(Store):
                 fcntl.flock(file, fcntl.LOCK_UN)  # A forked child may have a copy of the descriptor.
 
 
-def _version_of(head: bytes, size: int) -> str:
-    return f"{size}-{blake2b(head, digest_size=16).hexdigest()}"
+def _version_of(file: BinaryIO) -> str:
+    """The first bytes of a manifest tell it from all others. The CRCs of the rest show damage to a cached one."""
+    digest = blake2b(file.read(CHUNK_BYTES), digest_size=16)
+    while chunk := file.read(CHUNK_BYTES):
+        digest.update(crc32c(chunk).to_bytes(4))
+    return f"{file.tell()}-{digest.hexdigest()}"
 
 
 def _create_with_parents(path: str) -> None:

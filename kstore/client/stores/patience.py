@@ -1,12 +1,13 @@
 """Lets programs and commands outlast throttling and short outages. Brokers repeat their failed work themselves."""
 
 import logging
+import math
 import random
 import threading
 from collections.abc import Callable
 from time import monotonic, sleep
 
-from kstore.client.stores.background import Call, Result
+from kstore.client.stores.background import Call, Result, is_abandoned
 from kstore.client.stores.store import NoResponseError, StoreBusyError
 from kstore.rate_limited_logger import RateLimitedLogger
 
@@ -22,15 +23,16 @@ class Patience:
         self._rarely = RateLimitedLogger(logging.getLogger(__name__))
 
     def run(self, request: Callable[[], Result]) -> Result:
-        deadline_s, pause_s = monotonic() + PATIENCE_S, FIRST_PAUSE_S
+        deadline_s, pause_s = math.inf, FIRST_PAUSE_S
         # Python handles no signal while its main thread is in the S3 client.
         is_main = threading.current_thread() is threading.main_thread()
         while True:
             try:
                 result = Call(request).result() if is_main else request()
             except (StoreBusyError, NoResponseError) as error:
+                deadline_s = min(deadline_s, monotonic() + PATIENCE_S)
                 left_s = deadline_s - monotonic()
-                if left_s <= 0 or not (self._has_responded or isinstance(error, StoreBusyError)):
+                if left_s <= 0 or is_abandoned() or not (self._has_responded or isinstance(error, StoreBusyError)):
                     raise
                 self._rarely.log(None, logging.WARNING, "%s; retrying for up to %.0f s", str(error), left_s)
             else:

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
     from obstore import ObjectMeta, PutMode
     from obstore.store import S3Config
 
-# These two limit the time in which the store sends nothing. A download on a slow link may take longer.
+# These three limit the time in which the store sends nothing. A download on a slow link may take longer.
 REQUEST_TIMEOUT = timedelta(seconds=30)
+COPY_TIMEOUT = timedelta(minutes=1)
 UPLOAD_TIMEOUT = timedelta(minutes=5)
 TOTAL_TIMEOUT = timedelta(minutes=15)
 # Smaller writes get the short timeout, so that a silent store does not hold up claims for minutes.
@@ -208,16 +209,16 @@ class S3Store(Store):
             try:
                 return self._put(key, content, {"e_tag": version})
             except exceptions.PreconditionError:
-                if not self._has_version(key, version):
+                if self._version_of(key) != version:
                     raise
         written = self._put(key, content, {"e_tag": version.strip('"')})
         self._needs_bare_etag = True
         return written
 
-    def _has_version(self, key: str, version: str) -> bool:
-        with suppress(exceptions.BaseError, OSError):
-            return self._client.head(key)["e_tag"] == version
-        return False
+    def _version_of(self, key: str) -> str | None:
+        with suppress(FileNotFoundError):
+            return self._client.head(key)["e_tag"]
+        return None
 
     def _put(self, key: str, content: bytes, mode: "PutMode") -> str:
         timeout = REQUEST_TIMEOUT if len(content) < LARGE_WRITE_BYTES else UPLOAD_TIMEOUT
@@ -235,12 +236,14 @@ class S3Store(Store):
                 return result["e_tag"] or ""
 
     def copy(self, key: str, new_key: str) -> bool:
-        # An object is copied within seconds, and a patient caller must have time left for a retry.
-        timeout = 2 * REQUEST_TIMEOUT
-
         def send() -> bool:
             with _unless_absent():
-                self._connect(Form.SIGNED, timeout).copy(key, new_key)
+                try:
+                    self._connect(Form.SIGNED, COPY_TIMEOUT).copy(key, new_key)
+                except exceptions.GenericError as error:  # SeaweedFS calls a missing source an invalid argument.
+                    if status_of(str(error)) == "400" and self._version_of(key) is None:
+                        return False
+                    raise
                 return True
             return False
 

@@ -16,7 +16,7 @@ from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
 from kstore.remote.pieces import LoadedBlock
-from kstore.remote.rows import HOLE, Row
+from kstore.remote.rows import Row
 from kstore.remote.time_hints import ranges_up_to
 
 logger = logging.getLogger(__name__)
@@ -39,14 +39,16 @@ class PartitionScan:
     def rows(self, since_ms: int, last_ms: int) -> Iterator[Row]:
         """The rows that may contain records of these times."""
         self.check()
-        manifest, offset, until = self.manifest.last, self.wanted.offset, self.wanted.until
-        if since_ms > 0 and manifest.rows.holes():  # Only a search tells whether the wanted records may be in a hole.
+        offset, until = self.wanted.offset, self.wanted.until
+        if since_ms > 0 and self.manifest.last.rows.holes():  # Only a search tells whether a hole may be wanted.
             offset = max(offset, until if (first := self.wanted.log._find(since_ms)) is None else first)
-        if offset < min(until, manifest.start_offset):
-            yield Row(offset, min(until, manifest.start_offset), HOLE)  # `blocks` reports the deletion in its turn.
+        manifest = self.manifest.last
+        if self.wanted.offset < min(until, manifest.start_offset):
+            self._pass_deleted(self.wanted.offset, manifest)
         for offsets in ranges_up_to(manifest.hints if last_ms < LONG_MAX else (), range(offset, until), last_ms):
             for row in manifest.rows.between(offsets.start, offsets.stop):
-                if since_ms <= 0 or row.max_timestamp >= since_ms or not row.has_object:
+                is_too_old = row.has_object and max(0, row.max_timestamp) < since_ms
+                if not is_too_old and row.end_offset > self.deleted_offset:
                     yield row
 
     def blocks(self, part: Part, *, is_repeated: bool = False) -> Iterator[LoadedBlock]:

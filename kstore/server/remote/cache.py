@@ -33,11 +33,14 @@ class Entry(Generic[Value]):
     size: int
     value: Value
     protected_until_s: float = 0
-    lease: Lease | None = None
+    leases: tuple[Lease, ...] = ()
+
+    def add_lease(self, lease: Lease) -> None:
+        self.leases = lease, *[each for each in self.leases if not each.has_ended]
 
     @property
     def is_leased(self) -> bool:
-        return self.lease is not None and not self.lease.has_ended
+        return not all(each.has_ended for each in self.leases)
 
 
 class Cache:

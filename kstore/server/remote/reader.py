@@ -150,9 +150,14 @@ class Reader:
         if self._is_closed or (demand is not None and demand.failure is not None):
             return None
         while size < LARGEST_WINDOW_BYTES and (entry := self._blocks.find(offset)) is not None:
-            entry.lease = lease
+            entry.add_lease(lease)
             offset, size = entry.offsets.stop, size + max(entry.size, LEAST_HELD_BYTES)
-        return Held(offset, size or (BLOCK_BYTES if demand else 0))
+        return Held(offset, size or (self.expected_bytes(offset) if demand else 0))
+
+    def expected_bytes(self, offset: int) -> int:
+        """A block with a single large batch exceeds the usual size."""
+        source = self._known_source(offset)
+        return BLOCK_BYTES if source is None else max(_size_of(source), LEAST_HELD_BYTES)
 
     def is_downloading(self, offset: int) -> bool:
         return offset in self._demands
@@ -231,7 +236,7 @@ class Reader:
         entries = []
         for source in run:
             entries.append(entry := self._blocks.add(source.offsets, _size_of(source), Download(asyncio.Event())))
-            entry.lease = lease
+            entry.add_lease(lease)
             self._blocks.cache.protect(entry, math.inf)
         self._tasks.start(self._download(run, entries))
         return entries[0]

@@ -35,6 +35,7 @@ class Blocks(Protocol):
     """The part of a partition's `Reader` that a plan uses."""
 
     def keep(self, offset: int, lease: Lease) -> Held | None: ...
+    def expected_bytes(self, offset: int) -> int: ...
     def is_downloading(self, offset: int) -> bool: ...
     def demand(self, offset: int, lease: Lease) -> None: ...
     def read_ahead(self, offsets: range, max_bytes: int, lease: Lease) -> Held | None: ...
@@ -100,12 +101,15 @@ class Replay:
         return held
 
     def _demand(self, held: dict[Blocks, Held], window_bytes: int) -> None:
-        """If nothing is on its way, the first partition of the fetch may exceed the window, so that none starves."""
+        """If nothing is on its way, the first partition of the fetch may exceed the window, so that none starves.
+
+        If that one has a block already, another one becomes the first when that block is finished.
+        """
         positions = self._positions.items()
         is_busy = any(each.is_waiting and blocks.is_downloading(each.offset) for blocks, each in positions)
         first = None if is_busy else next((each for _, each in positions if each.is_new), None)
         for blocks, position in positions:
-            needed_bytes = 0 if held[blocks].size else BLOCK_BYTES
+            needed_bytes = 0 if held[blocks].size else blocks.expected_bytes(position.offset)
             fits = not needed_bytes or self.held_bytes + needed_bytes <= window_bytes
             if position.is_waiting and (fits or position is first):
                 blocks.demand(position.offset, self.lease)
@@ -116,6 +120,8 @@ class Replay:
         part_bytes, (offset, size) = window_bytes // len(self._positions), held
         run_bytes, local_start = min(max(part_bytes // 4, BLOCK_BYTES), RUN_BYTES), self._positions[blocks].local_start
         while offset < local_start and min(part_bytes - size, window_bytes - self.held_bytes) >= run_bytes:
+            if self.held_bytes + blocks.expected_bytes(offset) > window_bytes:
+                return
             if (added := blocks.read_ahead(range(offset, local_start), run_bytes, self.lease)) is None:
                 return
             offset, size = added.end_offset, size + added.size
@@ -128,10 +134,12 @@ class Replays:
         self._cache = cache
         self._replays: dict[Hashable, Replay] = {}
         self._due: dict[Replay, None] = {}
+        self._held_bytes = 0
 
     def of(self, consumer: Hashable) -> Replay:
         """A consumer is usually a connection or a share group. Its plan follows the current request."""
         if (replay := self._replays.get(consumer)) is None:
+            self.forget_idle()
             replay = self._replays[consumer] = Replay()
         if not self._due:
             self._loop.call_soon(self._plan)
@@ -144,12 +152,11 @@ class Replays:
             has_left = replay.asked_s < oldest_s or (isinstance(consumer, Connection) and consumer.closed)
             if has_left and replay not in self._due:
                 self._replays.pop(consumer).lease.has_ended = True
+                self._held_bytes -= replay.held_bytes
 
     def _plan(self) -> None:
-        self.forget_idle()
         due, self._due = self._due, {}
         for replay in due:
-            free_bytes = self._cache.max_bytes - sum(
-                each.held_bytes for each in self._replays.values() if each is not replay
-            )
-            replay.plan(int(USED_PART * max(free_bytes, self._cache.max_bytes / len(self._replays))))
+            of_others, cache_bytes = self._held_bytes - replay.held_bytes, self._cache.max_bytes
+            replay.plan(int(USED_PART * max(cache_bytes - of_others, cache_bytes / len(self._replays))))
+            self._held_bytes = of_others + replay.held_bytes

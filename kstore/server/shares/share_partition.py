@@ -11,7 +11,7 @@
 import asyncio
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from enum import Enum, auto
 from functools import partial
 from typing import TYPE_CHECKING, Protocol
@@ -69,7 +69,7 @@ class Phase(Enum):
 LOADING, LOADING_LONG, AWAITING_SETTINGS, SERVING, STALLED, ENDED = Phase  # An enum is slow to look up.
 
 
-class Readers(Protocol):
+class Readers(Hashable, Protocol):
     """The members of the group that fetch from this broker."""
 
     counters: ShareCounters

@@ -1,8 +1,10 @@
 import threading
+from queue import SimpleQueue
 
 import pytest
 
-from kstore.client.stores.background import AHEAD_BYTES, MAX_CALLS, map_ahead
+from kstore.client.stores.background import AHEAD_BYTES, MAX_CALLS, is_abandoned, map_ahead
+from kstore.client.stores.store import StoreError
 
 
 @pytest.mark.parametrize(("size", "count"), [(0, MAX_CALLS), (AHEAD_BYTES // 4, 4), (2 * AHEAD_BYTES, 1)])
@@ -17,3 +19,21 @@ def test_error_comes_after_the_earlier_results():
     with pytest.raises(ZeroDivisionError):
         results.extend(map_ahead(lambda item: 6 // item, [3, 2, 0, 1]))
     assert results == [2, 3]
+
+
+def test_error_of_the_items_does_not_overtake_results_either():
+    def items():
+        yield from (1, 2)
+        raise StoreError("down")
+
+    results = []
+    with pytest.raises(StoreError):
+        results.extend(map_ahead(str, items()))
+    assert results == ["1", "2"]
+
+
+def test_calls_learn_that_their_reader_has_left():
+    has_left, seen = threading.Event(), SimpleQueue()
+    next(map_ahead(lambda item: item and has_left.wait() and seen.put(is_abandoned()), [0, 1]))
+    has_left.set()
+    assert seen.get(timeout=60)

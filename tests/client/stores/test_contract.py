@@ -129,3 +129,9 @@ def test_topic_is_archived_served_restored_and_removed(address, store, start_bro
     with kstore.LogStore.open(address, readonly=True) as archive:
         assert ("t" in archive, archive.topics) == (False, {"copy": 1})
         assert [record.offset for record in archive.log("copy")] == list(range(7, 20))
+
+
+def test_version_covers_the_last_byte(store):
+    version = store.swap("a/m", bytes(200_000), None)
+    store.write("a/m", bytes(199_999) + b"1")
+    assert store.read("a/m", 200_000, version).content.endswith(b"1")

@@ -15,7 +15,7 @@ from kstore.client.stores import patience, s3
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.s3 import LARGE_WRITE_BYTES
 from kstore.client.stores.s3_profile import profile_provider
-from kstore.client.stores.store import StoreError, StoreFullError, SwapConflictError
+from kstore.client.stores.store import Stored, StoreError, StoreFullError, SwapConflictError
 from tests.fix_minio import client_environment, use_environment
 from tests.judge.java import wait_until
 
@@ -83,7 +83,7 @@ def test_only_404_means_absent_and_no_error_quotes_the_request(server, status, m
 
 @pytest.mark.parametrize(("status", "version"), [(404, '"1"'), (409, '"1"'), (409, None), (412, '"1"')])
 def test_refused_swap_is_a_conflict(server, status, version):
-    server.status_for = lambda _: status
+    server.status_for = lambda headers: status if "content-length" in headers else 404
     with pytest.raises(SwapConflictError):
         server.store.swap("a", b"1", version)
 
@@ -218,3 +218,13 @@ def test_profile_needs_boto3_and_yields_to_keys_in_the_environment(server, monke
     monkeypatch.setitem(sys.modules, "obstore.auth.boto3", None)
     assert profile_provider() is None
     assert "AWS_PROFILE=analyst is ignored" in caplog.text
+
+
+def test_patient_swap_recognizes_its_own_write_after_a_lost_response(server, pauses, monkeypatch):
+    server.status_for, server.code = lambda _: 412 if pauses else 500, "InternalError"
+    store = open_store("s3://bucket", is_patient=True)
+    monkeypatch.setattr(store, "read", lambda *_: Stored(b"own", '"2"', 3))
+    assert store.swap("a", b"own", None) == '"2"'
+    pauses.clear()
+    with pytest.raises(SwapConflictError):
+        store.swap("a", b"new", None)
