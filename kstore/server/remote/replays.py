@@ -18,7 +18,7 @@ from kstore.server.remote.cache import Cache, Lease
 # The window begins with the size of a response, and doubles whenever the consumer gets records.
 FIRST_WINDOW_BYTES, LARGEST_WINDOW_BYTES = 4 << 20, 64 << 20
 # A consumer leaves a part of the free space for one that arrives later.
-USED_PART = 0.65
+USED_PART = 0.5
 # A partition counts as paused if its consumer has got records this often without asking for it.
 PAUSED_AFTER = 16
 IDLE_S = 60
@@ -118,7 +118,7 @@ class Replay:
     def _read_ahead(self, blocks: Blocks, held: Held, window_bytes: int) -> None:
         """Each partition gets an equal part of the window. It waits until a large request fits, which saves CPU."""
         part_bytes, (offset, size) = window_bytes // len(self._positions), held
-        run_bytes, local_start = min(max(part_bytes // 4, BLOCK_BYTES), RUN_BYTES), self._positions[blocks].local_start
+        run_bytes, local_start = min(max(part_bytes // 3, BLOCK_BYTES), RUN_BYTES), self._positions[blocks].local_start
         while offset < local_start and min(part_bytes - size, window_bytes - self.held_bytes) >= run_bytes:
             if self.held_bytes + blocks.expected_bytes(offset) > window_bytes:
                 return
