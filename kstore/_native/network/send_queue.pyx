@@ -125,6 +125,8 @@ cdef class SendQueue:
         cdef Py_ssize_t first = self.index, end = first, size = 0
         if self.position or first + 1 == len(parts) or type(parts[first + 1]) is not bytes:
             return <bytes>parts[first]
+        if max(PyBytes_GET_SIZE(parts[first]), PyBytes_GET_SIZE(parts[first + 1])) > JOINED:
+            return <bytes>parts[first]  # A copy of an archived block would cost more than another send.
         while end < len(parts) and type(parts[end]) is bytes and size < JOINED:
             size += PyBytes_GET_SIZE(parts[end])
             end += 1
