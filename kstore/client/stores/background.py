@@ -14,6 +14,8 @@ from kstore.errors import KstoreError
 
 MAX_CALLS = 32
 AHEAD_BYTES = 32 << 20
+# Polars installs a signal handler with which Ctrl-C interrupts only a wait that has a timeout.
+LONGEST_WAIT_S = 1_000_000
 
 Item = TypeVar("Item")
 Result = TypeVar("Result")
@@ -49,7 +51,10 @@ class Call(Generic[Result]):
 
     def result(self) -> Result:
         has_thread = self._process_id == os.getpid() and not sys.is_finalizing()
-        return self._future.result() if has_thread else self._work()
+        try:
+            return self._future.result(LONGEST_WAIT_S) if has_thread else self._work()
+        finally:
+            self.is_abandoned = True  # Ctrl-C may have ended the wait.
 
 
 def map_ahead(

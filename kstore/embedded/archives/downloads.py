@@ -8,6 +8,7 @@ from concurrent.futures import CancelledError, Future
 from contextlib import suppress
 from typing import Generic, TypeVar
 
+from kstore.client.stores.background import LONGEST_WAIT_S
 from kstore.errors import KafkaError
 from kstore.server.lazy_threads import LazyThreads
 
@@ -32,7 +33,7 @@ class Downloads(Generic[Value]):
         """Calls `load` in this thread, unless a download has succeeded or will succeed."""
         if (known := self._find(key)) is not None and (known.done() or not sys.is_finalizing()):
             with suppress(KafkaError, CancelledError):
-                return known.result()
+                return known.result(LONGEST_WAIT_S)
         loaded: Future[Value] = Future()
         loaded.set_result(load())
         self._add(key, loaded)

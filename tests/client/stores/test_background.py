@@ -5,6 +5,7 @@ import pytest
 
 from kstore.client.stores.background import AHEAD_BYTES, MAX_CALLS, is_abandoned, map_ahead
 from kstore.client.stores.store import StoreError
+from tests.embedded.programs import run_program
 
 
 @pytest.mark.parametrize(("size", "count"), [(0, MAX_CALLS), (AHEAD_BYTES // 4, 4), (2 * AHEAD_BYTES, 1)])
@@ -37,3 +38,22 @@ def test_calls_learn_that_their_reader_has_left():
     next(map_ahead(lambda item: item and has_left.wait() and seen.put(is_abandoned()), [0, 1]))
     has_left.set()
     assert seen.get(timeout=60)
+
+
+INTERRUPTED = """
+import signal, threading
+from kstore.client.stores.background import Call
+signal.signal(signal.SIGALRM, signal.default_int_handler)
+signal.siginterrupt(signal.SIGALRM, False)  # as Polars does
+call = Call(threading.Event().wait)
+while not call.is_abandoned:
+    try:
+        signal.setitimer(signal.ITIMER_REAL, 0.05)
+        call.result()
+    except KeyboardInterrupt:
+        pass
+"""
+
+
+def test_ctrl_c_ends_the_wait_and_abandons_the_call():
+    assert run_program(INTERRUPTED).returncode == 0
