@@ -1,6 +1,6 @@
 """`kstore log dump` for the store of tiered storage. It shows each object like a segment."""
 
-from kstore.cli.logs.archives import Archives, Walk, walk_objects
+from kstore.cli.logs.archives import Archives, Walk, is_still_listed, walk_objects
 from kstore.cli.logs.dump import Dump
 from kstore.cli.logs.files import OTHER, SEGMENT, LogFile
 from kstore.cli.logs.rows import BATCH_TITLE
@@ -40,6 +40,9 @@ class ArchiveDump(Dump):
             self.out.write(BATCH_TITLE + "\n")
         for position, found in walk:
             if isinstance(found, str):
+                if not is_still_listed(files, row):
+                    warn(f"{address} was deleted since its manifest was read")
+                    return
                 self._damage(file, position, Damage(0, found, False))
             else:
                 self.out.writelines(self._lines_of_batch(file, position, found, found.is_crc_valid()))

@@ -2,7 +2,7 @@
 
 import sys
 
-from kstore.cli.logs.archives import Archives, Walk, walk_objects
+from kstore.cli.logs.archives import Archives, Walk, is_still_listed, walk_objects
 from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.verify import print_summary
 from kstore.cli.terminal.progress import Progress
@@ -58,15 +58,9 @@ def _check_row(files: ArchiveFiles, row: Row, walk: Walk, findings: Findings) ->
         if not isinstance(found, str):
             findings.checked["batches"] += 1
             findings.checked["records"] += found.count
-        elif _is_still_listed(files, row):
+        elif is_still_listed(files, row):
             _report(findings, address, "object", found)
     findings.end_of_file(address)
-
-
-def _is_still_listed(files: ArchiveFiles, row: Row) -> bool:
-    """Retention may have deleted the object during the run."""
-    current = files.require_manifest().rows.find(row.end_offset - 1)
-    return current is not None and current.name == row.name
 
 
 def _report(findings: Findings, address: str, code: str, error: str) -> None:

@@ -72,3 +72,9 @@ def _walk(part: Part) -> Walk:
         if batch.next_offset > part.row.first_offset and batch.base_offset < part.row.end_offset:
             yield position, batch
         position += batch.size_in_bytes
+
+
+def is_still_listed(files: ArchiveFiles, row: Row) -> bool:
+    """Retention may have deleted the object during the run."""
+    current = files.require_manifest().rows.find(row.end_offset - 1)
+    return current is not None and current.name == row.name

@@ -1,6 +1,9 @@
 """`kstore log` with the address of a store, and the offline commands with the directory of a tiered broker."""
 
+import pytest
+
 from kstore import LogStore
+from kstore.client.stores.catalog import ArchivedTopic
 from tests.embedded.archives.histories import flip_byte, write_transactions
 
 
@@ -43,3 +46,12 @@ def test_offline_commands_accept_the_directory_of_a_tiered_broker(tiered, kstore
         assert ran.status == 0, ran
     assert "only the tail" in caplog.text
     assert tiered.start().settle().alarms == {}
+
+
+@pytest.mark.parametrize("verb", ["dump", "verify"])
+def test_objects_that_are_deleted_during_a_run_are_no_damage(tiered, kstore, monkeypatch, verb):
+    outdated = tiered.create().fill(28).settle().manifest
+    tiered.delete_records(12)
+    assert len(tiered.settle().objects) < len(outdated.rows)
+    monkeypatch.setattr(ArchivedTopic, "manifest", lambda *_: outdated)
+    assert kstore("log", verb, tiered.store.address).status == 0
