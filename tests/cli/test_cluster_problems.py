@@ -7,6 +7,7 @@ import pytest
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.pool import Pool
 from kstore.cli.terminal.errors import CommandError
+from kstore.protocol.messages.metadata import MetadataRequest
 from tests.cli.troubles import TROUBLES, hang_disk, lose_controller, lose_records, lose_zookeeper, troubled_cluster
 from tests.judge.java import free_port
 
@@ -57,7 +58,11 @@ def silence_broker(cluster, _monkeypatch):
 
 
 def fail_login(_cluster, monkeypatch):
-    def refuse(*_, **__):
+    ask = Pool.ask
+
+    def refuse(pool, address, request, *arguments, **options):
+        if isinstance(request, MetadataRequest):  # Without the metadata, the command exits with 1.
+            return ask(pool, address, request, *arguments, **options)
         raise CommandError("login failed")
 
     monkeypatch.setattr(Pool, "ask", refuse)
