@@ -6,12 +6,15 @@ from collections.abc import Mapping
 from unittest.mock import patch
 
 from kstore.client.stores import reserve
+from kstore.client.stores.archive_files import with_new_write_id
 from kstore.cluster.topic_names import INTERNAL_TOPICS
 from kstore.cluster.zk import znodes
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition, uuid_from_text
 from kstore.remote import objects
-from kstore.remote.names import MARKS, reserve_key, store_file_key
+from kstore.remote.manifest import BatchId, Manifest
+from kstore.remote.names import MANIFEST, MARKS, reserve_key, store_file_key
+from kstore.remote.recovery import given_up
 from kstore.replica.partition import Partition
 from kstore.server.remote import store_calls, uploading
 from kstore.server.remote.archive import Alarm, Archive
@@ -91,6 +94,21 @@ class TieredWorld(World):
         self.zookeeper.do(session, Operation("create", znodes.CHANGE_PREFIX, change, sequential=True))
         self.zookeeper.expire(session)
 
+    def _confirm_missed_switch(self, key: TopicPartition) -> None:
+        """A leader waits if it was down when tiering was turned on, and no other one could begin the archive.
+
+        The operator follows its alarm with `remote init --force`, and deletes the offsets that this gives up.
+        """
+        leader = self.leader_of(key)
+        if leader is None or leader.archive is None or Alarm.WAITING not in leader.archive.alarms():
+            return
+        note, path = leader.log.tiered_note, f"{self.archive_of(key).folder}/{MANIFEST}"
+        if self.faults.counts["tiering on"] and note and not note.saw_switch and path not in self.bucket.files:
+            start_offset = leader.log.log_start_offset
+            manifest = given_up(Manifest(key.topic), start_offset).with_start(start_offset, BatchId())
+            self.bucket.files[path] = stored = with_new_write_id(manifest).encode()
+            self._on_store_changed(path, stored)
+
     # --- what the judges see ---
 
     def _judge_log(self, name: str, log: PartitionLog) -> None:
@@ -144,6 +162,8 @@ class TieredWorld(World):
             return super().run(shows_log=shows_log)
 
     def _missing(self) -> str | None:
+        for key in self.user_keys:
+            self._confirm_missed_switch(key)
         return super()._missing() or next(unfinished_work(self), None)
 
     def _compare(self) -> None:
