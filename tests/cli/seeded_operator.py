@@ -237,12 +237,19 @@ class Operator:
         self._topics.pop(name).close()
         self.history.append(f"delete {name}")
         admin = AdminClient(CLIENT | {"bootstrap.servers": self._live_servers})
-        try:
-            admin.delete_topics([name], operation_timeout=0.1)[name].result(PATIENCE_S)
-        except KafkaException as error:
-            if error.args[0].code() != KafkaError.REQUEST_TIMED_OUT:
-                raise
-        self._wait_for_all(lambda survey: name not in survey.topics, f"{name} is deleted")
+
+        def is_deleted(survey: Survey) -> bool:
+            """Repeats the request, because a busy KRaft controller drops one whose short timeout has passed."""
+            if name not in survey.topics:
+                return True
+            try:
+                admin.delete_topics([name], operation_timeout=0.1)[name].result(PATIENCE_S)
+            except KafkaException as error:
+                if error.args[0].code() not in (KafkaError.REQUEST_TIMED_OUT, KafkaError.UNKNOWN_TOPIC_OR_PART):
+                    raise
+            return False
+
+        self._wait_for_all(is_deleted, f"{name} is deleted")
 
     def _run(self, line: str) -> Ran:
         ran = self._kstore(*line.split(), "-b", self._live_servers, "--timeout", 60)
