@@ -5,7 +5,7 @@ manifest where the leader does not act, and a follower that has missed the switc
 """
 
 from asyncio.tasks import sleep
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
 
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
@@ -13,6 +13,7 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.layered import changed_keys
 from kstore.errors import KafkaError
 from kstore.log.partition.partition_log import PartitionLog
+from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.remote.claims import JUST_TURNED_ON, Verdict, judge_note
 from kstore.remote.manifest import Manifest
@@ -33,6 +34,21 @@ class Switches:
         self._start_task = start_task
         self._seen = ClusterImage(configs=image.configs)
         self._checked_logs: set[TopicPartition] = set()
+        # The ids of the topics whose settings this broker has read in order to change them.
+        self._read_ids: set[bytes] = set()
+
+    def on_settings_read(self, names: Iterable[str]) -> None:
+        """With ZooKeeper, a broker without a replica may only now have read the settings that it is about to change."""
+        self.tend([])
+        image = self._context.topics.image
+        self._read_ids = {each for each in self._read_ids if each in image.topic_names}
+        self._read_ids.update(image.topics[name].id for name in names if name in image.topics)
+
+    def _knew_settings(self, before: ClusterImage, topic: TopicImage) -> bool:
+        """The first read of a tiered topic's settings is not a switch, and its manifests may only be missing."""
+        if settings := before.topic_config(topic.name):
+            return settings != KEEP_EVERYTHING
+        return topic.id in self._read_ids or not self._context.config.zookeeper_connect
 
     def tend(self, changed_logs: list[PartitionLog]) -> None:
         before, image = self._seen, self._context.topics.image
@@ -41,7 +57,7 @@ class Switches:
             if kind == TOPIC_RESOURCE and (topic := image.topics.get(name)) is not None:
                 if is_turned_off(image.topic_config(name)) and is_tiered(before, name):
                     self._start_task(self._tell_of_off(topic))
-                elif is_tiered(image, name) and not is_tiered(before, name):
+                elif is_tiered(image, name) and not is_tiered(before, name) and self._knew_settings(before, topic):
                     self._start_task(self._tell_of_on(topic))
         for log in changed_logs:
             if log.has_unexplained_note and log.topic_partition not in self._checked_logs:

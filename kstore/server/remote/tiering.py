@@ -237,7 +237,7 @@ class Tiering:
         check = topic_rules.ChangeCheck(self.shared)
         await check.prepare(changes)
         if self._context.backend.has_other_brokers:
-            self._switches.tend([])  # With ZooKeeper, a broker without a replica has only now read the old settings.
+            self._switches.on_settings_read(changes)
         return check
 
 

@@ -7,9 +7,11 @@ from tests.sim.kinds import TIERED
 
 # Tiering is turned on while both the store and the preferred leader are down.
 MISSED_SWITCH = 120283
+# A broker without a replica first reads the settings while the folder is hidden and the partition has no leader.
+FIRST_READ = 120424
 
 
-@pytest.mark.parametrize("seed", first_cases(3, [*range(1, 1 + amount(5, long=24)), MISSED_SWITCH]))
+@pytest.mark.parametrize("seed", first_cases(3, [*range(1, 1 + amount(5, long=24)), MISSED_SWITCH, FIRST_READ]))
 def test_nothing_is_violated_whatever_happens_to_brokers_and_store(seed: int) -> None:
     outcome = TIERED.simulate(TIERED.plan_of(seed))
     assert outcome.violation is None, "\n".join(outcome.story)
