@@ -14,6 +14,8 @@ class Dialect(NamedTuple):
     checks_deletion_on_the_broker: bool
     # Groups and client metrics are resources with a configuration.
     has_group_configs: bool
+    # A broker learns the settings of a new topic even if it gets no replica.
+    knows_all_topic_configs: bool
 
 
 ZOOKEEPER = Dialect(
@@ -22,6 +24,7 @@ ZOOKEEPER = Dialect(
     reports_deleted_acl_once=True,
     checks_deletion_on_the_broker=True,
     has_group_configs=False,
+    knows_all_topic_configs=False,
 )
 KRAFT = Dialect(
     explains_refused_creation=False,
@@ -29,4 +32,5 @@ KRAFT = Dialect(
     reports_deleted_acl_once=False,
     checks_deletion_on_the_broker=False,
     has_group_configs=True,
+    knows_all_topic_configs=True,
 )

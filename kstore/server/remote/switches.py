@@ -48,7 +48,7 @@ class Switches:
         """The first read of a tiered topic's settings is not a switch, and its manifests may only be missing."""
         if settings := before.topic_config(topic.name):
             return settings != KEEP_EVERYTHING
-        return topic.id in self._read_ids or not self._context.config.zookeeper_connect
+        return topic.id in self._read_ids or self._context.backend.dialect.knows_all_topic_configs
 
     def tend(self, changed_logs: list[PartitionLog]) -> None:
         before, image = self._seen, self._context.topics.image
