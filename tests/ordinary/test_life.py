@@ -18,6 +18,6 @@ def test_ordinary_use_loses_no_record_and_raises_no_alarm(seed, kind):
         Life(Path(root), kind, seed).run(steps=60)
 
 
-@pytest.mark.parametrize("seed", [6, 14, 36], ids=["cut compacted log", "truncation in a gap", "forgotten epoch"])
+@pytest.mark.parametrize("seed", [6, 25, 1], ids=["cut compacted log", "truncation in a gap", "forgotten epoch"])
 def test_lives_that_fail_with_release_0_6(seed):
     test_ordinary_use_loses_no_record_and_raises_no_alarm(seed, "single")
