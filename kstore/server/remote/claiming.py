@@ -14,6 +14,7 @@ from kstore.model import LONG_MAX
 from kstore.remote.claims import Fit, Tail, Verdict, compare, fitted, is_probably_copy, judge_note
 from kstore.remote.expiry import total_limits
 from kstore.remote.manifest import Manifest
+from kstore.remote.objects import BatchId
 from kstore.remote.producers import ProducerTable
 from kstore.server.metadata.tiered import is_tiered
 from kstore.server.remote import local_log, remedies
@@ -60,6 +61,8 @@ async def _claim_within(archive: Archive, max_bytes: int) -> None:
 
 
 async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str | None) -> None:
+    if await _has_deleted_beyond(archive, manifest, local_start := archive.log.log_start_offset):
+        manifest = manifest.with_start(local_start, BatchId())
     tail = await _tail_of(archive, manifest)
     fit = compare(manifest, tail)
     if not _may_claim(archive, manifest, fit, tail):
@@ -105,6 +108,21 @@ def _highest_local_start(archive: Archive) -> int:
     if log.log_start_offset < archive.term_start_offset and any(starts.get(each, 0) < 0 for each in leader.isr):
         raise KafkaStorageError(f"an in-sync replica of {log.topic_partition} has not reported its log start yet")
     return max([log.log_start_offset, *(each for each in starts.values() if each <= log.log_end_offset)])
+
+
+async def _has_deleted_beyond(archive: Archive, manifest: Manifest, local_start: int) -> bool:
+    """True if an earlier leader has begun an archive, which is still empty, at records that this log had deleted.
+
+    A follower that hears of tiering late takes a release for a deletion, but a release leaves an object.
+    """
+
+    def shows_release(files: ArchiveFiles) -> bool:
+        return any(name.end_offset >= local_start and name.claim >= manifest.claim for name, _ in files.list_objects())
+
+    note = archive.log.tiered_note or TieredNote()
+    if manifest.rows or not manifest.end_offset < local_start <= note.deleted_offset:
+        return False
+    return not await archive.files.run(shows_release)
 
 
 async def _tail_of(archive: Archive, manifest: Manifest) -> Tail:

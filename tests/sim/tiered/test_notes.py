@@ -240,3 +240,30 @@ def test_leader_that_has_missed_off_and_on_begins_a_new_archive(cluster: TieredC
     cluster.bucket.files[f"{cluster.archive_of(OLD).folder}/manifest"] = closed.encode()
     cluster.fill(10)
     assert_archived_from(cluster, 28)
+
+
+@story
+def test_empty_archive_moves_to_the_start_of_a_leader_that_had_deleted_more(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], NOT_YET, OLD)
+    cluster.fill(5)
+    assert cluster.alter(ON) == 0
+    assert_archived_from(cluster, 0)
+    cluster.log_on(3).maybe_increment_log_start_offset(3)
+    cluster.log_on(3).set_tiered_note(TieredNote(3, saw_switch=True))
+    cluster.elect(3)
+    assert_archived_from(cluster, 3)
+    assert cluster.leader.archive.alarms() == {}
+
+
+@story
+def test_older_empty_manifest_deletes_no_release_that_a_late_note_calls_deleted(cluster: TieredCluster) -> None:
+    cluster.begin([2, 3], key=OLD)
+    older = dict(cluster.bucket.files)
+    cluster.fill(30)
+    cluster.settle()
+    objects = cluster.archive_of(OLD).objects
+    cluster.log_on(3).set_tiered_note(TieredNote(28, saw_switch=True))
+    cluster.bucket.files |= older
+    cluster.elect(3)
+    cluster.settle()
+    assert (cluster.fetch(0).error_code, cluster.archive_of(OLD).objects) == (CorruptRecordError.code, objects)

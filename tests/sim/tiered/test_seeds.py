@@ -9,9 +9,12 @@ from tests.sim.kinds import TIERED
 MISSED_SWITCH = 120283
 # A broker without a replica first reads the settings while the folder is hidden and the partition has no leader.
 FIRST_READ = 120424
+# An archive begins below the start of the next leader, because of retention and because of DeleteRecords.
+LOW_BEGINNINGS = [5294, 5473]
+PINNED = [MISSED_SWITCH, FIRST_READ, *LOW_BEGINNINGS]
 
 
-@pytest.mark.parametrize("seed", first_cases(3, [*range(1, 1 + amount(5, long=24)), MISSED_SWITCH, FIRST_READ]))
+@pytest.mark.parametrize("seed", first_cases(3, [*range(1, 1 + amount(5, long=24)), *PINNED]))
 def test_nothing_is_violated_whatever_happens_to_brokers_and_store(seed: int) -> None:
     outcome = TIERED.simulate(TIERED.plan_of(seed))
     assert outcome.violation is None, "\n".join(outcome.story)
