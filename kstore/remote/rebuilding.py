@@ -14,7 +14,7 @@ from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.model import LONG_MAX
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORED, ObjectName
-from kstore.remote.objects import Block, Footer, epochs_between
+from kstore.remote.objects import BatchId, Block, Footer, epochs_between
 from kstore.remote.recovery import RESTORED_EPOCHS
 from kstore.remote.rows import GIVEN_UP, Row, Rows
 
@@ -110,6 +110,29 @@ def rebuild(manifest: Manifest, objects: Objects, *, gives_up: bool) -> Rebuilt:
     return Rebuilt(
         manifest._replace(rows=Rows(rows), epochs=epochs, time_hints="" if has_spare else manifest.time_hints), lost
     )
+
+
+def later_objects(manifest: Manifest, names: Collection[ObjectName]) -> list[ObjectName]:
+    """The objects that were uploaded after the manifest was written, provided that one reaches beyond its end.
+
+    Those of earlier claims were cut, or are from a leader that was replaced.
+    """
+    first_claim = max(RESTORED + 1, manifest.claim + manifest.is_closed)
+    beyond = [name for name in names if name.end_offset > manifest.end_offset and name.claim >= first_claim]
+    last_claim = max(manifest.claim, manifest.rows.max_claim)
+    return beyond and sorted({*beyond, *(name for name in names if name.claim > last_claim)})
+
+
+def extended(manifest: Manifest, later: Mapping[ObjectName, FoundObject]) -> Manifest | None:
+    """Adds the later objects. None if some are missing, or if a later leader has replaced records of the manifest."""
+    newest = later[max(later, key=lambda name: (name.claim, name.end_offset))].footer
+    is_cut = any(name.claim > manifest.claim and later[name].row.first_offset < manifest.end_offset for name in later)
+    if manifest.is_closed or is_cut:
+        return None
+    head = manifest.with_start(newest.archive_start, BatchId())
+    hole = head.with_start(head.end_offset, BatchId()).with_hole(newest.end_offset)
+    tail, lost = rebuild(hole, later, gives_up=False)
+    return None if lost else head.with_rows(list(tail.rows), tail.epochs, newest.last_batch, b"")
 
 
 def _part(row: Row, first_offset: int, end_offset: int) -> Row:

@@ -1,6 +1,9 @@
 """`kstore log verify` for the store of tiered storage: downloads all listed objects, and checks their checksums."""
 
 import sys
+from collections.abc import Collection
+from functools import cache
+from typing import NamedTuple
 
 from kstore.cli.logs.archives import Archives, Walk, is_still_listed, walk_objects
 from kstore.cli.logs.checks.findings import Findings
@@ -9,26 +12,43 @@ from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
+from kstore.client.stores.later_objects import find_later_objects
 from kstore.remote.envelope import DamagedArchiveError, require
-from kstore.remote.names import MANIFEST
+from kstore.remote.manifest import Manifest
+from kstore.remote.names import MANIFEST, ObjectName
 from kstore.remote.producers import ProducerTable
-from kstore.remote.rows import GIVEN_UP, Row, Rows
+from kstore.remote.rows import GIVEN_UP, Row
+
+
+class Checked(NamedTuple):
+    topic: ArchivedTopic
+    files: ArchiveFiles
+    manifest: Manifest
+    damage: str | None = None
+    later: Collection[ObjectName] = ()
 
 
 def verify_archives(archives: Archives, *, as_json: bool, quiet: bool) -> Findings:
     """Raises KstoreError if the store fails."""
     progress = Progress("verifying", 0, enabled=not quiet)
-    findings, listed = Findings(sys.stdout, as_json=as_json, progress=progress), []
-    for files, rows, damage in map_ahead(lambda each: _read_manifest(*each), archives.partitions()):
-        findings.checked["partitions"] += 1
-        listed.append((files, rows))
-        if damage is not None:
-            _report(findings, files.address_of(MANIFEST), "manifest", damage)
-    progress.total = sum(rows.size_in_bytes for _, rows in listed)
+    findings = Findings(sys.stdout, as_json=as_json, progress=progress)
+    listed = list(map_ahead(lambda each: _read_manifest(*each), archives.partitions()))
+    findings.checked["partitions"] += len(listed)
+    progress.total = sum(each.manifest.rows.size_in_bytes for each in listed)
     try:
-        for files, row, walk in walk_objects((files, row) for files, rows in listed for row in rows):
+        for files, row, walk in walk_objects((each.files, row) for each in listed for row in each.manifest.rows):
             _check_row(files, row, walk, findings)
             progress.advance(row.size, files.folder)
+        # This comes last, so that the uploads which were under way have had time to finish.
+        is_removed = cache(ArchivedTopic.is_removed)
+        for each in map_ahead(_look_again, listed):
+            address = each.files.address_of(MANIFEST)
+            if each.damage is None:
+                _report_later_objects(each, findings)
+            elif is_removed(each.topic):
+                findings.note(address, "removed", "the archive was removed during the check")
+            else:
+                _report(findings, address, "manifest", each.damage)
     finally:
         progress.clear()
     if not quiet:
@@ -36,16 +56,38 @@ def verify_archives(archives: Archives, *, as_json: bool, quiet: bool) -> Findin
     return findings
 
 
-def _read_manifest(topic: ArchivedTopic, number: int) -> tuple[ArchiveFiles, Rows, str | None]:
-    rows = Rows()
+def _read_manifest(topic: ArchivedTopic, number: int) -> Checked:
+    manifest = Manifest(topic.name)
     try:
         manifest = topic.manifest(number)
         require(bool(manifest.write_id), NO_MANIFEST)
-        rows = manifest.rows
         ProducerTable(manifest.producers, now_ms=0, expiration_ms=0)
     except DamagedArchiveError as error:
-        return topic.files(number), rows, str(error)
-    return topic.files(number), rows, None
+        return Checked(topic, topic.files(number), manifest, str(error))
+    return Checked(topic, topic.files(number), manifest._replace(producers=b"", time_hints=""))
+
+
+def _look_again(checked: Checked) -> Checked:
+    if checked.damage is not None:
+        return checked
+    try:
+        checked.files.require_manifest()
+        return checked._replace(later=find_later_objects(checked.files, checked.manifest))
+    except DamagedArchiveError as error:
+        return checked._replace(damage=str(error))
+
+
+def _report_later_objects(checked: Checked, findings: Findings) -> None:
+    """A leader claims the manifest before it uploads, so an object of a later claim proves that it is outdated."""
+    if not checked.later:
+        return
+    address, manifest = checked.files.address_of(MANIFEST), checked.manifest
+    facts = f"it ends at offset {manifest.end_offset}, but the objects at {max(checked.later).end_offset}"
+    if any(name.claim > manifest.claim for name in checked.later):
+        findings.damaged(address, "later-objects", f"the manifest is outdated: {facts}; see `kstore remote rebuild`")
+    else:
+        causes = "an upload has not finished, or this is a copy of the store with an outdated manifest"
+        findings.note(address, "later-objects", f"{facts}: {causes}")
 
 
 def _check_row(files: ArchiveFiles, row: Row, walk: Walk, findings: Findings) -> None:

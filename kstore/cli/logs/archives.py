@@ -75,6 +75,7 @@ def _walk(part: Part) -> Walk:
 
 
 def is_still_listed(files: ArchiveFiles, row: Row) -> bool:
-    """Retention may have deleted the object during the run."""
-    current = files.require_manifest().rows.find(row.end_offset - 1)
+    """Retention or the removal of its topic may have deleted the object during the run."""
+    stored = files.read_manifest()
+    current = None if stored is None else stored.manifest.rows.find(row.end_offset - 1)
     return current is not None and current.name == row.name

@@ -118,6 +118,27 @@ class ArchivedTopic:
     def is_unfinished_copy(self) -> bool:
         return self.restore_note is not None and not self.restore_note.is_copied
 
+    @property
+    def copied_from(self) -> str | None:
+        """The folder of the archive from which a restore has made this one."""
+        return None if self.restore_note is None else self.restore_note.source
+
+    def describe(self) -> str:
+        """Helps a person to choose among topics with the same name."""
+        facts = [f"cluster {self.cluster_id}"]
+        if self.deleted_ms is not None:
+            facts.append("deleted")
+        if self.copied_from is not None:
+            state = "unfinished" if self.is_unfinished_copy else "restored"
+            facts.append(f"{state} copy of {self.copied_from.rpartition('/')[2]}")
+        return f"{self.full_name} ({', '.join(facts)})"
+
+    def is_removed(self) -> bool:
+        """Asks the store again. The removal of a deleted topic begins with its manifests, and ends with its mark."""
+        if self.id in read_marks(self.store, self.cluster_id):
+            return all(self.files(each).read_version() is None for each in self.stored_partitions)
+        return next(self.store.list_files(self.folder), None) is None
+
     def check_partition(self, partition: int) -> None:
         if type(partition) is not int or not 0 <= partition < self.partition_count:
             last = self.partition_count - 1
@@ -179,10 +200,7 @@ def only_one(namesakes: Sequence[ArchivedTopic]) -> ArchivedTopic:
     first, *others = namesakes
     if not others:
         return first
-    choices = ", ".join(
-        f"{each.full_name} (cluster {each.cluster_id}{'' if each.deleted_ms is None else ', deleted'})"
-        for each in namesakes
-    )
+    choices = ", ".join(each.describe() for each in namesakes)
     raise ConfigError(f"{first.store.address} contains several topics {first.name!r}; name one with its id: {choices}")
 
 

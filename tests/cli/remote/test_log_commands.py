@@ -1,10 +1,13 @@
 """`kstore log` with the address of a store, and the offline commands with the directory of a tiered broker."""
 
+import shutil
+
 import pytest
 
 from kstore import LogStore
+from kstore.cli.logs import archive_verify
 from kstore.client.stores.catalog import ArchivedTopic
-from tests.embedded.archives.histories import flip_byte, write_transactions
+from tests.embedded.archives.histories import flip_byte, manifest_file, write_transactions
 
 
 def test_export_dump_and_verify_read_an_archive(tiered, kstore):
@@ -55,3 +58,19 @@ def test_objects_that_are_deleted_during_a_run_are_no_damage(tiered, kstore, mon
     assert len(tiered.settle().objects) < len(outdated.rows)
     monkeypatch.setattr(ArchivedTopic, "manifest", lambda *_: outdated)
     assert kstore("log", verb, tiered.store.address).status == 0
+
+
+@pytest.mark.parametrize("step", ["_read_manifest", "walk_objects"])
+def test_verify_continues_after_a_topic_is_removed(tiered, kstore, monkeypatch, step):
+    tiered.create().fill(13).settle().broker.stop()
+    folder, original = manifest_file(tiered).parents[1], getattr(archive_verify, step)
+    shutil.copytree(folder, folder.with_stem("u"))
+
+    def remove_first(*arguments):
+        shutil.rmtree(folder, ignore_errors=True)
+        return original(*arguments)
+
+    monkeypatch.setattr(archive_verify, step, remove_first)
+    ran = kstore("log", "verify", tiered.store.address, "--json")
+    notice, summary = ran.rows
+    assert (ran.status, notice["code"], summary["records"]) == (0, "removed", 10)

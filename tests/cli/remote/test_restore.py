@@ -45,7 +45,8 @@ def test_new_cluster_gets_the_offsets_and_settings(tiered, remote, kstore):
     assert tiered.fill(6).settle().read(3) == list(range(3, 26))
     assert tiered.read(partition=1) == list(range(5))
     assert "already restored" in remote("restore", "t").out
-    assert uuid_to_text(tiered.topic_id) in remote("restore", "t", "--as", "u", status=1).err
+    ambiguous = remote("restore", "t", "--as", "u", status=1).err
+    assert ambiguous.count(f"restored copy of t.{uuid_to_text(tiered.topic_id)})") == 1
     remote("restore", f"t.{uuid_to_text(tiered.topic_id)}", "--as", "u", "-c", "segment.bytes=1MiB")
     assert described(kstore, tiered, "u")["configs"]["segment.bytes"] == "1048576"
     assert tiered.delete_records(26) == (0, 26)
@@ -135,6 +136,7 @@ def test_partial_copy_is_neither_rebuilt_nor_a_source_and_keeps_its_settings(tie
     replace_cluster(tiered.create().fill(13).settle(), remote)
     interrupt_at(copying, "restored", remote, "-c", "retention.bytes=77777")
     (row,) = (each for each in remote("list", "--json").rows if each["state"] == "unfinished")
+    assert "unfinished copy of t." in remote("list", "t", status=1).err
     assert "partial copy" in remote("rebuild", f"t.{row['topic_id']}", status=1).err
     remote("restore", "t", "--as", "u")
     remote("restore", "t")

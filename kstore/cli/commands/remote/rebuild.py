@@ -80,7 +80,7 @@ class PartitionRebuild:
         elif lost and self._files.read_version() != version:
             raise SwapConflictError("retention may have deleted the missing objects")
         self._report(old, new, lost)
-        if later := [name for name in objects if name.end_offset > new.end_offset and name.claim >= new.claim]:
+        if later := rebuilding.later_objects(new, objects):
             warn(
                 f"{self._name}: there are later objects, up to offset {max(later).end_offset}. If no broker leads the"
                 " partition any more, move its manifest away and repeat the command to include them"

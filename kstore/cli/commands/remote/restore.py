@@ -27,6 +27,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, size_text, some_of, warn
 from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named
 from kstore.client.stores.initializing import is_initialized
+from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import Store
 from kstore.model import LATEST_TIMESTAMP
 from kstore.remote.manifest import Manifest
@@ -121,7 +122,11 @@ class Restore:
     def _manifest_of(self, partition: int) -> Manifest:
         if partition in self._saved:
             return self._source.files(partition).require_manifest(self._saved[partition])
-        return self._source.manifest(partition)
+        stored = self._source.manifest(partition)
+        if (whole := with_later_objects(self._source.files(partition), stored)) is not stored:
+            (offsets,) = offsets_texts([range(max(stored.end_offset, whole.start_offset), whole.end_offset)])
+            print(f"{self._source.name}-{partition}: including the offsets {offsets}, which its manifest does not list")
+        return whole
 
     def _find_target(self) -> tuple[ArchivedTopic, dict[str, str]]:
         """The new topic, and its own settings."""
