@@ -6,9 +6,10 @@ import pytest
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.console.browsing import locate
-from kstore.cli.figures.archives import by_cause
+from kstore.cli.figures.archives import archive_rows, by_cause
 from kstore.cli.figures.monitor import Monitor
 from kstore.clock import ManualClock
+from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind
 from kstore.server.remote import claiming, figures, reader, store_calls
 from tests.fix_broker import batch
@@ -32,11 +33,23 @@ def metric(tiered, suffix):
 
 
 def test_local_and_archived_bytes_are_shown(status, tiered):
-    assert re.search(r"TIERED TOPIC +PARTITIONS +LOCAL +ARCHIVED +TO UPLOAD\nt +1 +513 B +3.3 KiB +0 B", status().out)
+    assert metric(tiered, "unarchived_bytes") == 3 * SIZE
+    tiered.clock.advance(seconds=600)
+    titles = "TIERED TOPIC +PARTITIONS +LOCAL +ARCHIVED +TO UPLOAD +NOT ARCHIVED +OLDEST"
+    assert re.search(rf"{titles}\nt +1 +513 B +3.3 KiB +0 B +513 B +10 min", status().out)
+    assert metric(tiered, "unarchived_age_seconds") == 600
     assert (metric(tiered, "remotelogsizebytes"), metric(tiered, "remote_local_bytes")) == (20 * SIZE, 3 * SIZE)
     with Pool(f"127.0.0.1:{tiered.broker.port}", 30) as pool:
         (monitor := Monitor(pool)).refresh()
     assert {"records": 23, "size": 3 * SIZE, "archived": 20 * SIZE}.items() <= monitor.figures.topics["t"].items()
+    for row in (monitor.figures.topics["t"], *status("--json").rows[0]["tiered_topics"]):
+        assert (row["unarchived"], row["unarchived_age_ms"]) == (3 * SIZE, 600_000)
+
+
+def test_leader_of_an_earlier_release_makes_only_the_unarchived_part_unknown():
+    kind = DescribeClusterResponse.PartitionArchive
+    (row,) = archive_rows({("t", 0): kind(waiting_bytes=1), ("t", 1): kind(unarchived_bytes=5, unarchived_age_ms=5)})
+    assert (row["waiting"], row["unarchived"], row["unarchived_age_ms"]) == (1, None, None)
 
 
 def test_outage_is_reported_until_the_uploads_resume(status, tiered):

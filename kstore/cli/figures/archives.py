@@ -22,7 +22,7 @@ Archives = Mapping[Key, DescribeClusterResponse.PartitionArchive]
 
 
 def archive_rows(archives: Archives) -> list[JsonObject]:
-    """One row for each topic. The sizes are those of one copy, and `archived` is None while a manifest is unknown."""
+    """One row for each topic. The sizes are those of one copy, and a figure is None unless all leaders know it."""
     topics: dict[str, list[DescribeClusterResponse.PartitionArchive]] = {}
     for (topic, _), archive in sorted(archives.items()):
         topics.setdefault(topic, []).append(archive)
@@ -30,10 +30,13 @@ def archive_rows(archives: Archives) -> list[JsonObject]:
 
 
 def _sizes(archives: Sequence[DescribeClusterResponse.PartitionArchive]) -> JsonObject:
+    unarchived = total(None if each.unarchived_bytes < 0 else each.unarchived_bytes for each in archives)
     return {
         "local": sum(each.local_bytes for each in archives),
         "archived": total(None if each.archived_bytes < 0 else each.archived_bytes for each in archives),
         "waiting": sum(each.waiting_bytes for each in archives),
+        "unarchived": unarchived,
+        "unarchived_age_ms": None if unarchived is None else max(each.unarchived_age_ms for each in archives),
     }
 
 

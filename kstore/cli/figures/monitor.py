@@ -123,7 +123,8 @@ class Monitor:
             for name, partitions in by_topic.items()
         }
         for row in archive_rows(problems.archives):
-            topics.get(row["topic"], {}).update(archived=row["archived"], waiting=row["waiting"])
+            shown = {key: row[key] for key in ("archived", "waiting", "unarchived", "unarchived_age_ms")}
+            topics.get(row["topic"], {}).update(shown)
         rows = {name: group.row(bounds) for name, group in groups.items()}
         lag = total(row["lag"] for row in rows.values()) if survey.has_all_groups else None
         status = self._status(survey, [each for own in by_topic.values() for each in own], disks, problems)

@@ -70,6 +70,12 @@ def size_text(size: int) -> str:
     return f"{size} B" if unit == "B" else f"{value:.1f} {unit}"
 
 
+def age_text(age_ms: int) -> str:
+    if (seconds := age_ms // 1000) < 90:
+        return f"{seconds} s"
+    return f"{round(seconds / 60)} min" if seconds < 5400 else f"{round(seconds / 3600)} h"
+
+
 def count_text(count: int, noun: str) -> str:
     plural = noun[:-1] + "ies" if noun.endswith(("ry", "ty")) else noun + "es" if noun.endswith("ch") else noun + "s"
     return f"{count} {noun if count == 1 else plural}"

@@ -5,7 +5,7 @@ The tags from 10000 on are kstore's own, and Kafka ignores them. A broker lists 
 (`server/responses/problems.py`). `problems_status` is an error code, or -1 if it does not know the question.
 `time_ms` is the broker's wall clock, and is sent to the same clients. `release` is the version of kstore. It comes
 with the problems, from brokers newer than 0.5.0. So do the address of the broker's remote storage, and the sizes of the
-tiered partitions that it leads.
+tiered partitions that it leads. In those, -1 means unknown; release 0.6 lacks the tagged fields.
 """
 
 from kstore.protocol.api_keys import Api
@@ -57,4 +57,6 @@ class DescribeClusterResponse(Message, api_key=Api.DESCRIBE_CLUSTER, versions="0
             local_bytes                int64                    0+
             archived_bytes             int64                    0+
             waiting_bytes              int64                    0+
+            unarchived_bytes           int64                    0+  tag 10000 0+ = -1
+            unarchived_age_ms          int64                    0+  tag 10001 0+ = -1
     """

@@ -1,6 +1,7 @@
 """Metrics of tiered storage. Only the leader of a partition reports its archive, so sums over the brokers are right."""
 
-from collections import Counter
+from collections import Counter, defaultdict
+from collections.abc import Mapping
 
 from prometheus_client.core import CounterMetricFamily
 
@@ -9,6 +10,7 @@ from kstore.server.metrics.replication_metrics import gauge
 from kstore.server.remote.archive import Alarm
 from kstore.server.remote.figures import figures_of, outage_of
 from kstore.server.remote.tiering import Tiering
+from kstore.server.remote.unarchived import Unarchived, unarchived_of
 
 TOPIC_METRICS = "kafka_server_brokertopicmetrics"
 # The fields of `Figures` that are added up for each topic.
@@ -23,11 +25,14 @@ SUMS = {
 def remote_metrics(tiering: Tiering) -> Metrics:
     sums = {field: Counter[str]() for field in SUMS}
     alarms, failing, waiting_ms = Counter[Alarm](), 0, 0
+    unarchived: dict[str, list[Unarchived | None]] = defaultdict(list, {"": []})
     for archive in tiering.archives:
         alarms.update(archive.alarms().keys())
         failing += outage_of(archive) is not None
         if (figures := figures_of(archive)) is not None:
             waiting_ms = max(waiting_ms, figures.waiting_ms)
+            unarchived[archive.topic_partition.topic].append(own := unarchived_of(archive))
+            unarchived[""].append(own)
             for field, by_topic in sums.items():
                 by_topic[archive.topic_partition.topic] += getattr(figures, field) or 0
         yield None
@@ -36,6 +41,7 @@ def remote_metrics(tiering: Tiering) -> Metrics:
         for topic, value in [("", by_topic.total()), *by_topic.items()]:
             family.add(topic and labels_of(topic=topic), value)
         yield family
+    yield from _unarchived_metrics(unarchived)
     family = Series("kstore_remote_alarms", "Partitions whose archive needs a person")
     for alarm in Alarm:
         family.add(labels_of(kind=alarm.name.lower()), alarms[alarm])
@@ -50,3 +56,16 @@ def remote_metrics(tiering: Tiering) -> Metrics:
         f"{TOPIC_METRICS}_remotefetchbytes", "Bytes in downloads", shared.traffic.downloaded_bytes
     )
     yield CounterMetricFamily("kstore_remote_errors", "Failed calls of remote storage", shared.calls.failed_calls)
+
+
+def _unarchived_metrics(by_topic: Mapping[str, list[Unarchived | None]]) -> Metrics:
+    """The topic "" is the total. A sample with an unknown part is left out, because a smaller one would look true."""
+    sizes = Series("kstore_remote_unarchived_bytes", "Bytes that are not archived yet, including active segments")
+    ages = Series("kstore_remote_unarchived_age_seconds", "Age of the oldest record that is not archived yet")
+    for topic, partitions in by_topic.items():
+        if len(known := list(filter(None, partitions))) == len(partitions):
+            labels = topic and labels_of(topic=topic)
+            sizes.add(labels, sum(each.size for each in known))
+            ages.add(labels, max((each.age_ms for each in known), default=0) / 1000)
+        yield None
+    yield from (sizes, ages)

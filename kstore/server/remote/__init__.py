@@ -6,5 +6,5 @@ claim the archive, upload closed segments, apply retention and release segments.
 
 In dependency order: store_calls, turns, stuck_followers, cache, replays, settings_check, unmarked_topics, shared,
 reader, archive, remedies, local_log, claiming, uploading, releasing, deleting, closing, rounds, serving, topic_rules,
-deleted_topics, switches, figures, tiering.
+deleted_topics, switches, unarchived, figures, tiering.
 """

@@ -1,4 +1,4 @@
-"""The state of the archives for metrics and for `kstore cluster status`. It comes from memory."""
+"""The state of the archives for metrics and for `kstore cluster status`. Nothing here waits for a disk or the store."""
 
 from collections.abc import Iterator
 from itertools import pairwise
@@ -7,6 +7,7 @@ from typing import NamedTuple
 from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind
 from kstore.server.remote.archive import Alarm, Archive, Mode
+from kstore.server.remote.unarchived import Unarchived, unarchived_of
 
 Problem = DescribeClusterResponse.BrokerProblem
 
@@ -80,10 +81,13 @@ def problems_of(archive: Archive) -> Iterator[Problem]:
 
 def describe(archive: Archive) -> Iterator[DescribeClusterResponse.PartitionArchive]:
     if (figures := figures_of(archive)) is not None:
+        unarchived = unarchived_of(archive) or Unarchived(-1, -1)
         yield DescribeClusterResponse.PartitionArchive(
             topic=archive.topic_partition.topic,
             partition=archive.topic_partition.partition,
             local_bytes=figures.local_bytes,
             archived_bytes=-1 if figures.archived_bytes is None else figures.archived_bytes,
             waiting_bytes=figures.waiting_bytes,
+            unarchived_bytes=unarchived.size,
+            unarchived_age_ms=unarchived.age_ms,
         )

@@ -21,7 +21,17 @@ from kstore.cli.figures.health import (
 )
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
+from kstore.cli.terminal.output import (
+    Column,
+    age_text,
+    count_text,
+    heading,
+    one_line,
+    print_json,
+    print_table,
+    size_text,
+    warn,
+)
 
 if TYPE_CHECKING:
     from kstore.cli.figures.monitor import Figures
@@ -59,6 +69,8 @@ ARCHIVE_COLUMNS = (
     Column("LOCAL", "local", right=True, text=size_text),
     Column("ARCHIVED", "archived", right=True, text=size_text),
     Column("TO UPLOAD", "waiting", right=True, text=size_text),
+    Column("NOT ARCHIVED", "unarchived", right=True, text=size_text),
+    Column("OLDEST", "unarchived_age_ms", right=True, text=age_text),
 )
 
 EXAMPLES = """

@@ -1,7 +1,7 @@
 // The list of the topics, and one topic with its records, partitions, groups and configuration.
 
 import { Configuration } from "./configuration.js";
-import { count, link, number, rate, size } from "./format.js";
+import { count, duration, link, number, rate, size } from "./format.js";
 import { TopicGroups } from "./groups.js";
 import { html, useState } from "./lib.js";
 import { PARTITION, REPLICAS, TOPIC } from "./overview.js";
@@ -108,6 +108,8 @@ export function Topic({ data, tab, parameters, mayWrite }) {
       <${Tile} label="Records" value=${number(data.records)} detail="counted by offsets" />
       <${Tile} label="Size" value=${size(data.size)} detail=${isTiered(data) ? "of one local copy" : "of one copy"} />
       ${isTiered(data) && html`<${Tile} label="Archived" value=${size(data.archived)} detail="${size(data.waiting)} to upload" />`}
+      ${isTiered(data) && html`<${Tile} label="Not archived" value=${size(data.unarchived)}
+        detail=${data.unarchived ? `up to ${duration(data.unarchived_age_ms / 1000)} old` : ""} />`}
       <${Tile} label="Records per second" value=${rate(data.rate)} />
       <${Tile} label="Partitions" value=${number(data.partitions)} tone=${data.failing ? "bad" : ""}
         detail=${faults(data) || `${count(data.replicas, "replica")} each`} />
