@@ -265,18 +265,7 @@ class ReplicaSelector:
         if partition.archive is not None and partition.archive.holds_clients:
             return None
         replica = self._select(partition.leader, self._rack, wanted.fetch_offset, self._racks)
-        if replica is None:
-            return None
-        partition.check_epoch(wanted.current_leader_epoch)
-        log = partition.log
-        return FetchResult(
-            wanted.partition,
-            NONE,
-            log.high_watermark,
-            log.last_stable_offset,
-            partition.start_offset,
-            preferred_read_replica=replica,
-        )
+        return None if replica is None else _redirection(partition, wanted, replica, partition.start_offset)
 
     def _back_to_leader(self, partition: Partition, wanted: FetchPartition) -> FetchResult | None:
         """Only the leader knows whether older records are archived.
@@ -285,13 +274,12 @@ class ReplicaSelector:
         """
         if self._context.tiering is None or partition.leader is not None or partition.leader_id not in self._racks:
             return None
-        partition.check_epoch(wanted.current_leader_epoch)
-        log = partition.log
-        return FetchResult(
-            wanted.partition,
-            NONE,
-            log.high_watermark,
-            log.last_stable_offset,
-            -1,
-            preferred_read_replica=partition.leader_id,
-        )
+        return _redirection(partition, wanted, partition.leader_id, start_offset=-1)
+
+
+def _redirection(partition: Partition, wanted: FetchPartition, replica: int, start_offset: int) -> FetchResult:
+    partition.check_epoch(wanted.current_leader_epoch)
+    log = partition.log
+    return FetchResult(
+        wanted.partition, NONE, log.high_watermark, log.last_stable_offset, start_offset, preferred_read_replica=replica
+    )
