@@ -24,7 +24,7 @@ _of_thread = threading.local()
 
 
 def is_abandoned() -> bool:
-    """True in the thread of a call whose result nobody will take."""
+    """True in the thread of a call whose caller has stopped waiting for the result."""
     call: Call[object] | None = getattr(_of_thread, "call", None)
     return call is not None and call.is_abandoned
 

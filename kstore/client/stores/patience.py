@@ -9,17 +9,20 @@ from time import monotonic, sleep
 
 from kstore.client.stores.background import Call, Result, is_abandoned
 from kstore.client.stores.store import NoResponseError, StoreBusyError
+from kstore.errors import ClosedError
 from kstore.rate_limited_logger import RateLimitedLogger
 
 PATIENCE_S = 90
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.5, 8
+# A pause looks this often whether it should end. An event would need a lock, which a signal handler must not take.
+STEP_S = 0.1
 
 
 class Patience:
     """It does not wait for a store that has never responded, because the address is probably wrong."""
 
     def __init__(self) -> None:
-        self._has_responded = False
+        self._has_responded = self._is_stopped = False
         self._rarely = RateLimitedLogger(logging.getLogger(__name__))
 
     def run(self, request: Callable[[], Result]) -> Result:
@@ -38,5 +41,14 @@ class Patience:
             else:
                 self._has_responded = True
                 return result
-            sleep(random.uniform(pause_s / 2, pause_s))
+            self._pause(random.uniform(pause_s / 2, pause_s))
             pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+
+    def stop(self) -> None:
+        self._is_stopped = True
+
+    def _pause(self, seconds: float) -> None:
+        for _ in range(math.ceil(seconds / STEP_S)):
+            if self._is_stopped:
+                raise ClosedError("the store is closed")
+            sleep(STEP_S)

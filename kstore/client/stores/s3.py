@@ -1,6 +1,8 @@
 """A store in an S3 bucket, through obstore. Credentials come from the environment, a profile or the machine's role."""
 
+import logging
 import os
+import ssl
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -23,7 +25,7 @@ from kstore.errors import ForkedError
 
 if TYPE_CHECKING:
     from obstore import ObjectMeta, PutMode
-    from obstore.store import S3Config
+    from obstore.store import ClientConfig, S3Config
 
 # These three limit the time in which the store sends nothing. A download on a slow link may take longer.
 REQUEST_TIMEOUT = timedelta(seconds=30)
@@ -80,6 +82,9 @@ class S3Store(Store):
                 raise StoreError(f"cannot open {self.address}: {name} contains a line break or a control character")
         self._bucket, self._prefix = bucket, prefix
         self._config, self._provider = _config_of(endpoint, region), profile_provider()
+        self._options: ClientConfig = {"allow_http": not self.has_tls, "timeout": TOTAL_TIMEOUT}
+        if self.has_tls and (authorities := _read_authorities()):
+            self._options["root_certificate"] = authorities
         self._patience = Patience() if is_patient else None
         self._clients: dict[tuple[Form, timedelta], Client] = {}
         self._connecting = threading.Lock()
@@ -100,7 +105,7 @@ class S3Store(Store):
                     self._bucket,
                     prefix=self._prefix or None,
                     config=self._config | _SETTINGS[form],
-                    client_options={"allow_http": not self.has_tls, "read_timeout": timeout, "timeout": TOTAL_TIMEOUT},
+                    client_options=self._options | {"read_timeout": timeout},
                     retry_config={"max_retries": RETRIES, "retry_timeout": REQUEST_TIMEOUT},
                     credential_provider=self._provider,
                 )
@@ -125,6 +130,10 @@ class S3Store(Store):
                 return send()
 
         return attempt() if self._patience is None else self._patience.run(attempt)
+
+    def stop_retrying(self) -> None:
+        if self._patience is not None:
+            self._patience.stop()
 
     # --- reading ---
 
@@ -271,6 +280,19 @@ def _config_of(endpoint: str | None, region: str | None) -> "S3Config":
     if token:
         config["session_token"] = token
     return config
+
+
+def _read_authorities() -> bytes | None:
+    """They are trusted in addition to the system's, which may be enough. So a wrong file causes only a warning."""
+    if not (path := os.environ.get("AWS_CA_BUNDLE")):
+        return None
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+        with open(path, "rb") as file:
+            return file.read()
+    except OSError as error:
+        logging.getLogger(__name__).warning("AWS_CA_BUNDLE=%s is ignored: %s", path, error)
+        return None
 
 
 @contextmanager

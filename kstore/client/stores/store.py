@@ -53,6 +53,9 @@ class Store(ABC):
     def prepare(self) -> None:  # noqa: B027
         """Creates the place of a new store, if that is possible."""
 
+    def stop_retrying(self) -> None:  # noqa: B027
+        """Calls that wait for the end of an outage raise ClosedError from now on."""
+
     @abstractmethod
     def read(self, key: str, max_bytes: int, known_version: str | None = None) -> Stored | None:
         """None only if the store says that the key does not exist. The known version has no content and the size 0."""

@@ -61,6 +61,7 @@ class ArchiveStore(ReadonlyStore):
 
     def close(self) -> None:
         super().close()
+        self._store.stop_retrying()
         self._caches.close()
 
     def __repr__(self) -> str:

@@ -5,17 +5,21 @@ import ssl
 import subprocess
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from types import SimpleNamespace
 
 import pytest
 
+from kstore import ClosedError
 from kstore.client.stores import patience, s3
+from kstore.client.stores.catalog import ArchivedTopic
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.s3 import LARGE_WRITE_BYTES
 from kstore.client.stores.s3_profile import profile_provider
 from kstore.client.stores.store import Stored, StoreError, StoreFullError, SwapConflictError
+from kstore.embedded.archives import store as archives
 from tests.fix_minio import client_environment, use_environment
 from tests.judge.java import wait_until
 
@@ -228,3 +232,30 @@ def test_patient_swap_recognizes_its_own_write_after_a_lost_response(server, pau
     pauses.clear()
     with pytest.raises(SwapConflictError):
         store.swap("a", b"new", None)
+
+
+def test_close_ends_a_throttled_scan_in_another_thread(server, monkeypatch, caplog):
+    server.status_for, server.code = lambda _: 503, "SlowDown"
+    monkeypatch.setattr(archives, "list_topic_folders", lambda store: [ArchivedTopic(store, "c", "t", bytes(16))])
+    with ThreadPoolExecutor() as pool, archives.ArchiveStore("s3://bucket") as store:
+        scan = pool.submit(store.scan, "t")
+        wait_until(lambda: "retrying" in caplog.text, timeout=60, what="the pause")
+        store.close()
+        assert isinstance(scan.exception(30), ClosedError)
+
+
+def test_authority_in_aws_ca_bundle_is_trusted(server, pki, monkeypatch):
+    server.status_for = lambda _: 200
+    monkeypatch.delenv("SSL_CERT_FILE")
+    with pytest.raises(StoreError, match="certificate"):
+        open_store("s3://bucket").read("a", 0)
+    monkeypatch.setenv("AWS_CA_BUNDLE", str(pki.trust))
+    assert open_store("s3://bucket").read("a", 0).version == '"1"'
+
+
+@pytest.mark.parametrize("path", [__file__, f"{__file__}.missing"], ids=["other", "missing"])
+def test_unusable_aws_ca_bundle_is_only_a_warning(server, monkeypatch, caplog, path):
+    server.status_for = lambda _: 200
+    monkeypatch.setenv("AWS_CA_BUNDLE", path)
+    assert open_store("s3://bucket").read("a", 0).version == '"1"'
+    assert f"AWS_CA_BUNDLE={path} is ignored" in caplog.text
