@@ -6,6 +6,7 @@ loop such an import would delay all clients, for half a second if its files have
 
 import asyncio
 import logging
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from functools import partial
@@ -66,6 +67,8 @@ FOR_ALL = (
 )
 FOR_STANDALONE = (".backends.standalone.elections", ".backends.standalone.features", "kstore.cluster.reassignment")
 FOR_SECURITY = (".metrics.authentication_metrics", "kstore.client.login")
+# `cryptography` imports this when it first checks a signature with an elliptic curve.
+FOR_SIGNED_TOKENS = ("cryptography.hazmat.backends.openssl",)
 FOR_TIERING = (".metrics.remote_metrics", ".remote.figures", ".remote.serving")
 
 
@@ -112,6 +115,8 @@ def _modules(context: Context) -> list[str]:
         names += FOR_STANDALONE
     if context.secured_listeners is not None:
         names += FOR_SECURITY
+    if "jwt" in sys.modules:
+        names += FOR_SIGNED_TOKENS
     if context.tiering is not None:
         names += FOR_TIERING
     if context.config.value("password.encoder.secret"):

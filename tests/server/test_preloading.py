@@ -20,6 +20,7 @@ from tests.judge.java import free_port, wait_until
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kraft import Quorum
 from tests.judge.kstore import SETTLED, KstoreServer
+from tests.judge.oauth import verdict
 from tests.judge.secured_listeners import add_scram_user, alter_broker
 from tests.server.access.requests import ask, samples
 from tests.server.access.scene import fill, log_in, settings, until_success
@@ -41,19 +42,23 @@ ONE_REPLICA = dict.fromkeys(
 @pytest.fixture(
     params=[
         "standalone",
-        *(pytest.param(each, marks=pytest.mark.extended) for each in ("secured", "tiered")),
+        *(pytest.param(each, marks=pytest.mark.extended) for each in ("secured", "oauth", "tiered")),
         *(pytest.param(each, marks=[pytest.mark.kafka, pytest.mark.extended]) for each in ("zookeeper", "kraft")),
     ]
 )
 def server(request, tmp_path):
     """Its output has a line for each module that it loads."""
     server = KstoreServer(tmp_path / "data", overrides=SETTINGS | ONE_REPLICA, environment={"PYTHONVERBOSE": "1"})
-    server.metrics_port, server.login_port = free_port(), None
+    server.metrics_port, server.login_port, server.issuer = free_port(), None, None
     server.options = ["--metrics-port", f"127.0.0.1:{server.metrics_port}"]
     with ExitStack() as stack:
         if request.param == "secured":
             server.login_port = free_port()
             server.overrides |= settings(server.port, server.login_port, ["alice"])
+        elif request.param == "oauth":
+            server.login_port, server.issuer = free_port(), request.getfixturevalue("kstore_issuer")
+            server.overrides |= server.issuer.broker_config() | settings(server.port, server.login_port, ["alice"])
+            server.overrides["sasl.enabled.mechanisms"] = "PLAIN,OAUTHBEARER"
         elif request.param == "tiered":
             (tmp_path / "store").mkdir()
             server.overrides |= {
@@ -102,6 +107,14 @@ def use_archive(server, client):
     ask(client, "DeleteTopics", 5, topic_names=["old"], timeout_ms=60_000)
 
 
+def use_tokens(port, issuer):
+    assert verdict(port, issuer.token("alice")) == "accepted"
+    for token in (issuer.token("alice", lifetime_s=-3600), issuer.token("alice", aud="other"), "not.a.token"):
+        assert verdict(port, token) == "refused"
+    issuer.rotate_key()
+    wait_until(lambda: verdict(port, issuer.token("alice")) == "accepted", timeout=60, what="the new key")
+
+
 def test_no_api_or_codec_causes_a_late_import(server):
     server.wait_until_settled()
     server.signal(signal.SIGUSR1)
@@ -114,6 +127,8 @@ def test_no_api_or_codec_causes_a_late_import(server):
     if server.login_port:
         with log_in(server.login_port, "alice") as client:
             assert client.produce("orders", batch(b"denied")).error_code
+    if server.issuer:
+        use_tokens(server.login_port, server.issuer)
     with closing(HTTPConnection("127.0.0.1", server.metrics_port, timeout=60)) as connection:
         connection.request("GET", "/metrics")
         assert b"kafka_server" in connection.getresponse().read()
