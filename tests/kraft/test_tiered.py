@@ -1,5 +1,6 @@
 """The life of a tiered topic under a controller of Kafka, which the simulator does not have."""
 
+import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -7,11 +8,16 @@ import pytest
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import NewTopic
 
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
+from kstore.cli.figures.problems import read_problems
+from kstore.cli.main import main
 from kstore.client.stores.directory import DirectoryStore
 from kstore.client.stores.initializing import initialize
 from kstore.server.metadata.tiered import KAFKAS_TOPIC
 from tests.fix_tiered import TIERED
 from tests.judge.java import wait_until
+from tests.judge.tools import KafkaTools, config_command
 from tests.kraft.kraft_brokers import StartQuorum, admin_of, errors_of, kstore_member, running, set_topic_config
 from tests.zk.zk_brokers import Ledger, Member, consumed, create_topic, wait_for_isr, wait_for_leader
 
@@ -99,3 +105,39 @@ def test_switches_while_the_only_replica_is_down_need_no_person(start_quorum: St
         set_topic_config(other, "t", "remote.log.delete.on.disable", "true")
         switch(is_on=False)
         wait_until(lambda: not list(tmp_path.glob("store/*/t.*/0/0*")), timeout=60, what="the deletion of the objects")
+
+
+def test_commands_in_the_alarm_keep_an_archive_whose_restored_settings_say_off(
+    start_quorum: StartQuorum, tools_4: KafkaTools, tmp_path: Path
+) -> None:
+    quorum, store = start_quorum(overrides=ENABLED), DirectoryStore(str(tmp_path / "store"))
+    initialize(store, quorum.cluster_id)
+    settings = ENABLED | QUICK | {"rsm.config.url": store.address}
+
+    def kafka_configs(words: str) -> None:
+        tools_4.run(config_command(tools_4.version), *words.replace("HOST:PORT", quorum.bootstrap).split())
+
+    with running(*(kstore_member(tmp_path, number, quorum, settings) for number in (1, 2))) as members:
+
+        def alarms() -> str:
+            with Pool(members[0].bootstrap, 30) as pool:
+                return "".join(row["detail"] for row in read_problems(Survey(pool)).rows if row["topic"] == "t")
+
+        create_topic(members, "t", [[1, 2]], **TIERED | {"segment_bytes": str(1 << 20)})
+        wait_for_isr(members, "t", {1, 2})
+        ledger = Ledger(members, "t", **{"enable.idempotence": True})
+        write_until_released(ledger, *members)
+        for member in members:
+            member.stop()
+        off = "remote.storage.enable=false,remote.log.delete.on.disable=true"
+        kafka_configs(f"--bootstrap-controller HOST:PORT --alter --topic t --add-config {off}")
+        for member in members:
+            member.start()
+
+        wait_until(lambda: "To keep it" in alarms(), timeout=60, what="the alarm")
+        on_controller, on_broker = re.findall(r"`\S+ (.*?)`", alarms().partition("To keep it")[2])
+        kafka_configs(on_controller)
+        assert main([*on_broker.split(), "-b", members[0].bootstrap]) == 0
+        write_until_released(ledger, *members)
+        assert consumed(members, "t", len(ledger.acknowledged)) == ledger.acknowledged
+        assert alarms() == ""

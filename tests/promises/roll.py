@@ -4,14 +4,22 @@ The name of the file keeps pytest from collecting it with the other tests, becau
 """
 
 import os
+import time
 from itertools import cycle, pairwise
 from pathlib import Path
 
+import pyarrow
 import pytest
+from confluent_kafka import Producer
 
 import kstore
+from kstore.cli.clients.pool import Pool
+from kstore.cli.clients.survey import Survey
+from kstore.cli.figures.problems import read_problems
 from kstore.cli.main import main
+from kstore.protocol.problem_kinds import ProblemKind
 from kstore.server.config.authorizer_config import ZOOKEEPER_AUTHORIZER
+from kstore.server.remote.figures import KINDS
 from tests.chaos import tiered
 from tests.chaos.cluster import KSTORE, eventually
 from tests.chaos.kraft_cluster import KraftCluster
@@ -27,6 +35,7 @@ pytestmark = pytest.mark.timeout(900)
 
 # The controllers of Kafka refuse smaller segments.
 TIERED = tiered.TOPIC_CONFIGS | {"segment.bytes": str(1 << 20)}
+LATE_MS = 1_000_000_000_000
 
 
 def version_of(checkout):
@@ -91,6 +100,37 @@ def alter(cluster, topic, settings):
     eventually(lambda: main(words) == 0, wanted=bool, what=f"{topic} has {settings}")
 
 
+def write_late_record(cluster):
+    """Returns its offset. It is in the middle of a compressed batch, whose header shows only current timestamps."""
+    producer = Producer(
+        {
+            "bootstrap.servers": cluster.bootstrap,
+            "compression.type": "zstd",
+            "linger.ms": 5000,
+            "enable.idempotence": True,
+        }
+    )
+    producer.list_topics("late", 60)
+    now_ms, sent = time.time_ns() // 1_000_000, []
+    for timestamp in (now_ms, LATE_MS, now_ms):
+        producer.produce(
+            "late", bytes(1000), partition=0, timestamp=timestamp, on_delivery=lambda _, record: sent.append(record)
+        )
+    assert not producer.flush(60)
+    return sent[1].offset()
+
+
+def late_offsets_in(store):
+    with kstore.LogStore.open(store.as_uri(), readonly=True) as archive:
+        return pyarrow.table(archive.scan("late", before=LATE_MS + 1))["offset"].to_pylist()
+
+
+def unexpected_alarms(cluster):
+    with Pool(cluster.bootstrap, 30) as pool:
+        rows = [row for row in read_problems(Survey(pool)).rows if row["kind"] in KINDS.values()]
+    return [row for row in rows if (row["kind"], row["topic"]) != (ProblemKind.CUT_ARCHIVE, "cut")]
+
+
 @pytest.mark.parametrize("kind", [ZooKeeperCluster, KraftCluster])
 def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind):
     earlier, store = Path(os.environ["FROM"]).resolve(), tiered.store_in(tmp_path)
@@ -100,6 +140,8 @@ def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind
     unreleased, switches = TIERED | {"local.retention.bytes": "-2"}, cycle([ON, OFF])
     with cluster:
         tiered.initialize_store(cluster)
+        cluster.create_topic("late", 1, configs=TIERED)
+        late_offsets = [write_late_record(cluster)]
         with (
             Story(cluster, "orders", configs=TIERED) as orders,
             Story(cluster, "transactions", load=transactional_load, configs=TIERED) as transactions,
@@ -120,6 +162,9 @@ def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind
                     cluster.wait_until_in_sync(120)
                     for story, count in ((orders, 200), (transactions, 10), (switched, 50), (cut, 50)):
                         story.wait_for_progress(count, timeout=90)
+                    late_offsets.append(write_late_record(cluster))
+                    eventually(lambda: late_offsets_in(store), wanted=late_offsets.__eq__, what="the late records")
+                    eventually(lambda: unexpected_alarms(cluster), wanted=[].__eq__, what="no alarm lasts")
                 alter(cluster, "cut", TIERED)
         for topic in ("orders", "transactions", "cut"):
             assert tiered.wait_until_archived(cluster, topic)

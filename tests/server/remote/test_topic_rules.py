@@ -11,6 +11,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.server.config.server_config import ServerConfig
 from tests.fix_broker import batch
 from tests.judge.java import wait_until
+from tests.judge.secured_listeners import alter_broker
 
 OFF = {"remote_storage_enable": "false", "remote_log_delete_on_disable": "true"}
 ENABLE = "remote.log.storage.system.enable=true"
@@ -30,6 +31,17 @@ def test_only_tiered_topics_get_the_checks(tiered, configs, reason):
     with pytest.raises(AssertionError, match=reason):
         tiered.client.create_topic("new", remote_storage_enable="true", **configs)
     tiered.client.create_topic("ordinary", **configs)
+
+
+@pytest.mark.parametrize("policy", ["compact", "compact,delete"])
+def test_default_policy_of_the_broker_neither_compacts_a_tiered_topic_nor_stops_a_restart(tiered, policy):
+    assert not alter_broker(tiered.create().fill(8).client, "", {"log.cleanup.policy": policy})
+    for count in (18, 28):
+        assert tiered.fill(10).settle().read() == list(range(count))
+        assert not tiered.look(lambda partition: partition.log.config.compact)
+        assert (tiered.local_start, tiered.alarms) == (count - 3, {})
+        tiered.overrides["log.cleanup.policy"] = policy
+        tiered.start().settle()
 
 
 def test_ordinary_topic_ignores_local_retention_until_it_is_tiered(tiered):
