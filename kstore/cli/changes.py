@@ -3,11 +3,12 @@
 import random
 import time
 from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore.cli.clients.broker_connection import Address
 from kstore.cli.clients.pool import Pool
-from kstore.cli.clients.refusals import raise_if_refused, reason
+from kstore.cli.clients.refusals import raise_if_refused, reason, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.terminal.errors import CommandError
@@ -18,7 +19,7 @@ from kstore.error_names import ERROR_CODES, error_codes
 from kstore.errors import TopicAlreadyExistsError
 from kstore.model import JsonObject
 from kstore.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
-from kstore.protocol.messages.create_topics import CreateTopicsRequest
+from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
@@ -38,6 +39,15 @@ class TopicExistsError(CommandError):
     pass
 
 
+class NewTopic(NamedTuple):
+    """-1 is the broker's default."""
+
+    name: str
+    partitions: int
+    replicas: int
+    configs: Mapping[str, str]
+
+
 def produce(
     survey: Survey,
     topic: str,
@@ -50,37 +60,57 @@ def produce(
     if partition is None:
         count = len(survey.chosen(topic, []))
         partition = random.randrange(count) if key is None else partition_of(key, count)
+    builder = BatchBuilder()
+    builder.append(round(1000 * time.time()), key, value, headers)
+    offset = append_batch(survey, (topic, partition), bytes(builder.build()))
+    return {"topic": topic, "partition": partition, "offset": offset}
+
+
+def append_batch(survey: Survey, key: Key, batch: bytes, *, may_repeat: bool = False) -> int:
+    """Returns the offset of its first record."""
+    topic, partition = key
     leader = survey.partitions[survey.chosen(topic, [partition])[0]].leader
     if leader is None:
         raise CommandError(f"{topic}-{partition} has no leader")
-    builder, kind = BatchBuilder(), ProduceRequest
-    builder.append(round(1000 * time.time()), key, value, headers)
-    data = [kind.PartitionProduceData(index=partition, records=bytes(builder.build()))]
+    kind = ProduceRequest
+    data = [kind.PartitionProduceData(index=partition, records=batch)]
     request = kind(
         acks=ALL_REPLICAS,
         timeout_ms=survey.pool.timeout_ms,
         topic_data=[kind.TopicProduceData(name=topic, partition_data=data)],
     )
-    response = survey.pool.ask(survey.brokers[leader], request, PRODUCE_VERSIONS, may_repeat=False)
+    response = survey.pool.ask(survey.brokers[leader], request, PRODUCE_VERSIONS, may_repeat=may_repeat)
     (result,) = response.responses[0].partition_responses
     raise_if_refused(result)
-    return {"topic": topic, "partition": partition, "offset": result.base_offset}
+    return result.base_offset
+
+
+def create_topics(
+    pool: Pool, topics: Sequence[NewTopic], *, validate_only: bool = False
+) -> Sequence[CreateTopicsResponse.CreatableTopicResult]:
+    """The results may have errors."""
+    if not topics:
+        return []
+    kind = CreateTopicsRequest
+    asked = [
+        kind.CreatableTopic(
+            name=each.name,
+            num_partitions=each.partitions,
+            replication_factor=each.replicas,
+            configs=[kind.CreatableTopicConfig(name=key, value=value) for key, value in each.configs.items()],
+        )
+        for each in topics
+    ]
+    request = kind(topics=asked, timeout_ms=pool.timeout_ms, validate_only=validate_only)
+    return pool.ask_controller(request, CREATE_VERSIONS, codes=lambda found: [found.topics[0].error_code]).topics
 
 
 def create_topic(
     pool: Pool, name: str, partitions: int, replicas: int, configs: Mapping[str, str], *, validate_only: bool = False
 ) -> None:
     """-1 is the broker's default."""
-    kind = CreateTopicsRequest
-    topic = kind.CreatableTopic(
-        name=name,
-        num_partitions=partitions,
-        replication_factor=replicas,
-        configs=[kind.CreatableTopicConfig(name=key, value=value) for key, value in configs.items()],
-    )
-    request = kind(topics=[topic], timeout_ms=pool.timeout_ms, validate_only=validate_only)
-    response = pool.ask_controller(request, CREATE_VERSIONS, codes=lambda found: [found.topics[0].error_code])
-    if (result := response.topics[0]).error_code:
+    (result,) = create_topics(pool, [NewTopic(name, partitions, replicas, configs)], validate_only=validate_only)
+    if result.error_code:
         error = TopicExistsError if result.error_code == TopicAlreadyExistsError.code else CommandError
         raise error(with_topic_key_hint(reason(result.error_code, result.error_message), configs))
 
@@ -123,7 +153,10 @@ def empty(survey: Survey, keys: Collection[Key]) -> int:
     raise CommandError(f"{topic}-{number}: {cause}; {len(keys) - len(failed)} of {len(keys)} partitions were emptied")
 
 
-def commit_offsets(survey: Survey, group: str, offsets: Mapping[Key, int]) -> None:
+def commit_offsets(
+    survey: Survey, group: str, offsets: Mapping[Key, int], metadata: Mapping[Key, str] | None = None
+) -> None:
+    """Commits without a leader epoch."""
     found = survey.pool.ask_any(FindCoordinatorRequest(key=group), FIND_VERSIONS)
     raise_if_refused(found)
     kind = OffsetCommitRequest
@@ -131,7 +164,11 @@ def commit_offsets(survey: Survey, group: str, offsets: Mapping[Key, int]) -> No
         kind.OffsetCommitRequestTopic(
             name=name,
             partitions=[
-                kind.OffsetCommitRequestPartition(partition_index=each, committed_offset=offsets[name, each])
+                kind.OffsetCommitRequestPartition(
+                    partition_index=each,
+                    committed_offset=offsets[name, each],
+                    committed_metadata=metadata[name, each] if metadata else "",
+                )
                 for each in numbers
             ],
         )
@@ -143,7 +180,7 @@ def commit_offsets(survey: Survey, group: str, offsets: Mapping[Key, int]) -> No
             if each.error_code in HAS_MEMBERS:
                 raise CommandError(f"{group} has members: stop them first")
             if each.error_code:
-                raise CommandError(f"{topic.name}-{each.partition_index}: {reason(each.error_code, None)}")
+                raise refusal(each.error_code, None, f"{topic.name}-{each.partition_index}")
 
 
 def set_start_offsets(survey: Survey, share_group: str, offsets: Mapping[Key, int]) -> None:

@@ -9,7 +9,11 @@ from kstore.error_names import error_name
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
 UNKNOWN_TOPIC = errors.UnknownTopicOrPartitionError.code
 NOT_CONTROLLER = errors.NotControllerError.code
-DENIALS = (errors.TopicAuthorizationError.code, errors.ClusterAuthorizationError.code)
+DENIALS = (
+    errors.TopicAuthorizationError.code,
+    errors.GroupAuthorizationError.code,
+    errors.ClusterAuthorizationError.code,
+)
 # Messages for error codes without one in the response (Errors.java).
 REASONS = {
     UNKNOWN_TOPIC: "there is no such partition",
@@ -38,6 +42,11 @@ def reason(code: int, message: str | None) -> str:
     return known or message or error_name(code)
 
 
+def refusal(code: int, message: str | None = None, subject: str | None = None) -> CommandError:
+    kind = DeniedError if code in DENIALS else CommandError
+    return kind(f"{subject}: {reason(code, message)}" if subject else reason(code, message))
+
+
 class HasError(Protocol):
     @property
     def error_code(self) -> int: ...
@@ -49,8 +58,7 @@ def raise_if_refused(*results: HasError) -> None:
     """Raises CommandError for the first of these parts of a response that has an error."""
     for result in results:
         if result.error_code:
-            kind = DeniedError if result.error_code in DENIALS else CommandError
-            raise kind(reason(result.error_code, result.error_message))
+            raise refusal(result.error_code, result.error_message)
 
 
 def security_hint(bootstrap: str) -> str | None:

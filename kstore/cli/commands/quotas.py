@@ -1,7 +1,7 @@
 """`kstore quotas`: byte rates of users and client ids (KIP-546)."""
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from kstore import units
 from kstore.cli.clients.cluster_client import ClusterClient
@@ -150,7 +150,7 @@ def run_set(options: argparse.Namespace) -> int:
     if not rates:
         raise UsageError("give --producer-byte-rate, --consumer-byte-rate, or both")
     with ClusterClient.from_options(options) as client:
-        alter(client, entity, rates)
+        alter(client, {entity: rates})
     for key, rate in rates.items():
         print(f"set {key} of {one_line(str(entity))} to {value_text(key, rate)}")
     return 0
@@ -164,7 +164,7 @@ def run_delete(options: argparse.Namespace) -> int:
         missing = [key for key in keys if key not in stored]
         if missing or not keys:
             raise CommandError(f"{entity} has no {' and no '.join(missing) or 'quota'}; see `kstore quotas list`")
-        alter(client, entity, dict.fromkeys(keys))
+        alter(client, {entity: dict.fromkeys(keys)})
     for key in keys:
         print(f"deleted {key} of {one_line(str(entity))}")
     return 0
@@ -204,8 +204,13 @@ def describe(client: ClusterClient, parts: Parts) -> dict[Entity, QuotaValues]:
         raise CommandError(f"the broker has a quota of an unknown kind: {error}") from None
 
 
-def alter(client: ClusterClient, entity: Entity, changes: QuotaChanges) -> None:
-    entry = AlterClientQuotasRequest.EntryData(
+def alter(client: ClusterClient, changes: Mapping[Entity, QuotaChanges], *, validate_only: bool = False) -> None:
+    request = AlterClientQuotasRequest(entries=[_entry(*each) for each in changes.items()], validate_only=validate_only)
+    raise_if_refused(*client.send(request, VERSION).entries)
+
+
+def _entry(entity: Entity, changes: QuotaChanges) -> AlterClientQuotasRequest.EntryData:
+    return AlterClientQuotasRequest.EntryData(
         entity=[
             AlterClientQuotasRequest.EntityData(entity_type=entity_type, entity_name=name)
             for entity_type, name in entity.parts.items()
@@ -215,4 +220,3 @@ def alter(client: ClusterClient, entity: Entity, changes: QuotaChanges) -> None:
             for key, value in changes.items()
         ],
     )
-    raise_if_refused(*client.send(AlterClientQuotasRequest(entries=[entry]), VERSION).entries)

@@ -21,12 +21,12 @@ def read_topic_configs(
     survey: Survey, topics: Sequence[str], keys: list[str] | None = None
 ) -> dict[str, list[JsonObject]]:
     """Leaves out topics with an error, such as a missing right."""
-    return _rows(survey.ask_one(_request(TOPIC_RESOURCE, topics, keys), VERSIONS) if topics else None)
+    return _rows(survey.ask_one(describe_request(TOPIC_RESOURCE, topics, keys), VERSIONS) if topics else None)
 
 
 def read_broker_config(survey: Survey, broker: int) -> list[JsonObject] | None:
     """None if the broker is silent or refuses."""
-    request = _request(BROKER_RESOURCE, [str(broker)], None)
+    request = describe_request(BROKER_RESOURCE, [str(broker)], None)
     return _rows(survey.ask_each({broker: request}, VERSIONS).get(broker)).get(str(broker))
 
 
@@ -34,7 +34,7 @@ def read_topic_values(
     survey: Survey, brokers: Iterable[int], topics: Sequence[str], keys: list[str]
 ) -> dict[int, dict[str, Values]]:
     """The values that each broker applies to each topic, which include that broker's own defaults."""
-    responses = survey.ask_each(dict.fromkeys(brokers, _request(TOPIC_RESOURCE, topics, keys)), VERSIONS)
+    responses = survey.ask_each(dict.fromkeys(brokers, describe_request(TOPIC_RESOURCE, topics, keys)), VERSIONS)
     return {broker: _values(response) for broker, response in responses.items()}
 
 
@@ -53,7 +53,7 @@ def misdirected_brokers(survey: Survey) -> set[int]:
 
 
 def _ask_brokers(survey: Survey, keys: list[str]) -> dict[int, DescribeConfigsResponse]:
-    return survey.ask_each({id: _request(BROKER_RESOURCE, [str(id)], keys) for id in survey.brokers}, VERSIONS)
+    return survey.ask_each({id: describe_request(BROKER_RESOURCE, [str(id)], keys) for id in survey.brokers}, VERSIONS)
 
 
 def _values(response: DescribeConfigsResponse) -> dict[str, Values]:
@@ -63,7 +63,7 @@ def _values(response: DescribeConfigsResponse) -> dict[str, Values]:
     }
 
 
-def _request(kind: int, names: Sequence[str], keys: list[str] | None) -> Request:
+def describe_request(kind: int, names: Sequence[str], keys: list[str] | None) -> Request:
     resource = Request.DescribeConfigsResource
     return Request(
         resources=[resource(resource_type=kind, resource_name=each, configuration_keys=keys) for each in names]

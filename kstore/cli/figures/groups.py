@@ -24,7 +24,7 @@ from kstore.protocol.messages.share_group_describe import ShareGroupDescribeRequ
 LIST_VERSIONS = range(6)
 DESCRIBE_VERSIONS = range(6)
 CONSUMER_DESCRIBE_VERSIONS = range(1)
-SHARE_VERSIONS = range(1, 2)
+SHARE_VERSIONS = range(2)
 SHARE = "Share"
 ONE_GROUP_VERSIONS, MANY_GROUPS_VERSIONS = range(2, 8), range(8, 9)
 
@@ -52,6 +52,10 @@ class Group:
     # The partitions of all topics that the group has a commit or an assignment in.
     partitions: list[Key] = field(default_factory=list)
     share_lags: dict[Key, int] = field(default_factory=dict)
+    # The texts that consumers have committed with their offsets.
+    metadata: dict[Key, str] = field(default_factory=dict)
+    # Why the coordinator has not sent `committed`.
+    error_code: int = 0
 
     def find_partitions(self, topics: Mapping[str, Sequence[Partition]]) -> None:
         keys = [*(self.committed or ()), *(key for member in self.members or () for key in member.partitions)]
@@ -196,15 +200,19 @@ def _read_commits(survey: Survey, groups: Mapping[str, Group]) -> None:
             for response in survey.ask_each(request, ONE_GROUP_VERSIONS).values():
                 results[group.name] = response
     for name, result in results.items():
-        if result.error_code:
-            survey.notices.add(f"the lag of some groups is unknown: {error_name(result.error_code)}")
-            continue
-        groups[name].committed = {
-            (topic.name, each.partition_index): each.committed_offset
-            for topic in result.topics
-            for each in topic.partitions
-            if each.committed_offset >= 0
-        }
+        group = groups[name]
+        found = {(topic.name, each.partition_index): each for topic in result.topics for each in topic.partitions}
+        if _is_complete(survey, group, [result.error_code, *(each.error_code for each in found.values())]):
+            group.committed = {key: each.committed_offset for key, each in found.items() if each.committed_offset >= 0}
+            group.metadata = {key: each.metadata for key, each in found.items() if each.metadata}
+
+
+def _is_complete(survey: Survey, group: Group, error_codes: Iterable[int]) -> bool:
+    """Notes the first error in the response with a group's offsets."""
+    group.error_code = next(filter(None, error_codes), 0)
+    if group.error_code:
+        survey.notices.add(f"the lag of some groups is unknown: {error_name(group.error_code)}")
+    return not group.error_code
 
 
 def _read_share_offsets(survey: Survey, groups: Mapping[str, Group]) -> None:
@@ -218,9 +226,8 @@ def _read_share_offsets(survey: Survey, groups: Mapping[str, Group]) -> None:
             found = {
                 (topic.topic_name, each.partition_index): each for topic in result.topics for each in topic.partitions
             }
-            if code := result.error_code or next((each.error_code for each in found.values() if each.error_code), 0):
-                survey.notices.add(f"the lag of some groups is unknown: {error_name(code)}")
-                continue
             group = groups[result.group_id]
+            if not _is_complete(survey, group, [result.error_code, *(each.error_code for each in found.values())]):
+                continue
             group.committed = {key: each.start_offset for key, each in found.items() if each.start_offset >= 0}
             group.share_lags = {key: each.lag for key, each in found.items() if each.lag >= 0}

@@ -8,6 +8,7 @@ from functools import partial
 from kstore._native.batches.batch import iter_batches
 from kstore._native.batches.record import ABORT_MARKER, Record
 from kstore.cli.clients.last_records import offsets_of_last
+from kstore.cli.clients.refusals import DENIALS, DeniedError
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import offsets_at, read_bounds
 from kstore.cli.terminal.errors import CommandError
@@ -39,7 +40,11 @@ class Chunk:
             ((each.first_offset, each.producer_id) for each in result.aborted_transactions or ()), reverse=True
         )
 
-    def records(self) -> Iterator[Record]:
+    @property
+    def has_batches(self) -> bool:
+        return bool(self._data)
+
+    def records(self, max_batch_bytes: int | None = MAX_BATCH_BYTES) -> Iterator[Record]:
         """Skips markers and aborted transactions, as CompletedFetch.java does. Raises CommandError."""
         aborted_producers: set[int] = set()
         try:
@@ -51,7 +56,7 @@ class Chunk:
                     if (marker := batch.control_record()) is not None and marker[0] == ABORT_MARKER:
                         aborted_producers.discard(batch.producer_id)
                 elif not (batch.is_transactional and batch.producer_id in aborted_producers):
-                    for record in batch.records(MAX_BATCH_BYTES):
+                    for record in batch.records(max_batch_bytes):
                         if record.offset >= self.next_offset:
                             self.next_offset = record.offset
                             yield record
@@ -88,7 +93,8 @@ def fetch(
                 if result.error_code in (0, OffsetOutOfRangeError.code):
                     chunks.append(Chunk(key, offsets[key], result, isolation))
                 elif result.error_code not in FAILOVER:
-                    raise CommandError(f"{key[0]}-{key[1]} cannot be read: {error_name(result.error_code)}")
+                    kind = DeniedError if result.error_code in DENIALS else CommandError
+                    raise kind(f"{key[0]}-{key[1]} cannot be read: {error_name(result.error_code)}")
     return chunks
 
 

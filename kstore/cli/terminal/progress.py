@@ -4,6 +4,7 @@ import shutil
 import sys
 import time
 from collections.abc import Callable
+from typing import Self
 
 from kstore.cli.terminal.output import one_line, size_text
 
@@ -41,6 +42,12 @@ class Progress:
         self._is_visible = False
         # The amount that does not count for the rate.
         self._done_before = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_error: object) -> None:
+        self.clear()
 
     def restart_rate(self) -> None:
         self._began_s, self._done_before = time.monotonic(), self.done

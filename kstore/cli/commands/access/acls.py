@@ -165,7 +165,6 @@ def run_list(options: argparse.Namespace) -> int:
 
 
 def run_add(options: argparse.Namespace) -> int:
-    from kstore.cluster.access.records import acl_fields
     from kstore.security.names import principal_mistake
 
     patterns = patterns_of(options, PatternType.LITERAL)
@@ -184,10 +183,16 @@ def run_add(options: argparse.Namespace) -> int:
         for address in options.host or [WILDCARD]
         for wanted in options.operation
     ]
-    creations = [CreateAclsRequest.AclCreation(**acl_fields(acl, "resource_pattern_type")) for acl in acls]
     with ClusterClient.from_options(options) as client:
-        results = client.send(CreateAclsRequest(creations=creations), VERSION).results
+        results = create(client, acls)
     return report(acls, [[result] for result in results], as_json=options.json)
+
+
+def create(client: ClusterClient, acls: Iterable[Acl]) -> Sequence[HasError]:
+    from kstore.cluster.access.records import acl_fields
+
+    creations = [CreateAclsRequest.AclCreation(**acl_fields(acl, "resource_pattern_type")) for acl in acls]
+    return client.send(CreateAclsRequest(creations=creations), VERSION).results
 
 
 def run_delete(options: argparse.Namespace) -> int:
@@ -214,7 +219,11 @@ def report(acls: list[Acl], results: Sequence[Sequence[HasError]], *, as_json: b
 
 
 def print_acls(acls: Iterable[Acl], *, as_json: bool) -> None:
-    rows = [
+    print_table(COLUMNS, rows_of(acls), as_json=as_json)
+
+
+def rows_of(acls: Iterable[Acl]) -> list[dict[str, str]]:
+    return [
         {
             "resource": acl.pattern.resource_type.label,
             "pattern": acl.pattern.pattern_type.label,
@@ -226,4 +235,3 @@ def print_acls(acls: Iterable[Acl], *, as_json: bool) -> None:
         }
         for acl in sorted(set(acls))
     ]
-    print_table(COLUMNS, rows, as_json=as_json)

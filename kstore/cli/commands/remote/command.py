@@ -250,12 +250,12 @@ def run_list(options: argparse.Namespace) -> int:
 
 def run_restore(options: argparse.Namespace) -> int:
     from kstore.cli.clients.cluster_client import ClusterClient
-    from kstore.cli.commands.remote.restore import Restore, Wanted
+    from kstore.cli.commands.remote.restore import Wanted, restore_topic
 
     settings = without_units(key_values(options.config, "--config"))
-    wanted = Wanted(options.topic, options.new_name, options.replicas, settings, options.manifest)
+    wanted = Wanted(options.new_name, options.replicas, settings, options.manifest)
     with store_of(options) as store, ClusterClient.from_options(options) as client, suggesting_rebuild():
-        Restore(store, client, wanted, wait_s=options.failover_timeout).run()
+        restore_topic(store, client, options.topic, wanted, wait_s=options.failover_timeout)
     return 0
 
 

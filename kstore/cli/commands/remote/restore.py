@@ -38,49 +38,79 @@ from kstore.server.metadata import tiered
 
 SIZE_KEY = "max.message.bytes"
 CLOSED_TO_PRODUCERS = {SIZE_KEY: "0"}
+REPEAT_ADVICE = "Repeat the command to continue the restore"
 
 Result = TypeVar("Result")
 
 
 class Wanted(NamedTuple):
-    topic: str
-    new_name: str | None
-    replicas: int | None
-    settings: Mapping[str, str]
-    saved_manifests: Sequence[str]
+    new_name: str | None = None
+    replicas: int | None = None
+    settings: Mapping[str, str] = {}
+    saved_manifests: Sequence[str] = ()
+
+
+def restore_topic(store: Store, client: ClusterClient, topic: str, wanted: Wanted, *, wait_s: float) -> None:
+    """Raises CommandError and KstoreError."""
+    if tiered.KEY in wanted.settings or _refuses_producers(wanted.settings):
+        raise UsageError(f"a restore sets {tiered.KEY} and {SIZE_KEY}=0 itself, so --config cannot")
+    survey = Survey(client)
+    namesakes = topics_named(store, list_topics(store), topic)
+    name = namesakes[0].name if wanted.new_name is None else wanted.new_name
+    source = _choose_source(namesakes, survey.topic_ids.get(name))
+    restore = Restore(source, client, wanted._replace(new_name=name), wait_s=wait_s)
+    check_cluster(store, survey)
+    manifests = restore.read_manifests(source.partition_count)
+    archived = settings_of(manifests)
+    if name not in survey.topics:
+        size = len(manifests), wanted.replicas or -1
+        create_topic(client, name, *size, {**archived, **wanted.settings}, validate_only=True)
+        create_topic(client, name, *size, CLOSED_TO_PRODUCERS)
+    restore.fill(manifests, archived)
+
+
+def check_cluster(store: Store, survey: Survey) -> None:
+    address, cluster_id = store.address, survey.cluster_id
+    if mismatch := find_other_store(store, survey):
+        raise CommandError(f"a restore copies only within the cluster's own store; {mismatch}")
+    if not is_initialized(store, cluster_id):
+        raise CommandError(
+            f"{address} is not initialized for cluster {cluster_id}. If all its brokers have this address in"
+            f" rsm.config.url, run `kstore remote init {address}` first"
+        )
+    if address.startswith("file://") and os.geteuid() == 0:
+        folder = f"{address.removeprefix('file://')}/{cluster_id}"
+        if owner := os.stat(folder).st_uid:
+            raise CommandError(
+                f"{folder} belongs to user {owner}, who could not change a copy that root has made;"
+                " run the command as the brokers' user"
+            )
 
 
 class Restore:
-    """The methods raise CommandError and KstoreError."""
+    """The steps after the creation of the topic. The methods raise CommandError and KstoreError."""
 
-    def __init__(self, store: Store, client: ClusterClient, wanted: Wanted, *, wait_s: float) -> None:
-        if tiered.KEY in wanted.settings or _refuses_producers(wanted.settings):
-            raise UsageError(f"a restore sets {tiered.KEY} and {SIZE_KEY}=0 itself, so --config cannot")
-        self._store, self._client, self._wanted, self._wait_s = store, client, wanted, wait_s
-        self._survey = Survey(client)
-        namesakes = topics_named(store, list_topics(store), wanted.topic)
-        self._name = namesakes[0].name if wanted.new_name is None else wanted.new_name
-        self._source = _choose_source(namesakes, self._survey.topic_ids.get(self._name))
-        self._saved = choose_saved(self._source, wanted.saved_manifests)
+    def __init__(self, source: ArchivedTopic, client: ClusterClient, wanted: Wanted, *, wait_s: float) -> None:
+        self._source, self._client, self._wanted, self._wait_s = source, client, wanted, wait_s
+        self._store, self._name = source.store, wanted.new_name or source.name
+        self._saved = choose_saved(source, wanted.saved_manifests)
 
-    def run(self) -> None:
-        self._check_cluster()
-        manifests = list(map(self._manifest_of, range(self._source.partition_count)))
+    def read_manifests(self, partition_count: int) -> list[Manifest]:
+        manifests = list(map(self._manifest_of, range(partition_count)))
         if not any(each.is_open for each in manifests):
             raise CommandError(f"{self._source.full_name} has no archive, as after tiering was turned off")
-        archived = _settings_of(manifests)
-        if self._name not in self._survey.topics:
-            size = len(manifests), self._wanted.replicas or -1
-            create_topic(self._client, self._name, *size, {**archived, **self._wanted.settings}, validate_only=True)
-            create_topic(self._client, self._name, *size, CLOSED_TO_PRODUCERS)
+        return manifests
+
+    def fill(self, manifests: Sequence[Manifest], archived: Mapping[str, str], *, should_warn: bool = True) -> None:
         target, own = self._retry(self._find_target)
         note, is_tiered = self._note_for(target, own), tiered.is_true(own, tiered.KEY)
         if note.is_copied and is_tiered and not _refuses_producers(own):
             print(f"{self._name} was already restored from {note.source}, so nothing was changed")
             return
-        self._check_unused(own)
+        self._check_unused(own, len(manifests))
         settings = {**archived, **note.settings}
-        _warn_of_missing_records(self._source.name, manifests, settings)
+        if should_warn:
+            _warn_of_missing_records(self._source.name, manifests, settings)
         self._copy(manifests, target, note)
         if not is_tiered:
             first = (tiered.KEY, "cleanup.policy", "retention.", "local.retention.")
@@ -101,23 +131,6 @@ class Restore:
         if not note.is_copied:
             copy_archives(self._source, manifests, target)
             self._store.write(key, note._replace(is_copied=True).encode())
-
-    def _check_cluster(self) -> None:
-        address, cluster_id = self._store.address, self._survey.cluster_id
-        if mismatch := find_other_store(self._store, self._survey):
-            raise CommandError(f"a restore copies only within the cluster's own store; {mismatch}")
-        if not is_initialized(self._store, cluster_id):
-            raise CommandError(
-                f"{address} is not initialized for cluster {cluster_id}. If all its brokers have this address in"
-                f" rsm.config.url, run `kstore remote init {address}` first"
-            )
-        if address.startswith("file://") and os.geteuid() == 0:
-            folder = f"{address.removeprefix('file://')}/{cluster_id}"
-            if owner := os.stat(folder).st_uid:
-                raise CommandError(
-                    f"{folder} belongs to user {owner}, who could not change a copy that root has made;"
-                    " run the command as the brokers' user"
-                )
 
     def _manifest_of(self, partition: int) -> Manifest:
         if partition in self._saved:
@@ -148,9 +161,9 @@ class Restore:
             raise self._name_is_taken()
         return note._replace(settings={**note.settings, **self._wanted.settings})
 
-    def _check_unused(self, own: Mapping[str, str]) -> None:
+    def _check_unused(self, own: Mapping[str, str], partition_count: int) -> None:
         partitions = self._survey.topics[self._name]
-        if not _refuses_producers(own) or len(partitions) != self._source.partition_count:
+        if not _refuses_producers(own) or len(partitions) != partition_count:
             raise self._name_is_taken()
         if not tiered.is_true(own, tiered.KEY) and any(self._retry(self._log_ends).values()):
             raise self._name_is_taken()
@@ -190,7 +203,7 @@ class Restore:
                 return attempt(*arguments)
             except CommandError as error:
                 if time.monotonic() > deadline:
-                    raise CommandError(f"{error}. Repeat the command to continue the restore") from None
+                    raise CommandError(f"{error}. {REPEAT_ADVICE}") from None
             time.sleep(RETRY_S)
 
 
@@ -205,7 +218,7 @@ def _refuses_producers(settings: Mapping[str, str]) -> bool:
     return CLOSED_TO_PRODUCERS.items() <= settings.items()
 
 
-def _settings_of(manifests: Sequence[Manifest]) -> dict[str, str]:
+def settings_of(manifests: Sequence[Manifest]) -> dict[str, str]:
     configs = [each.config for each in manifests if each.is_open]
     own = {key: value for config in configs for key, value in config.items() if not _refuses_producers({key: value})}
     return {"cleanup.policy": "delete", **own, **longest_retention(configs), tiered.KEY: "true"}

@@ -1,4 +1,4 @@
-"""Changes the configuration of topics and brokers (KIP-339). A value of None deletes its key.
+"""Changes the configuration of topics, groups and brokers (KIP-339). A value of None deletes its key.
 
 All functions raise CommandError.
 """
@@ -6,8 +6,8 @@ All functions raise CommandError.
 from collections.abc import Mapping
 
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.clients.refusals import UNKNOWN_TOPIC, raise_if_refused
-from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
+from kstore.cli.clients.refusals import UNKNOWN_TOPIC, raise_if_refused, refusal
+from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest as Request
 
 VERSION = 0
@@ -22,6 +22,13 @@ def alter_topics(client: ClusterClient, topics: Mapping[str, Values]) -> None:
         resources = [_resource(TOPIC_RESOURCE, name, values) for name, values in topics.items()]
         results = client.send(Request(resources=resources), VERSION).responses
         raise_if_refused(*(each for each in results if each.error_code != UNKNOWN_TOPIC))
+
+
+def alter_groups(client: ClusterClient, groups: Mapping[str, Values], *, validate_only: bool = False) -> None:
+    resources = [_resource(GROUP_RESOURCE, name, values) for name, values in groups.items()]
+    for result in client.send(Request(resources=resources, validate_only=validate_only), VERSION).responses:
+        if result.error_code:
+            raise refusal(result.error_code, result.error_message, f"group {result.resource_name}")
 
 
 def alter_broker(client: ClusterClient, broker: int | None, values: Values) -> None:
