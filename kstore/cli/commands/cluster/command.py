@@ -7,6 +7,7 @@ from kstore.cli.commands.cluster.broker_config import add_config
 from kstore.cli.commands.cluster.disk_use import add_disks
 from kstore.cli.commands.cluster.moving_options import add_moving
 from kstore.cli.commands.cluster.status import add_status
+from kstore.cli.commands.exports.command import add_export, add_import
 from kstore.cli.terminal.arguments import Commands, add_group
 
 
@@ -14,12 +15,14 @@ def add_commands(commands: Commands) -> None:
     group = add_group(
         commands,
         "cluster",
-        "show a cluster's state and disk use; rebalance it, drain brokers and change their configuration",
+        "show a cluster's state and disk use; rebalance, export or import it; drain and configure brokers",
     )
     add_status(group)
     add_moving(group)
     add_config(group)
     add_disks(group)
+    add_export(group)
+    add_import(group)
     add_close_zookeeper(group)
     add_after_restore(group)
     add_after_snapshot(group)

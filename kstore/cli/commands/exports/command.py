@@ -1,0 +1,110 @@
+"""The command lines of `kstore cluster export` and `kstore cluster import`."""
+
+import argparse
+from contextlib import nullcontext
+
+from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.clients.options import add_connection
+from kstore.cli.commands.remote.command import store_of, suggesting_rebuild
+from kstore.cli.logs.command import reporting
+from kstore.cli.terminal.arguments import Commands, add_command, integer
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
+
+EXPORT_EXAMPLES = """
+kstore cluster export saved/ --records _schemas
+kstore cluster export saved/ --records _schemas,connect-configs --config admin.properties
+"""
+IMPORT_EXAMPLES = """
+kstore cluster import saved/ --store s3://bucket/kstore             shows the plan
+kstore cluster import saved/ --store s3://bucket/kstore --execute
+kstore cluster import saved/ --replicas 1 --execute                 a staging broker, without the archives
+"""
+
+
+def add_export(group: Commands) -> None:
+    parser = add_command(
+        group,
+        "export",
+        run_export,
+        summary="save topics, group offsets, ACLs and quotas, for an import into a new cluster",
+        description="Saves the topics with their settings, the groups, ACLs, quotas and the names of users as JSON. It"
+        " replaces an\nearlier export of the same cluster. Run it as a super user, because brokers hide what a user may"
+        " not describe.",
+        examples=EXPORT_EXAMPLES,
+    )
+    parser.add_argument("directory", metavar="DIR", help="the directory of the export, which is created if necessary")
+    parser.add_argument(
+        "--records",
+        type=lambda text: [name.strip() for name in text.split(",")],
+        action="extend",
+        default=[],
+        metavar="TOPIC",
+        help="also save the committed records of this topic, or of several separated by commas; repeatable",
+    )
+    add_connection(parser, client_options=False, outlasts_failover=True)
+
+
+def add_import(group: Commands) -> None:
+    parser = add_command(
+        group,
+        "import",
+        run_import,
+        summary="bring an export and its archives back on a new cluster",
+        description="Restores the archives, creates the other topics, replays the saved records, and sets offsets,"
+        " quotas and ACLs.\nRun it as a super user, and keep all clients stopped until it ends. If it is interrupted,"
+        " repeat it.",
+        examples=IMPORT_EXAMPLES,
+    )
+    parser.add_argument("directory", metavar="DIR", help="the directory of the export, which stays unchanged")
+    parser.add_argument(
+        "--store",
+        dest="url",
+        metavar="URL",
+        help="the rsm.config.url of both clusters; without it, tiered topics become ordinary ones",
+    )
+    parser.add_argument(
+        "-r",
+        "--replicas",
+        type=integer(1, 2**15 - 1),
+        metavar="N",
+        help="the number of replicas of all topics, which also caps min.insync.replicas (default: as saved)",
+    )
+    parser.add_argument("--execute", action="store_true", help="make the changes; without this option they are shown")
+    add_store_options(parser)
+    add_connection(parser, client_options=False, outlasts_failover=True)
+
+
+def run_export(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.exports.directory import ExportDirectory
+    from kstore.cli.commands.exports.exporting import export_cluster
+    from kstore.cli.commands.exports.session import Session
+
+    directory = ExportDirectory(options.directory)
+    with reporting(options.directory), ClusterClient.from_options(options) as client:
+        export_cluster(Session(client, options.failover_timeout), directory, set(options.records))
+    return 0
+
+
+def run_import(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.exports.directory import ExportDirectory
+    from kstore.cli.commands.exports.importing import import_cluster
+    from kstore.cli.commands.exports.session import Session
+
+    refuse_unused_store_options(options, options.url or "")
+    directory = ExportDirectory(options.directory)
+    with (
+        reporting(options.directory),
+        directory.locked(is_writer=False),
+        nullcontext() if options.url is None else store_of(options) as store,
+        ClusterClient.from_options(options) as client,
+        suggesting_rebuild(),
+    ):
+        session = Session(client, options.failover_timeout)
+        try:
+            import_cluster(session, directory, store, replicas=options.replicas, should_execute=options.execute)
+        except BrokenPipeError:
+            if options.execute:  # Other commands count a closed pipe as a success.
+                raise CommandError("standard output was closed; repeat the command to finish the import") from None
+            raise
+    return 0

@@ -1,0 +1,122 @@
+"""The files of an export.
+
+    cluster.json                    everything but the records
+    records-TOPIC-CHECKSUM.jsonl    the records of a topic, ordered by partition, as `kstore produce --json` reads them
+
+Other records get another file name. So the previous export stays whole until one rename replaces `cluster.json`.
+"""
+
+import fcntl
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
+from hashlib import sha256
+from pathlib import Path
+from typing import BinaryIO
+
+from kstore._native.batches.record import Record
+from kstore._native.system import calls
+from kstore.cli.commands.exports.model import EDIT_HINT, RECORDS_FILE, Export, SavedRecords
+from kstore.cli.commands.produce.records import parse_record
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.values.json_lines import export_line
+from kstore.log.storage.checkpoint_file import fsync_directory
+from kstore.text_file import decode_text, read_lines
+
+MAIN_FILE = "cluster.json"
+TEMPORARY_FILE = ".kstore-export.tmp"
+MAX_TOPIC_LENGTH = 200
+NO_TIMESTAMP = -1
+
+
+class ExportDirectory:
+    """The methods raise CommandError and OSError."""
+
+    def __init__(self, path: str) -> None:
+        self.path = Path(path)
+
+    @contextmanager
+    def locked(self, *, is_writer: bool) -> Iterator[None]:
+        """A reader waits for a writer. A writer does not wait, so that the runs of cron cannot pile up."""
+        if is_writer:
+            self.path.mkdir(0o700, parents=True, exist_ok=True)
+        descriptor = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB if is_writer else fcntl.LOCK_SH)
+            except BlockingIOError:
+                raise CommandError(f"another export or an import is using {self.path}") from None
+            yield
+        finally:
+            os.close(descriptor)
+
+    def read(self) -> Export | None:
+        with suppress(FileNotFoundError), self._reading(MAIN_FILE) as file:
+            return Export.decode(decode_text(file.read()))
+        return None
+
+    def read_records(self, saved: SavedRecords) -> Iterator[tuple[int, Record]]:
+        """Each record with its partition, and with the offset that a replay gives it. The checksum is checked last."""
+        checksum, partition, offset = sha256(), 0, 0
+        with suppress(FileNotFoundError), self._reading(saved.file) as file:
+            for number, line in enumerate(read_lines(file), 1):
+                if not line:
+                    continue
+                checksum.update(line + b"\n")
+                row = parse_record(line.decode(), f"line {number}")
+                if row.partition is None or not partition <= row.partition < len(saved.end_offsets):
+                    raise ValueError(f"line {number}: the partition is unknown or out of order")
+                if row.partition > partition:
+                    partition, offset = row.partition, 0
+                timestamp = NO_TIMESTAMP if row.timestamp is None else row.timestamp
+                yield partition, Record(offset, timestamp, row.key, row.value, row.headers)
+                offset += 1
+            if saved.checksum not in (None, checksum.hexdigest()):
+                raise ValueError(f"the records do not match their checksum in {MAIN_FILE}; {EDIT_HINT}")
+            return
+        raise CommandError(f"the export is damaged: {self.path / saved.file} is missing")
+
+    def write_records(self, topic: str, records: Iterable[tuple[int, Record]], end_offsets: list[int]) -> SavedRecords:
+        checksum, count = sha256(), 0
+        with self._writing() as file:
+            for partition, record in records:
+                line = export_line(partition, record, None).encode()
+                file.write(line)
+                checksum.update(line)
+                count += 1
+        name = f"records-{topic[:MAX_TOPIC_LENGTH]}-{checksum.hexdigest()[:16]}.jsonl"
+        self._install(name)
+        return SavedRecords(name, count, checksum.hexdigest(), end_offsets)
+
+    def write(self, export: Export) -> None:
+        with self._writing() as file:
+            file.write(export.encode())
+        self._install(MAIN_FILE)
+
+    def remove_leftovers(self) -> None:
+        """Removes what earlier and failed exports have written, and no other file."""
+        topics = export.topics.values() if (export := self.read()) else ()
+        needed = {each.records.file for each in topics if each.records}
+        for name in set(os.listdir(self.path)) - needed:
+            if name == TEMPORARY_FILE or RECORDS_FILE.fullmatch(name):
+                (self.path / name).unlink()
+
+    @contextmanager
+    def _reading(self, name: str) -> Iterator[BinaryIO]:
+        try:
+            with open(self.path / name, "rb") as file:
+                yield file
+        except (ValueError, RecursionError, UsageError) as error:
+            raise CommandError(f"{self.path / name} is damaged or unusable: {error}") from None
+
+    @contextmanager
+    def _writing(self) -> Iterator[BinaryIO]:
+        (path := self.path / TEMPORARY_FILE).unlink(missing_ok=True)
+        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            yield file
+            file.flush()
+            calls.sync(file.fileno())
+
+    def _install(self, name: str) -> None:
+        os.replace(self.path / TEMPORARY_FILE, self.path / name)
+        fsync_directory(str(self.path))

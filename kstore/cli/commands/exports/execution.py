@@ -1,0 +1,140 @@
+"""Carries out the plan of an import. Each step can be repeated, so a run after an interruption takes them again."""
+
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from kstore.cli.changes import commit_offsets, set_start_offsets
+from kstore.cli.clients.pool import MAX_IDLE
+from kstore.cli.clients.refusals import DeniedError, reason, refusal
+from kstore.cli.commands.access import acls
+from kstore.cli.commands.exports import writing
+from kstore.cli.commands.exports.checks import group_conflicts, refuse, topic_conflicts
+from kstore.cli.commands.exports.directory import ExportDirectory
+from kstore.cli.commands.exports.journal import Claim, Entry, append_entry, create_journal, read_journal
+from kstore.cli.commands.exports.model import SavedAcl
+from kstore.cli.commands.exports.plan import Plan, TopicPlan
+from kstore.cli.commands.exports.reading import UNSUPPORTED, read_all_groups, read_offsets
+from kstore.cli.commands.exports.replay import replay
+from kstore.cli.commands.exports.report import losses_of, say
+from kstore.cli.commands.exports.session import Session, chunks
+from kstore.cli.commands.exports.target import read_topics
+from kstore.cli.commands.remote.restore import Restore, Wanted
+from kstore.cli.figures.groups import Group
+from kstore.cli.terminal.output import count_text, warn
+from kstore.cli.terminal.places import Bounds
+from kstore.cli.terminal.progress import Progress
+from kstore.cluster.access.acl import Permission, ResourceType
+
+ACLS_PER_REQUEST = 1000
+# Kafka's controllers refuse a request that makes more than 10,000 changes, and a broker needs time for each log.
+PARTITIONS_PER_REQUEST = 500
+
+
+class Execution:
+    """The methods raise CommandError, KstoreError and OSError."""
+
+    def __init__(self, session: Session, directory: ExportDirectory, plan: Plan) -> None:
+        self._session, self._directory, self._plan, self._facts = session, directory, plan, plan.facts
+
+    def run(self, foreign_archives: list[str]) -> list[str]:
+        """Returns what did not come back."""
+        topics, facts = self._plan.topics.values(), self._facts
+        create_journal(self._session, min(facts.replicas or 3, facts.target.brokers))
+        self._note(Entry(has_store=facts.archives is not None, foreign_archives=foreign_archives))
+        self._create([each for each in topics if not facts.claim_of(each.name)])
+        self._restore([each for each in topics if each.archive])
+        self._replay([each for each in topics if each.records])
+        self._place_groups()
+        losses = list(losses_of(self._plan))
+        self._note(Entry(losses=losses))  # This large entry precedes the quotas, which apply to the import too.
+        say("setting the group settings, quotas and ACLs")
+        self._session.retry(lambda _: writing.set_limits(self._session, self._plan.groups, facts.export.quotas))
+        refused = self._create_acls()
+        try:
+            self._note(Entry(is_finished=True, losses=losses + refused if refused else None))
+        except DeniedError:
+            warn("the imported ACLs keep this user from noting the success; repeat the command as a super user")
+        return losses + refused
+
+    def _note(self, entry: Entry) -> None:
+        append_entry(self._session, self._facts.export.identity, entry)
+
+    def _create(self, topics: Sequence[TopicPlan]) -> None:
+        """A topic may exist already, from a killed run or from a client that has asked for it."""
+        if not topics:
+            return
+        session, names = self._session, [each.name for each in topics]
+        say(f"creating {count_text(len(topics), 'topic')}")
+        with Progress("creating", len(topics), has_bar=True, amount_text="{:,} topics".format) as progress:
+            for chunk in chunks(topics):
+                for part in chunks(chunk, PARTITIONS_PER_REQUEST // max(len(each.partitions) for each in chunk) or 1):
+                    session.retry(writing.create_missing, [each.new_topic for each in part])
+                    progress.advance(len(part))
+        refuse(topic_conflicts(self._plan, existing := session.retry(read_topics, names)))
+        writing.replace_settings(session, {each.name: each.first_settings for each in topics})
+        claims = {}
+        for topic in topics:
+            session.retry(writing.grow, topic.name, len(topic.partitions))
+            ends = [each.end_offset for each in topic.partitions] if topic.archive else []
+            claims[topic.name] = Claim(existing[topic.name].id, topic.archive_id, ends)
+        self._note(Entry(topics=claims))
+
+    def _restore(self, topics: Sequence[TopicPlan]) -> None:
+        for index, topic in enumerate(topics, 1):
+            assert topic.archive is not None
+            say(f"restoring {topic.name} ({index} of {len(topics)})")
+            restore = Restore(topic.archive.source, self._session.client, Wanted(), wait_s=self._session.wait_s)
+            restore.fill(restore.read_manifests(len(topic.partitions)), topic.settings, should_warn=False)
+
+    def _replay(self, topics: Sequence[TopicPlan]) -> None:
+        if not topics:
+            return
+        # The first id in the journal counts, even if another run has written it a moment ago.
+        while (producer_id := read_journal(self._session)[self._facts.export.identity].producer_id) is None:
+            self._note(Entry(producer_id=self._session.retry(writing.new_producer_id)))
+        for index, topic in enumerate(topics, 1):
+            say(f"replaying {topic.name} ({index} of {len(topics)})")
+            replay(self._session, self._directory, topic, producer_id)
+        writing.replace_settings(self._session, {each.name: each.settings for each in topics})
+
+    def _place_groups(self) -> None:
+        if not (groups := self._plan.groups):
+            return
+        say(f"setting the offsets of {count_text(len(groups), 'group')}")
+        # The plan may be hours old by now.
+        refuse(group_conflicts(self._plan, existing := self._session.retry(read_all_groups)))
+        self._note(Entry(groups=list(groups)))
+        bounds = self._session.retry(read_offsets, {topic for each in groups.values() for topic in each.offsets})
+        progress = Progress("committing", len(groups), has_bar=True, amount_text="{:,} groups".format)
+        with progress, ThreadPoolExecutor(MAX_IDLE) as threads:
+            for _ in threads.map(lambda name: self._place_group(name, existing.get(name), bounds), groups):
+                progress.advance(1)
+
+    def _place_group(self, name: str, existing: Group | None, bounds: Mapping[str, list[Bounds]]) -> None:
+        group, present = self._plan.groups[name], (existing.committed if existing else None) or {}
+        commits = {(topic, each.partition): each for topic, own in group.offsets.items() for each in own}
+        # Retention may already have raised a first offset.
+        offsets = {key: bounds[key[0]][each.partition].within(each.offset) for key, each in commits.items()}
+        if any(present.get(key, 0) > offset for key, offset in offsets.items()):
+            warn(f"a client has advanced the offsets of group {name} since the import began; they stay as they are")
+        if not (missing := {key: offset for key, offset in offsets.items() if key not in present}):
+            return
+        if group.is_share_group:
+            self._session.retry(set_start_offsets, name, missing)
+        else:
+            self._session.retry(commit_offsets, name, missing, {key: each.metadata for key, each in commits.items()})
+
+    def _create_acls(self) -> list[str]:
+        """Denials come first. The cluster's own ACLs come last and at once, because they may lock this user out."""
+        ordered = sorted(map(SavedAcl.parse, self._plan.acls), key=lambda acl: acl.permission is not Permission.DENY)
+        last = [each for each in ordered if each.pattern.resource_type is ResourceType.CLUSTER]
+        others = [each for each in ordered if each.pattern.resource_type is not ResourceType.CLUSTER]
+        refused = []
+        for chunk in filter(None, (*chunks(others, ACLS_PER_REQUEST), last)):
+            for acl, result in zip(chunk, acls.create(self._session.client, chunk), strict=True):
+                subject = f"the ACL for {acl.operation.label} by {acl.principal} on {acl.pattern.name}"
+                if result.error_code in UNSUPPORTED and acl.permission is Permission.ALLOW:
+                    refused.append(f"{subject}: {reason(result.error_code, result.error_message)}")
+                elif result.error_code:
+                    raise refusal(result.error_code, result.error_message, f"cannot create {subject}")
+        return refused

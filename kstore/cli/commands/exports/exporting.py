@@ -1,0 +1,152 @@
+"""`kstore cluster export`. All functions raise CommandError and OSError."""
+
+import time
+from collections.abc import Collection, Iterator
+from dataclasses import replace
+
+from kstore._native.batches.record import Record
+from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.exports import reading
+from kstore.cli.commands.exports.directory import ExportDirectory
+from kstore.cli.commands.exports.journal import read_journal
+from kstore.cli.commands.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedTopic
+from kstore.cli.commands.exports.session import Session
+from kstore.cli.commands.exports.settings import INHERITED_KEYS
+from kstore.cli.figures.groups import SHARE, Group
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import count_text, timestamp_text, warn
+from kstore.cli.terminal.progress import Progress
+from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.model import READ_COMMITTED, uuid_to_text
+
+
+def export_cluster(session: Session, directory: ExportDirectory, with_records: Collection[str]) -> None:
+    if internal := UNSAVED_TOPICS.intersection(with_records):
+        raise UsageError(f"--records: {min(internal)} is an internal topic, which an export leaves out")
+    with directory.locked(is_writer=True):
+        _check_replaceable(directory, session.survey)
+        session.client.metadata(list(with_records))  # It names a topic that is missing or hidden.
+        try:
+            export = _read_cluster(session)
+            for name in sorted(with_records):
+                export.topics[name] = _with_records(session, directory, export, name)
+            _check_replaceable(directory, session.survey)  # A retry may have reached a new cluster at this address.
+            directory.write(export)
+        finally:
+            directory.remove_leftovers()
+    counts = {
+        "topic": len(export.topics),
+        "record": sum(each.records.count for each in export.topics.values() if each.records),
+        "group": len(export.groups),
+        "ACL": len(export.acls),
+        "quota": len(export.quotas),
+        "user": len(export.users),
+    }
+    print(f"exported {', '.join(count_text(count, noun) for noun, count in counts.items())} to {directory.path}")
+
+
+def _check_replaceable(directory: ExportDirectory, survey: Survey) -> None:
+    advice = "It was not replaced; export into a new directory"
+    try:
+        if (previous := directory.read()) is None:
+            return
+    except CommandError as error:
+        raise CommandError(f"{error}. {advice}") from None
+    saved_ids = {each.id for each in previous.topics.values()}
+    if previous.cluster_id != survey.cluster_id:
+        evidence = f"its cluster id is {previous.cluster_id}, not {survey.cluster_id}"
+    elif saved_ids and saved_ids.isdisjoint(map(uuid_to_text, survey.topic_ids.values())):
+        evidence = "this cluster has none of its topic ids"
+    else:
+        return
+    raise CommandError(f"{directory.path} contains the export of another cluster: {evidence}. {advice}")
+
+
+def _read_cluster(session: Session) -> Export:
+    client, imports = session.client, read_journal(session).values()
+    if not all(each.is_finished for each in imports):
+        warn("an import into this cluster has not finished, so the export may be incomplete")
+
+    def read(survey: Survey) -> Export:
+        # The groups come before the topics, so that no offset is beyond the saved end.
+        export = Export(
+            cluster_id=survey.cluster_id,
+            exported_at=timestamp_text(round(1000 * time.time())),
+            acls=reading.read_acls(client) or [],
+            quotas=reading.read_quotas(client),
+            users=reading.read_users(client),
+            groups=_read_groups(survey),
+            topics=dict(sorted(_read_topics(survey))),
+            ignored_archives=sorted({id for each in imports for id in each.foreign_archives}),
+        )
+        _check_ids(export, Survey(client))
+        return export
+
+    return session.retry(read)
+
+
+def _check_ids(export: Export, survey: Survey) -> None:
+    """Offsets and records are read by name, and must not be saved under the id of an earlier topic."""
+    for name in survey.topics:
+        if name in export.topics and export.topics[name].id != uuid_to_text(survey.topic_ids[name]):
+            raise CommandError(f"{name} was recreated during the export")
+
+
+def _read_topics(survey: Survey) -> Iterator[tuple[str, SavedTopic]]:
+    bounds = reading.read_offsets(survey, survey.topics.keys() - UNSAVED_TOPICS)
+    for name, own, inherited in reading.read_settings(survey, TOPIC_RESOURCE, bounds):
+        topic = SavedTopic(
+            id=uuid_to_text(survey.topic_ids[name]),
+            replicas=min(len(each.replicas) for each in survey.topics[name]),  # A partition has more while it moves.
+            first_offsets=[each.first_offset for each in bounds[name]],
+            end_offsets=[each.end_offset for each in bounds[name]],
+            settings=own,
+            inherited={key: inherited[key] for key in INHERITED_KEYS if key in inherited},
+        )
+        yield name, topic
+
+
+def _read_groups(survey: Survey) -> dict[str, SavedGroup]:
+    groups = reading.read_all_groups(survey)
+    settings = reading.read_group_settings(survey, groups)
+    saved = {name: SavedGroup(False, {}, own) for name, own in settings.items()}
+    for name, group in groups.items():
+        if (offsets := _offsets_of(group)) or name in settings:
+            saved[name] = SavedGroup(group.type == SHARE, offsets, settings.get(name, {}))
+    return dict(sorted(saved.items()))
+
+
+def _offsets_of(group: Group) -> dict[str, list[Commit]]:
+    offsets: dict[str, list[Commit]] = {topic: [] for topic, _ in group.partitions if topic not in UNSAVED_TOPICS}
+    for (topic, number), offset in sorted((group.committed or {}).items()):
+        if topic in offsets:
+            offsets[topic].append(Commit(number, offset, group.metadata.get((topic, number), "")))
+    return offsets
+
+
+def _with_records(session: Session, directory: ExportDirectory, export: Export, name: str) -> SavedTopic:
+    if (topic := export.topics.get(name)) is None:
+        raise CommandError(f"{name} was created or deleted during the export")
+
+    def read_stable_ends() -> list[int]:
+        bounds = session.retry(reading.read_offsets, [name], READ_COMMITTED)[name]
+        return [each.end_offset for each in bounds[: len(topic.end_offsets)]]
+
+    def read() -> Iterator[tuple[int, Record]]:
+        for number, end_offset in enumerate(ends):
+            for record in reading.read_records(session, (name, number), topic.first_offsets[number], end_offset):
+                yield number, record
+                progress.advance(1)
+            if "compact" in (topic.inherited | topic.settings).get("cleanup.policy", ""):
+                # Compaction may have removed a record meanwhile, in favour of a later one.
+                later = reading.read_records(session, (name, number), end_offset, read_stable_ends()[number])
+                yield from ((number, record) for record in later)
+
+    ends = read_stable_ends()
+    for number, (stable, end) in enumerate(zip(ends, topic.end_offsets, strict=True)):
+        if stable < end:
+            warn(f"{name}-{number} has an open transaction, so its records from offset {stable} on are not saved")
+    with Progress(f"saving {name}", 0, amount_text="{:,} records".format) as progress:
+        records = directory.write_records(name, read(), ends)
+    _check_ids(export, Survey(session.client, [name]))
+    return replace(topic, records=records)

@@ -1,0 +1,66 @@
+"""Decides the settings of an imported topic."""
+
+from kstore.cli.commands.exports.model import SavedTopic, Settings
+from kstore.model import LONG_MAX
+from kstore.remote.recovery import longest_retention
+from kstore.server.metadata import tiered
+
+MIN_ISR = "min.insync.replicas"
+# An imported topic has these as its own settings, even if it inherited them before.
+PINNED_KEYS = ("cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms")
+# It gets the others only if the new cluster has a different default.
+INHERITED_KEYS = (
+    *PINNED_KEYS,
+    "delete.retention.ms",
+    "local.retention.bytes",
+    "local.retention.ms",
+    "max.compaction.lag.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+)
+THROTTLE_KEYS = ("follower.replication.throttled.replicas", "leader.replication.throttled.replicas")
+TIERING_PREFIXES = ("remote.", "local.retention.")
+# With these, a topic accepts each saved record as it is, and deletes none.
+DURING_REPLAY = {
+    "cleanup.policy": "delete",
+    "retention.bytes": "-1",
+    "retention.ms": "-1",
+    "max.message.bytes": str(1 << 30),
+    "segment.bytes": str(1 << 30),
+    "message.timestamp.type": "CreateTime",
+    "message.timestamp.after.max.ms": str(LONG_MAX),
+    "message.timestamp.before.max.ms": str(LONG_MAX),
+    "message.timestamp.difference.max.ms": str(LONG_MAX),
+}
+
+
+def of_export(saved: SavedTopic, defaults: Settings) -> Settings:
+    kept = {key: text for key, text in saved.inherited.items() if key in PINNED_KEYS or defaults.get(key, text) != text}
+    return kept | saved.settings
+
+
+def of_both(saved: SavedTopic, archived: Settings, defaults: Settings) -> Settings:
+    """Nothing shows which side is newer, unless the topic became tiered after the export."""
+    exported = of_export(saved, defaults)
+    if "compact" in exported.get("cleanup.policy", ""):
+        del exported["cleanup.policy"]  # A tiered topic is never compacted.
+    if exported.get("max.message.bytes") == "0":
+        del exported["max.message.bytes"]  # The export ran during a restore.
+    merged = archived | exported if saved.is_tiered else exported | archived
+    return merged | longest_retention([exported, archived])
+
+
+def without_tiering(settings: Settings) -> Settings:
+    return {key: text for key, text in settings.items() if not key.startswith(TIERING_PREFIXES)}
+
+
+def fitted(settings: Settings, replicas: int, defaults: Settings) -> Settings:
+    """Leaves out throttles, which name the old brokers, and the keys that the new cluster does not have."""
+    kept = {key: text for key, text in settings.items() if key in defaults and key not in THROTTLE_KEYS}
+    if (min_isr := (defaults | kept).get(MIN_ISR, "").strip()).isdecimal() and int(min_isr) > replicas:
+        kept[MIN_ISR] = str(replicas)
+    return kept if tiered.is_true(kept, tiered.KEY) else without_tiering(kept)
+
+
+def for_replay(settings: Settings, defaults: Settings) -> Settings:
+    return without_tiering(settings) | {key: text for key, text in DURING_REPLAY.items() if key in defaults}

@@ -1,0 +1,92 @@
+"""What the cluster of an import has, and what it supports. All functions raise CommandError."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from kstore.cli.changes import NewTopic, create_topics
+from kstore.cli.clients.broker_connection import UnsupportedRequestError
+from kstore.cli.clients.refusals import DeniedError, refusal
+from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.exports import reading
+from kstore.cli.commands.exports.model import JOURNAL_TOPIC, Settings
+from kstore.cli.commands.exports.session import Session
+from kstore.cli.figures.groups import SHARE_VERSIONS, Group
+from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
+from kstore.errors import UnsupportedVersionError
+from kstore.model import uuid_to_text
+from kstore.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
+from kstore.server.metadata import tiered
+
+# The name of a topic or a group in requests that create nothing.
+PROBE = f"{JOURNAL_TOPIC}-probe"
+
+
+class ExistingTopic(NamedTuple):
+    id: str
+    replicas: int
+    end_offsets: list[int]
+    may_have_archive: bool
+
+
+@dataclass(frozen=True)
+class Target:
+    brokers: int
+    topics: dict[str, ExistingTopic]
+    groups: dict[str, Group]
+    users: dict[str, list[str]]
+    # All keys that a topic or a group can have there.
+    topic_defaults: Settings
+    group_keys: Collection[str]
+    has_authorizer: bool
+    has_share_groups: bool
+
+
+def read_target(session: Session, topics: Collection[str]) -> Target:
+    def read(survey: Survey) -> Target:
+        probed = reading.read_settings(survey, GROUP_RESOURCE, [PROBE])
+        return Target(
+            brokers=len(survey.brokers),
+            has_authorizer=reading.read_acls(session.client) is not None,
+            topics=read_topics(survey, survey.topics.keys() & topics),
+            groups=reading.read_all_groups(survey),
+            users=reading.read_users(session.client),
+            topic_defaults=_read_topic_defaults(survey),
+            group_keys={key for each in probed for key in each.inherited},
+            has_share_groups=_has_share_groups(survey),
+        )
+
+    return session.retry(read)
+
+
+def read_topics(survey: Survey, names: Iterable[str]) -> dict[str, ExistingTopic]:
+    bounds = reading.read_offsets(survey, names)
+    return {
+        name: ExistingTopic(
+            uuid_to_text(survey.topic_ids[name]),
+            len(survey.topics[name][0].replicas),
+            [each.end_offset for each in bounds[name]],
+            tiered.may_have_archive(own),
+        )
+        for name, own, _ in reading.read_settings(survey, TOPIC_RESOURCE, bounds)
+    }
+
+
+def _read_topic_defaults(survey: Survey) -> Settings:
+    """A new cluster has no topic to describe, but the response to a trial has all settings too (KIP-525)."""
+    (result,) = create_topics(survey.pool, [NewTopic(PROBE, 1, min(3, len(survey.brokers)), {})], validate_only=True)
+    if code := result.error_code or result.topic_config_error_code:
+        raise refusal(code, result.error_message, "cannot create and describe topics")
+    if not result.configs:
+        raise DeniedError("the cluster does not report the defaults of topics, which Kafka does since 2.4")
+    return {each.name: each.value or "" for each in result.configs}
+
+
+def _has_share_groups(survey: Survey) -> bool:
+    kind = DescribeShareGroupOffsetsRequest
+    request = kind(groups=[kind.DescribeShareGroupOffsetsRequestGroup(group_id=PROBE, topics=None)])
+    try:
+        response = survey.pool.ask_any(request, SHARE_VERSIONS, final=(UnsupportedRequestError,))
+    except UnsupportedRequestError:
+        return False
+    return all(each.error_code != UnsupportedVersionError.code for each in response.groups)

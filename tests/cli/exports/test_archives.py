@@ -1,0 +1,204 @@
+"""Imports with a store. All brokers have the same cluster id, as containers do."""
+
+import shutil
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from kstore.cli.changes import commit_offsets, empty
+from kstore.cli.clients.pool import Pool
+from kstore.client.stores.catalog import find_topic
+from kstore.client.stores.directory import DirectoryStore
+from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
+from kstore.remote.restore_notes import RestoreNote
+from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID
+from tests.cli.exports.sites import EXPORT, IMPORT, PLAN, WITH_ACLS, edit, numbered, saved
+from tests.fix_tiered import NEVER_ROLLS_BY_AGE, TIERED
+from tests.judge.java import wait_until
+
+CHANGES = ("Create", "Alter", "IncrementalAlter", "Produce", "OffsetCommit")
+
+
+@pytest.fixture
+def store(tmp_path):
+    return DirectoryStore(str(tmp_path / "store"))
+
+
+@pytest.fixture
+def start(site_at, start_broker, store, tmp_path):
+    numbers = count()
+
+    def start_site():
+        (directory := tmp_path / f"data-{next(numbers)}").mkdir()
+        (directory / "meta.properties").write_text(f"version=1\nnode.id=1\ncluster.id={DEFAULT_CLUSTER_ID}\n")
+        overrides = {"remote.log.storage.system.enable": "true", "rsm.config.url": store.address}
+        broker = start_broker(directory, overrides=overrides | WITH_ACLS | {"offsets.topic.num.partitions": "1"})
+        site = site_at(f"127.0.0.1:{broker.port}")
+        site.broker, site.store = broker, f"--store={store.address}"
+        site.run("remote init", store.address)
+        return site
+
+    return start_site
+
+
+def settle(site):
+    site.broker.run(lambda app: app.tasks.do_all_that_is_due())
+
+
+def fill(site, topic, records, partition=0):
+    """Five records fill a segment, and the last segment is not archived."""
+    for record in records:
+        site.write(topic, [record], partition)
+    settle(site)
+
+
+def create_tiered(site, topic, records=13, **settings):
+    site.create(topic, **TIERED | NEVER_ROLLS_BY_AGE | settings)
+    fill(site, topic, numbered(records))
+
+
+def delete(site, store, topic):
+    site.run("topics delete", topic)
+    name = f"{topic}.{saved()['topics'][topic]['id']}"
+    wait_until(lambda: find_topic(store, name).deleted_ms, timeout=60, what="the mark")
+
+
+def test_groups_get_offsets_within_the_archive(old, new):
+    create_tiered(old, "t")
+    old.commit("ahead", "t", 12)
+    old.commit("workers", "t", 12, is_shared=True)
+    old.ask(commit_offsets, "within", {("t", 0): 7}, {("t", 0): "note"})
+    old.run(EXPORT, "--records=t")
+    assert saved()["topics"]["t"]["records"]["count"] == 13
+    old.run("topics alter t --partitions 2")
+    fill(old, "t", numbered(6), 1)
+    output = new.run(IMPORT, new.store).out
+    assert all(text in output for text in ("t-0 from 12 to 10", "t: 3 offsets lost (t-0 10..12)", "not replayed"))
+    assert (new.read("t"), new.read("t", 1)) == (numbered(10), numbered(5))
+    assert [new.offsets(group, "t") for group in ("ahead", "workers", "within")] == [[10, 0], [10, 0], [7, 0]]
+    commit = new.client.send(OffsetFetchRequest(group_id="within", topics=None), 7).topics[0].partitions[0]
+    assert (commit.committed_leader_epoch, commit.metadata) == (-1, "note")
+
+
+def test_offset_below_the_archive_is_raised_and_unarchived_partition_returns(old, new):
+    create_tiered(old, "t", 5)
+    old.commit("g", "t", 2)
+    old.run(EXPORT)
+    old.ask(empty, [("t", 0)])
+    fill(old, "t", numbered(6, 5))
+    edit(lambda export: export["topics"]["t"].update(first_offsets=[0, 0], end_offsets=[5, 4]))
+    assert "(t-1 0..3)" in new.run(IMPORT, new.store).out
+    assert new.offsets("g", "t") == [5, 0]
+
+
+def test_records_written_between_two_runs_are_not_skipped(old, new, monkeypatch):
+    def interrupt(*_arguments):
+        raise KeyboardInterrupt
+
+    create_tiered(old, "t")
+    old.commit("g", "t", 13)
+    old.run(EXPORT)
+    new.create("t")
+    with monkeypatch.context() as patch:
+        patch.setattr("kstore.cli.commands.exports.execution.commit_offsets", interrupt)
+        new.run(IMPORT, new.store, status=130)
+    for site in (old, new):
+        fill(site, "t", numbered(11))
+    assert "begun with --store" in new.run(IMPORT, status=1).err
+    new.run(IMPORT, new.store)
+    assert new.offsets("g", "t") == [10]
+
+
+def test_later_archives_are_restored_and_unusable_ones_are_named(old, new, store):
+    for name in ("deleted", "closed", "recreated"):
+        create_tiered(old, name, 6)
+        old.commit("g", name, 4)
+    old.run(EXPORT)
+    old.run("topics alter closed -c remote.storage.enable=false -c remote.log.delete.on.disable=true")
+    for name in ("deleted", "recreated"):
+        delete(old, store, name)
+    for name in ("recreated", "later", "partial"):
+        create_tiered(old, name)
+    store.write(f"{find_topic(store, 'partial').folder}/restore.json", RestoreNote("x", {}, {}).encode())
+    skipped = [line for line in new.run(IMPORT, new.store).out.splitlines() if line.startswith("skip")]
+    reasons = ("turned off", "was deleted", "unfinished", "was deleted")
+    assert all(reason in line for reason, line in zip(reasons, skipped, strict=True))
+    assert [len(new.read(name)) for name in ("deleted", "closed", "recreated", "later")] == [0, 0, 10, 10]
+    assert [new.offsets("g", name) for name in ("deleted", "closed", "recreated")] == [[0]] * 3
+    assert "partial" not in new.topics
+    assert "remote.storage.enable" not in new.settings("closed")
+
+
+def test_copies_and_earlier_generations_are_not_restored(old, start):
+    create_tiered(old, "t")
+    old.run(EXPORT)
+    create_tiered(old, "later")
+    for second in (start(), start()):
+        second.run(IMPORT, second.store)
+    second.run("topics delete later")
+    fill(second, "t", numbered(6, 10))
+    shutil.rmtree("saved")
+    second.run(EXPORT)
+    third = start()
+    wait_until(lambda: "was deleted" in third.run(PLAN, third.store).out, timeout=60, what="the mark")
+    third.run(IMPORT, third.store)
+    assert third.read("t") == numbered(15)
+    assert "later" not in third.topics
+
+
+def test_longer_retention_wins(old, new):
+    create_tiered(old, "t", retention_bytes=50_000)
+    old.run(EXPORT)
+    edit(lambda export: export["topics"]["t"]["settings"].update({"retention.ms": "5", "retention.bytes": "90000"}))
+    assert "expire" not in new.run(IMPORT, new.store).out
+    assert new.settings("t").items() >= {"retention.ms": "-1", "retention.bytes": "90000"}.items()
+
+
+def test_tiered_topic_becomes_ordinary_without_the_store(old, new):
+    create_tiered(old, "t")
+    old.run(EXPORT, "--records=t")
+    assert "becomes an ordinary topic" in new.run(IMPORT).out
+    assert new.read("t") == numbered(13)
+    assert not [key for key in new.settings("t") if key.startswith(("remote.", "local."))]
+    assert "without --store" in new.run(IMPORT, new.store, status=1).err
+
+
+def test_damaged_manifest_and_wrong_store_are_refused_before_any_change(old, new):
+    create_tiered(old, "t")
+    old.run(EXPORT)
+    old.broker.stop()
+    next(Path("store").rglob("manifest")).write_text("damaged")
+    assert "remote rebuild" in new.run(IMPORT, new.store, status=1).err
+    edit(lambda export: export.update(cluster_id="other"))
+    assert "not the store of the saved cluster" in new.run(IMPORT, new.store, status=1).err
+    assert not new.topics
+
+
+@pytest.mark.extended
+def test_import_continues_after_each_of_its_changes(old, start, monkeypatch):
+    def ask(pool, address, request, *arguments, ask=Pool.ask, **options):
+        nonlocal left
+        response = ask(pool, address, request, *arguments, **options)
+        is_change = type(request).__name__.startswith(CHANGES) and not getattr(request, "validate_only", False)
+        if is_change and (left := left - 1) == 0:
+            raise KeyboardInterrupt
+        return response
+
+    create_tiered(old, "t")
+    old.create("table", max_message_bytes=400, cleanup_policy="compact")
+    fill(old, "table", numbered(4))
+    old.commit("g", "t", 12)
+    old.run("acls add --user alice --operation Read --topic t --cluster")
+    old.run(EXPORT, "--records=table")
+    monkeypatch.setattr(Pool, "ask", ask)
+    for changes in count(1):
+        left, new = changes, start()
+        if new.run(IMPORT, new.store, status=None).status == 0:
+            break
+        assert "t-0 10..12" in new.run(IMPORT, new.store).out
+        assert (new.read("t"), new.read("table"), new.offsets("g", "t")) == (numbered(10), numbered(4), [10])
+        assert new.settings("table").items() >= old.settings("table").items()
+        assert len(new.run("acls list --json").rows) == 2
+        new.broker.stop()
+    assert changes > 15

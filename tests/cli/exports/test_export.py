@@ -1,0 +1,134 @@
+import os
+import shutil
+import tracemalloc
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from kstore.cli.commands.exports import session
+from kstore.cli.commands.exports.directory import ExportDirectory
+from tests.cli.exports.sites import EXPORT, MAIN_FILE, numbered, saved, saved_files
+
+
+def test_export_has_all_parts_in_private_files_without_a_password(old):
+    old.create("t", 2, retention_ms=-1)
+    old.write("t", numbered(3), 1)
+    old.commit("g", "t", 0, 2)
+    old.run("users add alice --password hunter2")
+    old.run("acls add --user alice --operation Read --topic t")
+    old.run("quotas set --default-user --consumer-byte-rate 1MB")
+    assert "1 topic, 3 records, 1 group, 1 ACL, 1 quota, 1 user" in old.run(EXPORT, "--records=t").out
+    first = saved()
+    assert (first["version"], first["users"]) == (1, {"alice": ["SCRAM-SHA-512"]})
+    assert first["topics"]["t"]["end_offsets"] == [0, 3]
+    assert not any(each.stat().st_mode & 0o77 for each in (MAIN_FILE.parent, *MAIN_FILE.parent.iterdir()))
+    assert b"hunter2" not in MAIN_FILE.read_bytes()
+    old.run(EXPORT, "--records=t")
+    assert {key for key, value in saved().items() if value != first[key]} == {"checksum", "exported_at"}
+
+
+def test_only_committed_records_are_saved(old):
+    old.create("t")
+    producer = Producer({"bootstrap.servers": old.bootstrap, "transactional.id": "writer"})
+    producer.init_transactions(30)
+    producer.list_topics("t", 30)
+    for value, end in (("aborted", producer.abort_transaction), ("kept", producer.commit_transaction), ("open", None)):
+        producer.begin_transaction()
+        producer.produce("t", value)
+        producer.flush(30)
+        if end:
+            end(30)
+    assert "open transaction, so its records from offset 4" in old.run(EXPORT, "--records=t").err
+    (line,) = saved_files()[saved()["topics"]["t"]["records"]["file"]].splitlines()
+    assert b"kept" in line
+
+
+@pytest.mark.parametrize(
+    "api",
+    [
+        "DescribeAcls",
+        "DescribeClientQuotas",
+        "DescribeUserScramCredentials",
+        "DescribeConfigs",
+        "ListConfigResources",
+        "ListGroups",
+        "OffsetFetch",
+        "DescribeShareGroupOffsets",
+        "ListOffsets",
+        "Fetch",
+    ],
+)
+def test_refused_part_fails_and_keeps_the_previous_export(old, api, monkeypatch):
+    old.create("t")
+    old.commit("g", "t", 0)
+    old.commit("workers", "t", 0, is_shared=True)
+    old.run(EXPORT, "--records=t")
+    before = saved_files()
+    old.write("t", numbered(1))
+    monkeypatch.setattr(session, "Session", lambda client, _wait_s, kind=session.Session: kind(client, 0))
+    old.brokers.faults.error("CLUSTER_AUTHORIZATION_FAILED", api=api, times=None)
+    old.run(EXPORT, "--records=t", status=1)
+    assert saved_files() == before
+
+
+def test_export_is_whole_at_each_rename_and_leaves_other_files(old, monkeypatch):
+    def replace_and_copy(source, target, replace=os.replace, **options):
+        replace(source, target, **options)
+        if Path(target).parent == MAIN_FILE.parent:
+            copies.append(ExportDirectory(shutil.copytree("saved", f"copy-{len(copies)}")))
+
+    old.create("t")
+    old.write("t", numbered(1))
+    old.run(EXPORT, "--records=t")
+    old.write("t", numbered(1))
+    Path("saved/records-notes.jsonl").write_text("mine")
+    copies = []
+    monkeypatch.setattr(os, "replace", replace_and_copy)
+    old.run(EXPORT, "--records=t")
+    assert [len(list(each.read_records(each.read().topics["t"].records))) for each in copies] == [1, 2]
+    old.run(EXPORT)
+    assert saved_files().keys() == {"cluster.json", "records-notes.jsonl"}
+
+
+def test_export_of_another_cluster_is_not_replaced(old, new):
+    old.create("t")
+    old.run(EXPORT)
+    before = saved_files()
+    old.run("topics delete t")
+    old.create("t")
+    for site in (old, new):
+        assert "export into a new directory" in site.run(EXPORT, "--records=t", status=1).err
+    assert saved_files() == before
+    MAIN_FILE.write_text("{}")
+    assert "not replaced" in old.run(EXPORT, status=1).err
+
+
+def test_missing_topic_and_second_export_are_refused(old):
+    assert "no such topic" in old.run(EXPORT, "--records=t", status=1).err
+    assert "internal" in old.run(EXPORT, "--records=__consumer_offsets", status=2).err
+    with ExportDirectory("saved").locked(is_writer=True):
+        assert "another export" in old.run(EXPORT, status=1).err
+    assert not saved_files()
+
+
+def test_stopped_broker_and_missing_features_are_no_error(start):
+    old = start({}, size=3)
+    old.create("t", 3, 3)
+    old.commit("g", "t", 0)
+    old.brokers.faults.stop_broker(old.brokers.leader("t"))
+    assert "1 topic, 0 records, 1 group, 0 ACLs" in old.run(EXPORT).out
+    assert saved()["topics"]["t"]["replicas"] == 3
+
+
+def test_memory_does_not_grow_with_the_records(old):
+    old.create("t")
+    old.run(EXPORT)
+    for _ in range(60):
+        old.write("t", [(1, None, b"x" * 500_000, [])])
+    tracemalloc.start()
+    try:
+        old.run(EXPORT, "--records=t")
+        assert tracemalloc.get_traced_memory()[1] < 20e6
+    finally:
+        tracemalloc.stop()

@@ -1,0 +1,213 @@
+import json
+import shutil
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Consumer
+
+from kstore.cli.changes import append_batch
+from kstore.cli.commands.exports import replay
+from tests.cli.exports.sites import EXPORT, IMPORT, MAIN_FILE, PLAN, WITH_ACLS, edit, numbered, saved
+from tests.judge.java import wait_until
+
+ODD_RECORDS = [
+    (0, b"\xff\x00", b"\r\n\xe2\x80\xa8", [("h", None), ("h", b"\xfe"), ("", b"")]),
+    (-1, b"", b"", []),
+    (2**50, b"gone", None, []),
+]
+ODD_GROUP = '../a "b"\n\x1b\u00e9'
+
+
+@pytest.fixture
+def exported(old):
+    old.create("t", 2, retention_ms=-1, max_message_bytes=500)
+    for first in range(0, 9, 3):
+        old.write("t", numbered(3, first))
+    old.commit("g", "t", 5)
+    old.run("acls add --user alice --operation Read --topic t --cluster")
+    old.run(EXPORT, "--records=t")
+
+
+def test_plan_changes_nothing_and_import_brings_all_parts(old, new):
+    old.create("t", 2, cleanup_policy="compact")
+    old.create("unsaved")
+    old.write("t", ODD_RECORDS, 1)
+    old.write("unsaved", numbered(7))
+    old.commit(ODD_GROUP, "t", 0, 2)
+    old.commit("workers", "unsaved", 4, is_shared=True)
+    old.configure_group("unused", {"share.auto.offset.reset": "earliest"})
+    old.run("acls add --user alice --operation Read --topic t --prefixed --deny --host ::1")
+    old.run("quotas set --default-user --client-id c --consumer-byte-rate 1MB")
+    for site, user in ((old, "alice"), (old, "admin"), (new, "admin")):
+        site.run(f"users add {user} --password secret")
+    old.run(EXPORT, "--records=t")
+    assert "replay 3 records" in new.run(PLAN).out
+    assert not new.client.metadata().topics
+
+    output = new.run(IMPORT).out
+    assert "unsaved: 7 offsets lost (unsaved-0 0..6)" in output
+    assert [text in output for text in ("alice needs a password", "admin", "\x1b")] == [True, False, False]
+    assert "export into a new directory" in output.splitlines()[-1]
+    assert (new.read("t"), new.read("t", 1)) == ([], ODD_RECORDS)
+    assert (new.offsets(ODD_GROUP, "t"), new.offsets("workers", "unsaved")) == ([0, 0], [0])
+    new.run("cluster export again")
+    before, after = saved(), saved("again")
+    assert (after["acls"], after["quotas"]) == (before["acls"], before["quotas"])
+    assert after["topics"].keys() == {"t", "unsaved"}
+    assert after["groups"]["unused"]["settings"] == {"share.auto.offset.reset": "earliest"}
+    assert after["groups"]["workers"]["is_share_group"]
+
+
+def test_records_pass_the_limits_of_their_topic(old, start):
+    records = [(5, None, bytes(3_000_000), []), *numbered(2)]
+    old.create("t")
+    old.write("t", records, compression=1)
+    old.run("topics alter t -c message.timestamp.type=LogAppendTime -c cleanup.policy=compact,delete")
+    old.run(EXPORT, "--records=t")
+    new = start({"log.message.timestamp.before.max.ms": 1000})
+    assert "t has records that expire at once" in new.run(IMPORT).out
+    assert new.read("t") == records
+    pinned = {"max.message.bytes": "1048588", "retention.bytes": "-1", "retention.ms": "604800000"}
+    assert new.settings("t") == old.settings("t") | pinned
+
+
+def test_settings_outlast_other_defaults_and_fit_the_replicas(start):
+    old = start({"log.retention.ms": -1, "log.cleanup.policy": "compact", "message.max.bytes": 5000}, size=2)
+    old.create("t", 1, 2, min_insync_replicas=2, leader_replication_throttled_replicas="*")
+    old.run(EXPORT)
+    new = start({"log.retention.bytes": 1, "log.cleaner.delete.retention.ms": 1})
+    assert "--replicas 1" in new.run(IMPORT, status=1).err
+    new.run(IMPORT, "--replicas=1")
+    assert new.settings("t") == {
+        "cleanup.policy": "compact",
+        "delete.retention.ms": "86400000",
+        "max.message.bytes": "5000",
+        "min.insync.replicas": "1",
+        "retention.bytes": "-1",
+        "retention.ms": "-1",
+    }
+
+
+def test_parts_that_the_cluster_lacks_are_named(exported, old, start):
+    old.commit("workers", "t", 0, is_shared=True)
+    old.configure_group("g", {"consumer.session.timeout.ms": "50000"})
+    old.run(EXPORT)
+    edit(lambda export: export["topics"]["t"]["settings"].update({"vendor.key": "1"}))
+    new = start({"group.coordinator.rebalance.protocols": "classic"}, size=1)
+    losses = new.run(IMPORT).out.partition("did not come back")[2]
+    assert all(text in losses for text in ("vendor.key", "2 ACLs", "share group workers", "session.timeout"))
+
+
+def test_used_topics_and_groups_are_refused_before_any_change(exported, new):
+    new.create("t")
+    new.write("t", numbered(1))
+    new.commit("g", "t", 1)
+    for line in (PLAN, IMPORT):
+        error = new.run(line, status=1).err
+        assert all(text in error for text in ("t already has records", "g already has offsets", "Nothing was changed"))
+    assert (new.topics, new.settings("t"), new.offsets("g", "t")) == ({"t": 1}, {}, [1])
+
+
+def test_group_with_members_is_refused(exported, new):
+    new.create("other")
+    with closing(Consumer({"bootstrap.servers": new.bootstrap, "group.id": "g", "fetch.wait.max.ms": 10})) as consumer:
+        consumer.subscribe(["other"])
+        wait_until(lambda: consumer.poll(0.05) or consumer.assignment(), timeout=30, what="an assignment")
+        assert "g has members" in new.run(IMPORT, status=1).err
+    assert new.topics == {"other": 1}
+
+
+def test_empty_topic_is_used_unless_it_has_more_partitions(exported, new):
+    new.create("t", 3)
+    assert "3 partitions instead of 2" in new.run(IMPORT, status=1).err
+    new.run("topics delete t")
+    new.create("t", message_timestamp_type="LogAppendTime")
+    new.run(IMPORT)
+    assert (new.topics["t"], new.read("t")) == (2, numbered(9))
+    assert "message.timestamp.type" not in new.settings("t")
+
+
+def test_damaged_export_is_refused_before_any_change(exported, new):
+    (records,) = Path("saved").glob("*.jsonl")
+    lines = records.read_text().splitlines(keepends=True)
+    shutil.copytree("saved", "intact")
+    for expected, damage in [
+        ("is missing", records.unlink),
+        ("checksum", lambda: records.write_text("".join(lines[:-1]))),
+        ("line 1", lambda: records.write_text(lines[0][:20])),
+        ("damaged", lambda: MAIN_FILE.write_text(MAIN_FILE.read_text()[:-9])),
+        ("checksum", lambda: MAIN_FILE.write_text(MAIN_FILE.read_text().replace('"offset": 5', '"offset": 6'))),
+        ("version 2", lambda: edit(lambda export: export.update(version=2))),
+        ("/acls is missing", lambda: edit(lambda export: export.pop("acls"))),
+        ("/t/replicas must be", lambda: edit(lambda export: export["topics"]["t"].update(replicas="3"))),
+        ("'../x'", lambda: edit(lambda export: export["topics"]["t"]["records"].update(file="../x"))),
+        ("'Fly'", lambda: edit(lambda export: export["acls"][0].update(operation="Fly"))),
+        ("flush.ms", lambda: edit(lambda export: export["topics"]["t"].update(settings={"flush.ms": "x"}))),
+        ("group g", lambda: edit(lambda export: export["groups"]["g"].update(settings={"share.isolation.level": "x"}))),
+    ]:
+        damage()
+        assert expected in new.run(IMPORT, status=1).err
+        shutil.copytree("intact", "saved", dirs_exist_ok=True)
+    assert not new.topics
+
+
+def test_reformatted_export_goes_into_two_clusters(exported, start):
+    MAIN_FILE.write_text(json.dumps(saved(), indent=8, sort_keys=True))
+    for path in Path("saved").iterdir():
+        path.write_text(path.read_text(), encoding="utf-8-sig", newline="\r\n")
+    for new in (start(), start()):
+        new.run(IMPORT)
+        assert new.read("t") == numbered(9)
+
+
+def test_finished_import_changes_nothing_after_the_application_has_run(exported, new):
+    new.run(IMPORT)
+    new.run("acls delete --user alice --execute")
+    new.run("topics delete t")
+    shutil.copytree("saved", "copy")
+    assert "nothing was changed" in new.run("cluster import copy --execute").out
+    assert "t" not in new.topics
+    assert not new.run("acls list --json").rows
+
+
+def interrupt_second_batch(site):
+    """Returns the arguments of the batch that was not sent."""
+    batches = []
+
+    def append(survey, *arguments, **options):
+        batches.append(arguments)
+        if len(set(batches)) == 2:
+            raise KeyboardInterrupt
+        return append_batch(survey, *arguments, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(replay, "append_batch", append)
+        site.run(IMPORT, status=130)
+    return batches[-1]
+
+
+def test_late_batch_of_a_killed_run_and_lost_responses_double_nothing(exported, new):
+    late = interrupt_second_batch(new)
+    new.brokers.faults.disconnect(api="Produce", topic="t", after_work=True, times=3)
+    new.run(IMPORT)
+    assert new.ask(append_batch, *late) == 3
+    assert new.read("t") == numbered(9)
+
+
+def test_record_of_a_client_within_a_replay_is_noticed(exported, new):
+    interrupt_second_batch(new)
+    new.write("t", numbered(1))
+    assert "did not write" in new.run(IMPORT, status=1).err
+    new.run("topics delete t")
+    new.run(IMPORT)
+    assert new.read("t") == numbered(9)
+
+
+def test_acls_that_lock_the_user_out_come_last(exported, old, start):
+    old.run("acls add --user alice --operation All --topic * --group *")
+    old.run(EXPORT, "--records=t")
+    new = start(WITH_ACLS | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": True})
+    assert "as a super user" in new.run(IMPORT).err
+    assert new.brokers.committed_offsets("g") == {("t", 0): 0, ("t", 1): 0}
+    assert "not authorized" in new.run(IMPORT, status=1).err
