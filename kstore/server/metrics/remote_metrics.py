@@ -25,14 +25,15 @@ SUMS = {
 def remote_metrics(tiering: Tiering) -> Metrics:
     sums = {field: Counter[str]() for field in SUMS}
     alarms, failing, waiting_ms = Counter[Alarm](), 0, 0
-    unarchived: dict[str, list[Unarchived | None]] = defaultdict(list, {"": []})
+    unarchived: dict[str, list[Unarchived]] = defaultdict(list, {"": []})
     for archive in tiering.archives:
         alarms.update(archive.alarms().keys())
         failing += outage_of(archive) is not None
         if (figures := figures_of(archive)) is not None:
             waiting_ms = max(waiting_ms, figures.waiting_ms)
-            unarchived[archive.topic_partition.topic].append(own := unarchived_of(archive))
-            unarchived[""].append(own)
+            if (own := unarchived_of(archive)) is not None:
+                unarchived[archive.topic_partition.topic].append(own)
+                unarchived[""].append(own)
             for field, by_topic in sums.items():
                 by_topic[archive.topic_partition.topic] += getattr(figures, field) or 0
         yield None
@@ -58,14 +59,13 @@ def remote_metrics(tiering: Tiering) -> Metrics:
     yield CounterMetricFamily("kstore_remote_errors", "Failed calls of remote storage", shared.calls.failed_calls)
 
 
-def _unarchived_metrics(by_topic: Mapping[str, list[Unarchived | None]]) -> Metrics:
-    """The topic "" is the total. A sample with an unknown part is left out, because a smaller one would look true."""
+def _unarchived_metrics(by_topic: Mapping[str, list[Unarchived]]) -> Metrics:
+    """The topic "" is the total."""
     sizes = Series("kstore_remote_unarchived_bytes", "Bytes that are not archived yet, including active segments")
     ages = Series("kstore_remote_unarchived_age_seconds", "Age of the oldest record that is not archived yet")
     for topic, partitions in by_topic.items():
-        if len(known := list(filter(None, partitions))) == len(partitions):
-            labels = topic and labels_of(topic=topic)
-            sizes.add(labels, sum(each.size for each in known))
-            ages.add(labels, max((each.age_ms for each in known), default=0) / 1000)
+        labels = topic and labels_of(topic=topic)
+        sizes.add(labels, sum(each.size for each in partitions))
+        ages.add(labels, max((each.age_ms for each in partitions), default=0) / 1000)
         yield None
     yield from (sizes, ages)

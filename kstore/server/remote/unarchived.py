@@ -60,7 +60,7 @@ class Boundary:
         latest_ms, earliest_ms = min(self._seen_ms, self.batch.modified_ms), self._created_ms
         if earliest_ms is None:
             earliest_ms = max(0, latest_ms - max(segment_ms, ORDINARY_SEGMENT_MS))
-        if earliest_ms <= self.batch.timestamp <= latest_ms + CLOCK_SKEW_MS:
+        if max(0, earliest_ms - CLOCK_SKEW_MS) <= self.batch.timestamp <= latest_ms + CLOCK_SKEW_MS:
             return min(self.batch.timestamp, latest_ms)
         return max(earliest_ms, latest_ms - segment_ms)
 

@@ -66,6 +66,11 @@ def test_odd_timestamp_is_replaced_by_the_earliest_possible_arrival(tiered, time
     expect(tiered.start(), 1, SEGMENT_MS)
 
 
+def test_timestamp_from_just_before_its_segment_began_counts(tiered):
+    assert not tiered.client.produce("t", batch(value_of(0), timestamp=START_MS - 5)).error_code
+    expect(tiered, 1, 5)
+
+
 def test_end_within_a_cold_segment_is_looked_up_once_and_in_a_thread(tiered, monkeypatch):
     threads, read = [], unarchived._read_batch
 
