@@ -14,7 +14,8 @@ from kstore.rate_limited_logger import RateLimitedLogger
 
 PATIENCE_S = 90
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.5, 8
-# A pause looks this often whether it should end. An event would need a lock, which a signal handler must not take.
+# A pause checks at this interval whether the store was closed. An event would need a lock, which a signal handler
+# must not take.
 STEP_S = 0.1
 
 
@@ -49,6 +50,6 @@ class Patience:
 
     def _pause(self, seconds: float) -> None:
         for _ in range(math.ceil(seconds / STEP_S)):
+            sleep(STEP_S)
             if self._is_stopped:
                 raise ClosedError("the store is closed")
-            sleep(STEP_S)
