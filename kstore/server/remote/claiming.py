@@ -61,7 +61,10 @@ async def _claim_within(archive: Archive, max_bytes: int) -> None:
 
 
 async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str | None) -> None:
-    if await _has_deleted_beyond(archive, manifest, local_start := archive.log.log_start_offset):
+    local_start = archive.log.log_start_offset
+    if await _has_deleted_beyond(archive, manifest, local_start):
+        line = "%s: the empty archive begins at deleted records, start_offset=%d local_start_offset=%d"
+        logger.info(line, archive.topic_partition, manifest.start_offset, local_start)
         manifest = manifest.with_start(local_start, BatchId())
     tail = await _tail_of(archive, manifest)
     fit = compare(manifest, tail)
@@ -111,9 +114,10 @@ def _highest_local_start(archive: Archive) -> int:
 
 
 async def _has_deleted_beyond(archive: Archive, manifest: Manifest, local_start: int) -> bool:
-    """True if an earlier leader has begun an archive, which is still empty, at records that this log had deleted.
+    """True if the archive is empty, and begins at records that this log deleted before tiering was turned on.
 
-    A follower that hears of tiering late takes a release for a deletion, but a release leaves an object.
+    For example, the last leader began it at its own start, 100, when retention had already moved this replica to 120.
+    The note alone is no proof, because a follower that hears of tiering late takes a release for a deletion.
     """
 
     def shows_release(files: ArchiveFiles) -> bool:
