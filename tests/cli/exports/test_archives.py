@@ -155,6 +155,18 @@ def test_longer_retention_wins(old, new):
     assert new.settings("t").items() >= {"retention.ms": "-1", "retention.bytes": "90000"}.items()
 
 
+def test_group_does_not_start_at_records_that_have_expired(old, new, store):
+    create_tiered(old, "t")
+    old.commit("g", "t", 2)
+    old.run(EXPORT)
+    old.broker.stop()
+    manifest, version = (files := find_topic(store, "t").files(0)).read_manifest()
+    files.swap(manifest._replace(config={**manifest.config, "retention.ms": "9"}), version)
+    edit(lambda export: export["topics"]["t"]["settings"].update({"retention.ms": "5"}))
+    assert "expire at once, because they are older than retention.ms=9" in new.run(IMPORT, new.store).out
+    assert new.offsets("g", "t") == [10]
+
+
 def test_tiered_topic_becomes_ordinary_without_the_store(old, new):
     create_tiered(old, "t")
     old.run(EXPORT, "--records=t")

@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from kstore.cli.commands.exports import session
+from kstore.cli.changes import empty
+from kstore.cli.commands.exports import reading, session
 from kstore.cli.commands.exports.directory import ExportDirectory
 from tests.cli.exports.sites import EXPORT, MAIN_FILE, numbered, saved, saved_files
 
@@ -89,6 +90,21 @@ def test_export_is_whole_at_each_rename_and_leaves_other_files(old, monkeypatch)
     assert [len(list(each.read_records(each.read().topics["t"].records))) for each in copies] == [1, 2]
     old.run(EXPORT)
     assert saved_files().keys() == {"cluster.json", "records-notes.jsonl"}
+
+
+def test_record_that_is_replaced_during_the_export_is_saved_in_its_new_form(old, monkeypatch):
+    def replace_first(*arguments, fetch=reading.fetch, **options):
+        monkeypatch.setattr(reading, "fetch", fetch)
+        old.ask(empty, [("t", 0)])
+        old.write("t", [(2, b"k", b"new", [])])
+        return fetch(*arguments, **options)
+
+    old.create("t", cleanup_policy="compact,delete")
+    old.write("t", [(1, b"k", b"old", [])])
+    monkeypatch.setattr(reading, "fetch", replace_first)
+    old.run(EXPORT, "--records=t")
+    (line,) = saved_files()[saved()["topics"]["t"]["records"]["file"]].splitlines()
+    assert b"new" in line
 
 
 def test_export_of_another_cluster_is_not_replaced(old, new):

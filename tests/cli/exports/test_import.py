@@ -123,7 +123,7 @@ def test_empty_topic_is_used_unless_it_has_more_partitions(exported, new):
     assert "3 partitions instead of 2" in new.run(IMPORT, status=1).err
     new.run("topics delete t")
     new.create("t", message_timestamp_type="LogAppendTime")
-    new.run(IMPORT)
+    assert "its 2 replicas, because it existed with 1" in new.run(IMPORT, "--replicas=2").out
     assert (new.topics["t"], new.read("t")) == (2, numbered(9))
     assert "message.timestamp.type" not in new.settings("t")
 

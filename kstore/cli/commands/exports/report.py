@@ -65,9 +65,7 @@ def _group_changes(plan: Plan, name: str) -> Iterator[str]:
 def _warnings_of(plan: Plan, topic: TopicPlan) -> Iterator[str]:
     facts, saved = plan.facts, topic.saved
     if topic.name in facts.target.topics and not facts.claim_of(topic.name):
-        yield f"exists, but is empty. It gets the saved settings, and keeps {count_text(topic.replicas, 'replica')}"
-    elif facts.replicas not in (None, topic.replicas):
-        yield f"was begun with {count_text(topic.replicas, 'replica')}, and keeps that number"
+        yield "exists, but is empty. It gets the saved settings"
     if saved and saved.is_tiered and facts.archives is None:
         yield "was tiered. Without --store it becomes an ordinary topic, and its archive is not restored"
     elif saved and saved.is_tiered and not topic.archive:
@@ -95,6 +93,8 @@ def losses_of(plan: Plan) -> Iterator[str]:
             count = sum(len(each) for ranges in lost.values() for each in ranges)
             places = (f"{name}-{number} {' '.join(offsets_texts(ranges))}" for number, ranges in lost.items())
             yield f"{name}: {count_text(count, 'offset')} lost ({', '.join(places)})"
+        if topic.replicas < (wanted := plan.facts.replicas or (topic.saved or topic).replicas):
+            yield f"{name}: its {wanted} replicas, because it existed with {topic.replicas}; see `kstore topics alter`"
         if topic.unknown_keys:
             yield f"{name}: settings that this cluster does not have ({', '.join(topic.unknown_keys)})"
     for name, group in export.groups.items():
