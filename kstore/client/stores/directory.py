@@ -104,9 +104,9 @@ class DirectoryStore(Store):
             with self._errors("list", folder), suppress(FileNotFoundError):
                 if entry.is_dir():
                     inner = self.list_files(os.path.join(folder, entry.name))
-                    yield from (Listed(f"{entry.name}/{each.name}", each.size) for each in inner)
+                    yield from (each._replace(name=f"{entry.name}/{each.name}") for each in inner)
                 elif not entry.name.startswith("."):
-                    yield Listed(entry.name, entry.stat().st_size)
+                    yield Listed(entry.name, entry.stat().st_size, entry.stat().st_mtime_ns // 1_000_000)
 
     def list_folders(self, folder: str) -> list[str]:
         with self._errors("list", folder):

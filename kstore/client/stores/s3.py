@@ -183,7 +183,9 @@ class S3Store(Store):
 
         while page := self._request("list", folder, next_page):
             last_key = page[-1]["path"]
-            yield from (Listed(each["path"].removeprefix(f"{folder}/"), each["size"]) for each in page)
+            for each in page:
+                modified_ms = round(1000 * each["last_modified"].timestamp())
+                yield Listed(each["path"].removeprefix(f"{folder}/"), each["size"], modified_ms)
 
     def list_folders(self, folder: str) -> list[str]:
         found = self._request("list", folder, lambda: self._client.list_with_delimiter(folder or None))

@@ -41,6 +41,7 @@ class Stored(NamedTuple):
 class Listed(NamedTuple):
     name: str  # relative to the listed folder
     size: int
+    modified_ms: int | None = None  # by the clock of the store
 
 
 class Store(ABC):

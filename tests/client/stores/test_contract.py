@@ -1,6 +1,7 @@
 """What brokers rely on, for all kinds of stores."""
 
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
@@ -76,7 +77,8 @@ def test_one_of_several_racing_swaps_wins(store):
 def test_lists_are_sorted_and_stay_within_their_folder(store):
     for key in ("t/1/b", "t/1/a", "t/10/c", "t/x", "tt/y"):
         store.write(key, b"12")
-    assert list(store.list_files("t/1")) == [("a", 2), ("b", 2)]
+    assert [(each.name, each.size) for each in store.list_files("t/1")] == [("a", 2), ("b", 2)]
+    assert all(abs(each.modified_ms / 1000 - time.time()) < 600 for each in store.list_files("t"))
     assert (store.list_folders(""), store.list_folders("t")) == (["t", "tt"], ["1", "10"])
     store.delete_folder("t/1")
     assert [each.name for each in store.list_files("")] == ["t/10/c", "t/x", "tt/y"]
