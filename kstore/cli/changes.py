@@ -66,7 +66,7 @@ def produce(
     return {"topic": topic, "partition": partition, "offset": offset}
 
 
-def append_batch(survey: Survey, key: Key, batch: bytes, *, may_repeat: bool = False) -> int:
+def append_batch(survey: Survey, key: Key, batch: bytes) -> int:
     """Returns the offset of its first record."""
     topic, partition = key
     leader = survey.partitions[survey.chosen(topic, [partition])[0]].leader
@@ -79,7 +79,7 @@ def append_batch(survey: Survey, key: Key, batch: bytes, *, may_repeat: bool = F
         timeout_ms=survey.pool.timeout_ms,
         topic_data=[kind.TopicProduceData(name=topic, partition_data=data)],
     )
-    response = survey.pool.ask(survey.brokers[leader], request, PRODUCE_VERSIONS, may_repeat=may_repeat)
+    response = survey.pool.ask(survey.brokers[leader], request, PRODUCE_VERSIONS, may_repeat=False)
     (result,) = response.responses[0].partition_responses
     raise_if_refused(result)
     return result.base_offset

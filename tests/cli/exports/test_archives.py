@@ -1,5 +1,6 @@
 """Imports with a store. All brokers have the same cluster id, as containers do."""
 
+import os
 import shutil
 from itertools import count
 from pathlib import Path
@@ -145,6 +146,52 @@ def test_copies_and_earlier_generations_are_not_restored(old, start):
     third.run(IMPORT, third.store)
     assert third.read("t") == numbered(15)
     assert "later" not in third.topics
+
+
+def test_archive_of_a_discarded_cluster_does_not_displace_saved_records(start):
+    create_tiered(discarded := start(), "t")
+    discarded.broker.stop()
+    for path in Path("store").rglob("*"):
+        os.utime(path, (0, path.stat().st_mtime - 60))
+    old, new = start(), start()
+    old.create("t")
+    old.write("t", numbered(2, 50))
+    old.run(EXPORT, "--records=t")
+    assert "older than the export" in new.run(IMPORT, new.store).out
+    assert new.read("t") == numbered(2, 50)
+
+
+def test_copy_of_a_rehearsal_does_not_bring_a_deleted_topic_back(old, new, start, store):
+    create_tiered(old, "t")
+    old.run(EXPORT)
+    start().run(IMPORT, old.store)
+    delete(old, store, "t")
+    assert "another import" in new.run(IMPORT, new.store).out
+    assert new.read("t") == []
+
+
+def test_closed_archive_does_not_hide_that_of_the_recreated_topic(old, new, store):
+    create_tiered(old, "t")
+    old.run(EXPORT)
+    old.run("topics alter t -c remote.storage.enable=false -c remote.log.delete.on.disable=true")
+    settle(old)
+    delete(old, store, "t")
+    create_tiered(old, "t", 6)
+    old.broker.stop()
+    shutil.rmtree(Path("store", DEFAULT_CLUSTER_ID, "deleted"))
+    new.run(IMPORT, new.store)
+    assert new.read("t") == numbered(5)
+
+
+def test_message_size_is_not_lowered(old, new):
+    old.run("cluster config --set message.max.bytes=2000000")
+    create_tiered(old, "t")
+    old.run(EXPORT)
+    old.run("topics alter t -c max.message.bytes=3000000")
+    fill(old, "t", numbered(5))
+    create_tiered(old, "later")
+    assert "later: the offsets of its groups" in new.run(IMPORT, new.store).out
+    assert [new.settings(name)["max.message.bytes"] for name in ("t", "later")] == ["3000000", "2000000"]
 
 
 def test_longer_retention_wins(old, new):

@@ -195,6 +195,20 @@ def test_late_batch_of_a_killed_run_and_lost_responses_double_nothing(exported, 
     assert new.read("t") == numbered(9)
 
 
+def test_lost_response_doubles_nothing_if_the_leader_has_forgotten_the_producer(exported, new, monkeypatch):
+    monkeypatch.setattr(replay, "BatchBuilder", lambda kind=replay.BatchBuilder, **_producer: kind())
+    new.brokers.faults.disconnect(api="Produce", topic="t", after_work=True)
+    new.run(IMPORT)
+    assert new.read("t") == numbered(9)
+
+
+def test_newer_export_names_the_unfinished_import(exported, old, new):
+    interrupt_second_batch(new)
+    begun = saved()["exported_at"]
+    old.run(EXPORT, "--records=t")
+    assert f"{begun} has not finished" in new.run(IMPORT, status=1).err
+
+
 def test_record_of_a_client_within_a_replay_is_noticed(exported, new):
     interrupt_second_batch(new)
     new.write("t", numbered(1))

@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from kstore.cli.commands.exports.directory import MAIN_FILE, NO_TIMESTAMP
-from kstore.cli.commands.exports.model import EDIT_HINT, Export, Settings
+from kstore.cli.commands.exports.model import EDIT_HINT, Export, SavedTopic, Settings
 from kstore.cli.commands.remote.restore import settings_of
 from kstore.cli.terminal.errors import CommandError
 from kstore.client.stores.background import map_ahead
@@ -17,6 +17,12 @@ from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import Store
 from kstore.model import uuid_to_text
 from kstore.remote.manifest import Manifest
+from kstore.server.metadata import tiered
+
+# An import has this among the settings in the notes of its copies. `kstore remote restore` refuses that key.
+IMPORT_MARK = {tiered.KEY: "true"}
+# S3 cuts the time of a change to whole seconds.
+TIME_STEP_MS = 1000
 
 
 class Extent(NamedTuple):
@@ -34,6 +40,8 @@ class Skip(Enum):
     DELETED = "its topic was deleted"
     CLOSED = "it is closed, because tiering was turned off"
     UNFINISHED = "it is an unfinished copy"
+    COPY = "it is a copy that another import has made"
+    IGNORED = "the export ignores it, as it does the archives of earlier clusters"
     EARLIER = "it is older than the export, which does not have its topic"
     NAMESAKE = "another archive of that name is restored"
 
@@ -63,24 +71,32 @@ def find_archives(store: Store, export: Export, live_ids: Collection[bytes]) -> 
     """
     topics = [each for each in topics_of(store, export.cluster_id) if each.id not in live_ids]
     saved_ids = {each.id for each in export.topics.values()}
-    earlier = {*export.ignored_archives, *(_sources_of(saved_ids, topics) - saved_ids)}
-    namesakes: defaultdict[str, list[ArchivedTopic]] = defaultdict(list)
-    archives = Archives()
+    ancestors = _sources_of(saved_ids, topics)
+    namesakes: defaultdict[str, list[Archive]] = defaultdict(list)
+    skipped = {}
     for topic in topics:
-        if skip := _reason_to_skip(topic, earlier):
-            archives.skipped[topic.full_name] = skip
+        if isinstance(found := _reason_to_skip(topic, export, ancestors) or _read_archive(topic, export), Skip):
+            skipped[topic.full_name] = found
         else:
-            namesakes[topic.name].append(topic)
+            namesakes[topic.name].append(found)
+    chosen = {name: _choose(candidates, saved_ids) for name, candidates in namesakes.items()}
     for name, candidates in namesakes.items():
-        topic = _choose(candidates, saved_ids)
-        archives.skipped |= {each.full_name: Skip.NAMESAKE for each in candidates if each is not topic}
-        manifests = list(map_ahead(partial(_read_manifest, topic), range(topic.partition_count)))
-        # While tiering is being turned off, only some manifests are closed. It is safer to restore the others.
-        if any(each.is_open for each in manifests):
-            archives.chosen[name] = Archive(topic, list(map(_extent_of, manifests)), settings_of(manifests))
-        else:
-            archives.skipped[topic.full_name] = Skip.CLOSED
-    return archives
+        skipped |= {each.source.full_name: Skip.NAMESAKE for each in candidates if each is not chosen[name]}
+    return Archives(chosen, skipped)
+
+
+def _saved_as(topic: ArchivedTopic, export: Export) -> SavedTopic | None:
+    saved = export.topics.get(topic.name)
+    return saved if saved and saved.id == uuid_to_text(topic.id) else None
+
+
+def _read_archive(topic: ArchivedTopic, export: Export) -> Archive | Skip:
+    """While tiering is being turned on or off, only some manifests are closed. The export may show the direction."""
+    manifests = list(map_ahead(partial(_read_manifest, topic), range(topic.partition_count)))
+    is_turned_off = (saved := _saved_as(topic, export)) and tiered.is_turned_off(saved.settings)
+    if not any(each.is_open for each in manifests) or (is_turned_off and any(each.is_closed for each in manifests)):
+        return Skip.CLOSED
+    return Archive(topic, list(map(_extent_of, manifests)), settings_of(manifests))
 
 
 def _read_manifest(topic: ArchivedTopic, partition: int) -> Manifest:
@@ -102,21 +118,32 @@ def _sources_of(ids: Iterable[str], topics: Sequence[ArchivedTopic]) -> set[str]
     return found
 
 
-def _reason_to_skip(topic: ArchivedTopic, earlier: Collection[str]) -> Skip | None:
+def _reason_to_skip(topic: ArchivedTopic, export: Export, ancestors: Collection[str]) -> Skip | None:
     if topic.deleted_ms is not None:
         return Skip.DELETED
     if topic.is_unfinished_copy:
         return Skip.UNFINISHED
-    return Skip.EARLIER if uuid_to_text(topic.id) in earlier else None
+    if (topic_id := uuid_to_text(topic.id)) in export.ignored_archives:
+        return Skip.IGNORED
+    if _saved_as(topic, export):
+        return None
+    if topic.restore_note and IMPORT_MARK.items() <= topic.restore_note.settings.items():
+        return Skip.COPY
+    return Skip.EARLIER if topic_id in ancestors or not _has_changed_since(topic, export.exported_ms) else None
 
 
-def _choose(namesakes: Sequence[ArchivedTopic], saved_ids: Collection[str]) -> ArchivedTopic:
-    """The saved one, or else the original. An import into another cluster with the same id may have made copies."""
-    by_id = {uuid_to_text(each.id): each for each in namesakes}
-    saved = [each for id, each in by_id.items() if id in saved_ids]
-    if len(best := saved or [each for each in namesakes if _source_id(each) not in by_id]) != 1:
+def _has_changed_since(topic: ArchivedTopic, time_ms: int) -> bool:
+    files = topic.store.list_files(topic.folder)
+    return any(each.modified_ms is None or each.modified_ms + TIME_STEP_MS > time_ms for each in files)
+
+
+def _choose(namesakes: Sequence[Archive], saved_ids: Collection[str]) -> Archive:
+    """The saved one, or else the original. A restore on another cluster with the same id may have made copies."""
+    ids = [each.id for each in namesakes]
+    saved = [each for each in namesakes if each.id in saved_ids]
+    if len(best := saved or [each for each in namesakes if _source_id(each.source) not in ids]) != 1:
         raise CommandError(
-            f"the store has several archives of {namesakes[0].name} that the export does not know: {', '.join(by_id)}."
+            f"the store has several later archives of {namesakes[0].source.name}: {', '.join(ids)}."
             f' Add the unwanted ids to "ignored_archives" in {MAIN_FILE}; {EDIT_HINT}'
         )
     return best[0]
@@ -125,5 +152,5 @@ def _choose(namesakes: Sequence[ArchivedTopic], saved_ids: Collection[str]) -> A
 def _extent_of(manifest: Manifest) -> Extent:
     rows = manifest.rows
     oldest_ms = next((each.max_timestamp for each in rows if each.has_object), NO_TIMESTAMP)
-    holes = [range(each.first_offset, each.end_offset) for each in rows if not each.has_object]
+    holes = [each.offsets for each in rows if not each.has_object]
     return Extent(manifest.start_offset, manifest.end_offset, rows.size_in_bytes, oldest_ms, holes)

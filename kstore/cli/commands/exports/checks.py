@@ -11,7 +11,7 @@ from kstore.cli.commands.exports.plan import Plan, TopicPlan
 from kstore.cli.commands.exports.replay import check_replayed
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.commands.exports.target import PROBE, ExistingTopic
-from kstore.cli.commands.exports.writing import set_limits
+from kstore.cli.commands.exports.writing import configure_groups, set_quotas
 from kstore.cli.figures.groups import SHARE, Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, one_line, some_of
@@ -32,7 +32,7 @@ def check_plan(session: Session, directory: ExportDirectory, plan: Plan) -> None
     for topic in plan.topics.values():
         if topic.records and facts.claim_of(topic.name):
             check_replayed(session, directory, topic.name, topic.records)
-    if refusals := [*_refused_topics(session, plan), *_refused_limits(session, plan)]:
+    if refusals := [*_refused_topics(session, plan), *_refused_groups_and_quotas(session, plan)]:
         raise CommandError(_listed("the cluster refuses a part of the export", refusals, "Change the cluster"))
 
 
@@ -57,13 +57,13 @@ def topic_conflicts(plan: Plan, existing: Mapping[str, ExistingTopic]) -> Iterat
 def _topic_conflict(plan: Plan, topic: TopicPlan, existing: ExistingTopic) -> str | None:
     if claim := plan.facts.claim_of(topic.name):
         if claim.archive_id != topic.archive_id:
-            return f"was begun from {f'the archive {claim.archive_id}' if claim.archive_id else 'no archive'}"
-        return "was begun with fewer partitions" if len(existing.end_offsets) < len(topic.partitions) else None
+            return f"is partly imported from another source ({claim.archive_id or 'the export'})"
+        return "is partly imported with fewer partitions" if len(existing.end_offsets) < len(topic.partitions) else None
     if any(existing.end_offsets):
         return "already has records, or has had some"
     if len(existing.end_offsets) > len(topic.partitions):
         return f"has {len(existing.end_offsets)} partitions instead of {len(topic.partitions)}"
-    if existing.may_have_archive and not tiered.may_have_archive(topic.first_settings):
+    if existing.may_have_archive and not tiered.may_have_archive(topic.initial_settings):
         return "already has an archive of its own"
     return None
 
@@ -91,9 +91,10 @@ def _refused_topics(session: Session, plan: Plan) -> Iterator[str]:
                 yield f"topic {tried[result.name].name}: {reason(result.error_code, result.error_message)}"
 
 
-def _refused_limits(session: Session, plan: Plan) -> Iterator[str]:
+def _refused_groups_and_quotas(session: Session, plan: Plan) -> Iterator[str]:
     try:
-        set_limits(session, plan.groups, plan.facts.export.quotas, validate_only=True)
+        configure_groups(session.client, plan.groups, validate_only=True)
+        set_quotas(session.client, plan.facts.export.quotas, validate_only=True)
     except NoResponseError:
         raise
     except CommandError as error:

@@ -76,7 +76,8 @@ class ExportDirectory:
             return
         raise CommandError(f"the export is damaged: {self.path / saved.file} is missing")
 
-    def write_records(self, topic: str, records: Iterable[tuple[int, Record]], end_offsets: list[int]) -> SavedRecords:
+    def write_records(self, topic: str, records: Iterable[tuple[int, Record]]) -> tuple[str, int, str]:
+        """Returns the name of the file, the number of records, and their checksum."""
         checksum, count = sha256(), 0
         with self._writing() as file:
             for partition, record in records:
@@ -86,11 +87,15 @@ class ExportDirectory:
                 count += 1
         name = f"records-{topic[:MAX_TOPIC_LENGTH]}-{checksum.hexdigest()[:16]}.jsonl"
         self._install(name)
-        return SavedRecords(name, count, checksum.hexdigest(), end_offsets)
+        return name, count, checksum.hexdigest()
 
     def write(self, export: Export) -> None:
+        try:
+            Export.decode((content := export.encode()).decode())
+        except ValueError as error:
+            raise CommandError(f"the cluster has a part that an import could not read: {error}") from None
         with self._writing() as file:
-            file.write(export.encode())
+            file.write(content)
         self._install(MAIN_FILE)
 
     def remove_leftovers(self) -> None:

@@ -6,8 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from kstore.cli.changes import commit_offsets, set_start_offsets
 from kstore.cli.clients.pool import MAX_IDLE
 from kstore.cli.clients.refusals import DeniedError, reason, refusal
+from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.access import acls
 from kstore.cli.commands.exports import writing
+from kstore.cli.commands.exports.archives import IMPORT_MARK
 from kstore.cli.commands.exports.checks import group_conflicts, refuse, topic_conflicts
 from kstore.cli.commands.exports.directory import ExportDirectory
 from kstore.cli.commands.exports.journal import Claim, Entry, append_entry, create_journal, read_journal
@@ -44,12 +46,13 @@ class Execution:
         self._create([each for each in topics if not facts.claim_of(each.name)])
         self._restore([each for each in topics if each.archive])
         self._replay([each for each in topics if each.records])
-        self._place_groups()
-        losses = list(losses_of(self._plan))
+        advanced = self._place_groups()
+        losses = [*losses_of(self._plan), *(f"group {name}: offsets that a client has advanced" for name in advanced)]
         self._note(Entry(losses=losses))  # This large entry precedes the quotas, which apply to the import too.
         say("setting the group settings, quotas and ACLs")
-        self._session.retry(lambda _: writing.set_limits(self._session, self._plan.groups, facts.export.quotas))
-        refused = self._create_acls()
+        self._session.retry(lambda _: writing.configure_groups(self._session.client, self._plan.groups))
+        self._session.retry(lambda _: writing.set_quotas(self._session.client, facts.export.quotas))
+        refused = self._session.retry(lambda _: self._create_acls())
         try:
             self._note(Entry(is_finished=True, losses=losses + refused if refused else None))
         except DeniedError:
@@ -70,11 +73,14 @@ class Execution:
                 for part in chunks(chunk, PARTITIONS_PER_REQUEST // max(len(each.partitions) for each in chunk) or 1):
                     session.retry(writing.create_missing, [each.new_topic for each in part])
                     progress.advance(len(part))
+        refuse(topic_conflicts(self._plan, session.retry(read_topics, names)))
+        writing.replace_settings(session, {each.name: each.initial_settings for each in topics})
+        # A client may have written before the settings took effect.
         refuse(topic_conflicts(self._plan, existing := session.retry(read_topics, names)))
-        writing.replace_settings(session, {each.name: each.first_settings for each in topics})
         claims = {}
         for topic in topics:
             session.retry(writing.grow, topic.name, len(topic.partitions))
+            session.retry(Survey.chosen, topic.name, [len(topic.partitions) - 1])
             ends = [each.end_offset for each in topic.partitions] if topic.archive else []
             claims[topic.name] = Claim(existing[topic.name].id, topic.archive_id, ends)
         self._note(Entry(topics=claims))
@@ -83,7 +89,9 @@ class Execution:
         for index, topic in enumerate(topics, 1):
             assert topic.archive is not None
             say(f"restoring {topic.name} ({index} of {len(topics)})")
-            restore = Restore(topic.archive.source, self._session.client, Wanted(), wait_s=self._session.wait_s)
+            restore = Restore(
+                topic.archive.source, self._session.client, Wanted(settings=IMPORT_MARK), wait_s=self._session.wait_s
+            )
             restore.fill(restore.read_manifests(len(topic.partitions)), topic.settings, should_warn=False)
 
     def _replay(self, topics: Sequence[TopicPlan]) -> None:
@@ -97,32 +105,36 @@ class Execution:
             replay(self._session, self._directory, topic, producer_id)
         writing.replace_settings(self._session, {each.name: each.settings for each in topics})
 
-    def _place_groups(self) -> None:
+    def _place_groups(self) -> list[str]:
+        """Returns the groups that a client has advanced since an earlier run. They keep those offsets."""
         if not (groups := self._plan.groups):
-            return
+            return []
         say(f"setting the offsets of {count_text(len(groups), 'group')}")
         # The plan may be hours old by now.
         refuse(group_conflicts(self._plan, existing := self._session.retry(read_all_groups)))
         self._note(Entry(groups=list(groups)))
         bounds = self._session.retry(read_offsets, {topic for each in groups.values() for topic in each.offsets})
         progress = Progress("committing", len(groups), has_bar=True, amount_text="{:,} groups".format)
+        advanced = []
         with progress, ThreadPoolExecutor(MAX_IDLE) as threads:
-            for _ in threads.map(lambda name: self._place_group(name, existing.get(name), bounds), groups):
+            results = threads.map(lambda name: self._place_group(name, existing.get(name), bounds), groups)
+            for name, is_ahead in zip(groups, results, strict=True):
+                advanced += [name] if is_ahead else []
                 progress.advance(1)
+        return advanced
 
-    def _place_group(self, name: str, existing: Group | None, bounds: Mapping[str, list[Bounds]]) -> None:
+    def _place_group(self, name: str, existing: Group | None, bounds: Mapping[str, list[Bounds]]) -> bool:
+        """Sets the missing offsets. True if another one is ahead of the plan."""
         group, present = self._plan.groups[name], (existing.committed if existing else None) or {}
         commits = {(topic, each.partition): each for topic, own in group.offsets.items() for each in own}
         # Retention may already have raised a first offset.
         offsets = {key: bounds[key[0]][each.partition].within(each.offset) for key, each in commits.items()}
-        if any(present.get(key, 0) > offset for key, offset in offsets.items()):
-            warn(f"a client has advanced the offsets of group {name} since the import began; they stay as they are")
-        if not (missing := {key: offset for key, offset in offsets.items() if key not in present}):
-            return
-        if group.is_share_group:
+        missing = {key: offset for key, offset in offsets.items() if key not in present}
+        if missing and group.is_share_group:
             self._session.retry(set_start_offsets, name, missing)
-        else:
+        elif missing:
             self._session.retry(commit_offsets, name, missing, {key: each.metadata for key, each in commits.items()})
+        return any(present.get(key, 0) > offset for key, offset in offsets.items())
 
     def _create_acls(self) -> list[str]:
         """Denials come first. The cluster's own ACLs come last and at once, because they may lock this user out."""

@@ -9,7 +9,7 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading
 from kstore.cli.commands.exports.directory import ExportDirectory
 from kstore.cli.commands.exports.journal import read_journal
-from kstore.cli.commands.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedTopic
+from kstore.cli.commands.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.commands.exports.settings import INHERITED_KEYS
 from kstore.cli.figures.groups import SHARE, Group
@@ -17,7 +17,10 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import TOPIC_RESOURCE
-from kstore.model import READ_COMMITTED, uuid_to_text
+from kstore.model import uuid_to_text
+
+# Compaction may remove an unread record in favour of a later one. So further passes read what has been added meanwhile.
+COMPACTED_PASSES = 5
 
 
 def export_cluster(session: Session, directory: ExportDirectory, with_records: Collection[str]) -> None:
@@ -128,25 +131,24 @@ def _with_records(session: Session, directory: ExportDirectory, export: Export, 
     if (topic := export.topics.get(name)) is None:
         raise CommandError(f"{name} was created or deleted during the export")
 
-    def read_stable_ends() -> list[int]:
-        bounds = session.retry(reading.read_offsets, [name], READ_COMMITTED)[name]
-        return [each.end_offset for each in bounds[: len(topic.end_offsets)]]
+    is_compacted = "compact" in (topic.inherited | topic.settings).get("cleanup.policy", "")
+    ends: list[int] = []
 
     def read() -> Iterator[tuple[int, Record]]:
-        for number, end_offset in enumerate(ends):
-            for record in reading.read_records(session, (name, number), topic.first_offsets[number], end_offset):
-                yield number, record
-                progress.advance(1)
-            if "compact" in (topic.inherited | topic.settings).get("cleanup.policy", ""):
-                # Compaction may have removed a record meanwhile, in favour of a later one.
-                later = reading.read_records(session, (name, number), end_offset, read_stable_ends()[number])
-                yield from ((number, record) for record in later)
+        for number, offset in enumerate(topic.first_offsets):
+            for _ in range(COMPACTED_PASSES if is_compacted else 1):
+                if (end_offset := session.retry(reading.read_stable_end, (name, number))) <= offset:
+                    break
+                for record in reading.read_records(session, (name, number), offset, end_offset):
+                    yield number, record
+                    progress.advance(1)
+                offset = end_offset
+            ends.append(offset)
 
-    ends = read_stable_ends()
+    with Progress(f"saving {name}", 0, amount_text="{:,} records".format) as progress:
+        records = SavedRecords(*directory.write_records(name, read()), ends)
     for number, (stable, end) in enumerate(zip(ends, topic.end_offsets, strict=True)):
         if stable < end:
             warn(f"{name}-{number} has an open transaction, so its records from offset {stable} on are not saved")
-    with Progress(f"saving {name}", 0, amount_text="{:,} records".format) as progress:
-        records = directory.write_records(name, read(), ends)
     _check_ids(export, Survey(session.client, [name]))
     return replace(topic, records=records)

@@ -19,6 +19,7 @@ from kstore.cli.commands.exports.session import Session
 from kstore.cli.commands.exports.target import read_target
 from kstore.cli.commands.remote.restore import REPEAT_ADVICE, check_cluster
 from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import warn
 from kstore.client.stores.catalog import topics_of
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.store import Store, StoreError
@@ -32,7 +33,9 @@ def import_cluster(
         if (export := directory.read()) is None:
             raise UsageError(f"{directory.path} contains no export, because it has no {MAIN_FILE}")
         records = {name: measure(directory, each.records) for name, each in export.topics.items() if each.records}
-        journal = read_journal(session)[export.identity]
+        journal = (imports := read_journal(session)).pop(export.identity, Entry())
+        for other in (identity for identity, each in imports.items() if not each.is_finished):
+            warn(f"the import of the export {other} has not finished, and only that export can continue it")
         _check_same_command(journal, store)
         if journal.is_finished:
             say("This export was already imported, so nothing was changed.")

@@ -8,7 +8,8 @@ from typing import Self
 
 from kstore.cli.commands.exports.typed_json import from_json
 from kstore.cli.terminal.output import without_terminal_controls
-from kstore.cluster.access.acl import Acl, Operation, Pattern, PatternType, Permission, ResourceType
+from kstore.cli.terminal.places import parse_time_ms
+from kstore.cluster.access.acl import WILDCARD, Acl, Operation, Pattern, PatternType, Permission, ResourceType
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
 from kstore.errors import KafkaError
@@ -109,6 +110,10 @@ class Export:
         """It survives a copy and an edit, so that an import can continue with either."""
         return f"{self.cluster_id} {self.exported_at}"
 
+    @property
+    def exported_ms(self) -> int:
+        return parse_time_ms(self.exported_at)
+
     def encode(self) -> bytes:
         content = asdict(self)
         document = {"version": VERSION, "checksum": _checksum_of(content), **content}
@@ -132,13 +137,15 @@ class Export:
         return export
 
     def _check(self) -> None:
+        parse_time_ms(self.exported_at)
         for name, topic in self.topics.items():
             _check_topic(name, topic)
         for quota in self.quotas:
             Entity.of(quota.entity)
         for acl in map(SavedAcl.parse, self.acls):
-            if acl.operation is not Operation.TWO_PHASE_COMMIT:  # Kafka accepts it.
-                acl.check()
+            # Kafka can have ACLs with this operation, and with any text as their host.
+            if acl.operation is not Operation.TWO_PHASE_COMMIT:
+                acl._replace(host=WILDCARD).check()
 
 
 def _check_topic(name: str, topic: SavedTopic) -> None:

@@ -10,7 +10,7 @@ from kstore.cli.commands.exports.archives import Archive, Archives, Extent, Skip
 from kstore.cli.commands.exports.journal import Claim, Entry
 from kstore.cli.commands.exports.model import Commit, Export, SavedAcl, SavedGroup, SavedRecords, SavedTopic, Settings
 from kstore.cli.commands.exports.target import Target
-from kstore.cli.commands.remote.restore import CLOSED_TO_PRODUCERS
+from kstore.cli.commands.remote.restore import CLOSED_TO_PRODUCERS, SIZE_KEY
 
 
 @dataclass(frozen=True)
@@ -42,14 +42,14 @@ class TopicPlan:
     records: SavedRecords | None
     partitions: list[Extent]
     replicas: int
-    # The topic has the first settings until it is filled.
-    first_settings: Settings
+    # The topic has the initial settings until it is filled.
+    initial_settings: Settings
     settings: Settings
     unknown_keys: list[str]
 
     @property
     def new_topic(self) -> NewTopic:
-        return NewTopic(self.name, len(self.partitions), self.replicas, self.first_settings)
+        return NewTopic(self.name, len(self.partitions), self.replicas, self.initial_settings)
 
     @property
     def archive_id(self) -> str | None:
@@ -89,26 +89,27 @@ def _plan_topic(facts: Facts, name: str, usual_replicas: int) -> TopicPlan:
     existing = facts.target.topics.get(name)
     replicas = existing.replicas if existing else facts.replicas or (saved.replicas if saved else usual_replicas)
     if archive:
-        partitions, wanted = _restored(archive, saved, facts.claim_of(name), defaults)
+        partitions, wanted = _restored(facts, name, archive)
     else:
         partitions, wanted = _created(facts, name)
     final = settings.fitted(wanted, replicas, defaults)
-    first = CLOSED_TO_PRODUCERS if archive else settings.for_replay(final, defaults) if records else final
+    initial = CLOSED_TO_PRODUCERS if archive else settings.for_replay(final, defaults) if records else final
     return TopicPlan(
-        name, saved, archive, records, partitions, replicas, first, final, sorted(wanted.keys() - defaults)
+        name, saved, archive, records, partitions, replicas, initial, final, sorted(wanted.keys() - defaults)
     )
 
 
-def _restored(
-    archive: Archive, saved: SavedTopic | None, claim: Claim | None, defaults: Settings
-) -> tuple[list[Extent], Settings]:
+def _restored(facts: Facts, name: str, archive: Archive) -> tuple[list[Extent], Settings]:
+    saved, claim, defaults = facts.export.topics.get(name), facts.claim_of(name), facts.target.topic_defaults
     claimed_ends = dict(enumerate(claim.archive_ends)) if claim else {}
     partitions = [
         each._replace(end_offset=min(each.end_offset, claimed_ends.get(number, each.end_offset)))
         for number, each in enumerate(archive.partitions)
     ]
     if saved is None or saved.id != archive.id:
-        return partitions, archive.settings
+        # A manifest lacks the old brokers' default size, but the saved topics show it.
+        old_default = settings.highest(SIZE_KEY, (each.inherited for each in facts.export.topics.values()))
+        return partitions, old_default | archive.settings
     unarchived = [Extent()] * (len(saved.end_offsets) - len(partitions))
     return partitions + unarchived, settings.of_both(saved, archive.settings, defaults)
 

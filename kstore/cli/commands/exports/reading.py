@@ -15,7 +15,7 @@ from kstore.cli.commands.exports.model import SavedAcl, SavedQuota, Settings
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.figures import configs
 from kstore.cli.figures.groups import Group, read_groups
-from kstore.cli.figures.offsets import read_bounds
+from kstore.cli.figures.offsets import offsets_at, read_bounds
 from kstore.cli.figures.records import Chunk, fetch
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import ARCHIVE_HINT, Bounds, Key, require, require_first_offsets
@@ -23,7 +23,7 @@ from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.users import MECHANISMS
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.error_names import ERROR_CODES, error_codes
-from kstore.model import READ_COMMITTED, READ_UNCOMMITTED
+from kstore.model import LATEST_TIMESTAMP, READ_COMMITTED, READ_UNCOMMITTED
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest
 
@@ -91,6 +91,11 @@ def read_offsets(survey: Survey, topics: Iterable[str], isolation: int = READ_UN
     keys = [key for each in partitions.values() for key in each]
     require(keys, bounds := read_bounds(survey, keys, isolation))
     return {name: [bounds[key] for key in each] for name, each in partitions.items()}
+
+
+def read_stable_end(survey: Survey, key: Key) -> int:
+    require([key], ends := offsets_at(survey, [key], LATEST_TIMESTAMP, READ_COMMITTED))
+    return ends[key]
 
 
 def read_acls(client: ClusterClient) -> list[SavedAcl] | None:

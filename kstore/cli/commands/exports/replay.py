@@ -6,20 +6,22 @@ even from a run that was killed (KIP-98).
 """
 
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
+from itertools import count, groupby
 from operator import attrgetter, itemgetter
 
 from kstore._native.batches.batch import HEADER_SIZE
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore.cli.changes import append_batch
+from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports.archives import Extent
 from kstore.cli.commands.exports.directory import NO_TIMESTAMP, ExportDirectory
 from kstore.cli.commands.exports.model import SavedRecords
 from kstore.cli.commands.exports.plan import TopicPlan
-from kstore.cli.commands.exports.reading import read_offsets, read_records
+from kstore.cli.commands.exports.reading import read_offsets, read_records, read_stable_end
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
 from kstore.model import READ_COMMITTED
 
@@ -36,13 +38,13 @@ def measure(directory: ExportDirectory, saved: SavedRecords) -> list[Extent]:
     extents = [Extent()] * len(saved.end_offsets)
     with Progress(f"checking {saved.file}", saved.count, amount_text="{:,} records".format) as progress:
         for number, records in _by_partition(directory, saved):
-            count, size, oldest_ms = 0, 0, NO_TIMESTAMP
+            end_offset, size, oldest_ms = 0, 0, NO_TIMESTAMP
             for record in records:
-                count, size = count + 1, size + _size_of(record)
+                end_offset, size = record.offset + 1, size + _size_of(record)
                 if oldest_ms == NO_TIMESTAMP or NO_TIMESTAMP < record.timestamp < oldest_ms:
                     oldest_ms = record.timestamp
                 progress.advance(1)
-            extents[number] = Extent(0, count, size, oldest_ms)
+            extents[number] = Extent(0, end_offset, size, oldest_ms)
     return extents
 
 
@@ -67,10 +69,21 @@ def replay(session: Session, directory: ExportDirectory, topic: TopicPlan, produ
         for number, records in _by_partition(directory, topic.records):
             for batch in _cut(records, min(BATCH_BYTES, *limits)):
                 if missing := batch[max(0, ends[number] - batch[0].offset) :]:
-                    data = _encode(missing, producer_id)
-                    if session.retry(append_batch, (topic.name, number), data, may_repeat=True) != missing[0].offset:
-                        raise _foreign_records(topic.name)
+                    _append(session, (topic.name, number), missing, producer_id)
                 progress.advance(len(batch))
+
+
+def _append(session: Session, key: Key, records: Sequence[Record], producer_id: int) -> None:
+    """A producer expires by the timestamps of its records, which are old here. So a retry first looks at the end."""
+    batch, attempts = _encode(records, producer_id), count()
+
+    def send(survey: Survey) -> int:
+        if next(attempts) and read_stable_end(survey, key) == records[-1].offset + 1:
+            return records[0].offset
+        return append_batch(survey, key, batch)
+
+    if session.retry(send) != records[0].offset:
+        raise _foreign_records(key[0])
 
 
 def _foreign_records(topic: str) -> CommandError:

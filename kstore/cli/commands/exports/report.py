@@ -1,11 +1,14 @@
 """The texts of an import: its plan, its warnings, and what does not come back."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import zip_longest
 
+from kstore.cli.commands.exports.archives import Skip
 from kstore.cli.commands.exports.model import Export
 from kstore.cli.commands.exports.plan import Plan, TopicPlan
 from kstore.cli.commands.remote.listing import offsets_texts
 from kstore.cli.terminal.output import Column, count_text, one_line, print_table, size_text, some_of
+from kstore.cluster.quotas.entity import Entity
 from kstore.remote.expiry import Limits
 
 COLUMNS = (
@@ -33,6 +36,11 @@ def show_plan(plan: Plan, now_ms: int) -> None:
     for name in plan.groups:
         say(f"group {name}: {'; '.join(_group_changes(plan, name)) or 'no offsets'}")
     say(f"set {count_text(len(export.quotas), 'quota')} and {count_text(len(plan.acls), 'ACL')}")
+    present = {Entity.of(each.entity): each.limits for each in plan.facts.target.quotas}
+    for quota in export.quotas:
+        limits = present.get(entity := Entity.of(quota.entity), {})
+        if keys := [key for key, value in quota.limits.items() if limits.get(key, value) != value]:
+            say(f"warning: the saved quota of {entity} replaces its current {', '.join(keys)}")
     for topic in plan.topics.values():
         for warning in (*_warnings_of(plan, topic), *_expiry_warnings(topic, now_ms)):
             say(f"warning: {topic.name} {warning}")
@@ -68,6 +76,8 @@ def _warnings_of(plan: Plan, topic: TopicPlan) -> Iterator[str]:
         yield "exists, but is empty. It gets the saved settings"
     if saved and saved.is_tiered and facts.archives is None:
         yield "was tiered. Without --store it becomes an ordinary topic, and its archive is not restored"
+    elif saved and facts.archives and facts.archives.skipped.get(f"{topic.name}.{saved.id}") is Skip.DELETED:
+        yield "was deleted after the export" + (", but its saved records are replayed" if topic.records else "")
     elif saved and saved.is_tiered and not topic.archive:
         yield "was tiered, but the store has no archive to restore it from"
     if saved and saved.records and topic.archive:
@@ -94,7 +104,9 @@ def losses_of(plan: Plan) -> Iterator[str]:
             places = (f"{name}-{number} {' '.join(offsets_texts(ranges))}" for number, ranges in lost.items())
             yield f"{name}: {count_text(count, 'offset')} lost ({', '.join(places)})"
         if topic.replicas < (wanted := plan.facts.replicas or (topic.saved or topic).replicas):
-            yield f"{name}: its {wanted} replicas, because it existed with {topic.replicas}; see `kstore topics alter`"
+            yield f"{name}: its {wanted} replicas, because it existed with {topic.replicas}; see `topics reassign`"
+        if topic.saved is None:
+            yield f"{name}: the offsets of its groups; set them, or auto.offset.reset=latest skips its records"
         if topic.unknown_keys:
             yield f"{name}: settings that this cluster does not have ({', '.join(topic.unknown_keys)})"
     for name, group in export.groups.items():
@@ -108,15 +120,15 @@ def losses_of(plan: Plan) -> Iterator[str]:
 
 def _lost_offsets(topic: TopicPlan) -> Iterator[list[range]]:
     """For each partition. Retention has deleted what lies below the start of an archive, so that is no loss."""
-    if (saved := topic.saved) is None:
-        yield from (list(each.holes) for each in topic.partitions)
-        return
-    for number, (first_offset, end_offset) in enumerate(zip(saved.first_offsets, saved.end_offsets, strict=True)):
-        holes: Sequence[range] = ()
-        kept_end = topic.records.end_offsets[number] if topic.records else 0
-        if topic.keeps_offsets:
-            holes, kept_end = topic.partitions[number].holes, topic.partitions[number].end_offset
-        yield [each for each in (*holes, range(max(first_offset, kept_end), end_offset)) if each]
+    tails = []
+    if saved := topic.saved:
+        for number, (first_offset, end_offset) in enumerate(zip(saved.first_offsets, saved.end_offsets, strict=True)):
+            kept_end = topic.records.end_offsets[number] if topic.records else 0
+            if topic.keeps_offsets:
+                kept_end = topic.partitions[number].end_offset
+            tails.append(range(max(first_offset, kept_end), end_offset))
+    for extent, tail in zip_longest(topic.partitions, tails):
+        yield [each for each in (*(extent.holes if extent else ()), tail) if each]
 
 
 def show_losses(title: str, losses: Sequence[str], export: Export, users: Mapping[str, list[str]]) -> None:

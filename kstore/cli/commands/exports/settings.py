@@ -1,13 +1,16 @@
 """Decides the settings of an imported topic."""
 
+from collections.abc import Iterable
+
 from kstore.cli.commands.exports.model import SavedTopic, Settings
+from kstore.cli.commands.remote.restore import SIZE_KEY
 from kstore.model import LONG_MAX
 from kstore.remote.recovery import longest_retention
 from kstore.server.metadata import tiered
 
 MIN_ISR = "min.insync.replicas"
 # An imported topic has these as its own settings, even if it inherited them before.
-PINNED_KEYS = ("cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms")
+PINNED_KEYS = ("cleanup.policy", SIZE_KEY, "retention.bytes", "retention.ms")
 # It gets the others only if the new cluster has a different default.
 INHERITED_KEYS = (
     *PINNED_KEYS,
@@ -17,6 +20,7 @@ INHERITED_KEYS = (
     "max.compaction.lag.ms",
     "message.timestamp.type",
     "min.compaction.lag.ms",
+    MIN_ISR,
 )
 THROTTLE_KEYS = ("follower.replication.throttled.replicas", "leader.replication.throttled.replicas")
 TIERING_PREFIXES = ("remote.", "local.retention.")
@@ -25,7 +29,7 @@ DURING_REPLAY = {
     "cleanup.policy": "delete",
     "retention.bytes": "-1",
     "retention.ms": "-1",
-    "max.message.bytes": str(1 << 30),
+    SIZE_KEY: str(1 << 30),
     "segment.bytes": str(1 << 30),
     "message.timestamp.type": "CreateTime",
     "message.timestamp.after.max.ms": str(LONG_MAX),
@@ -34,9 +38,17 @@ DURING_REPLAY = {
 }
 
 
+def highest(key: str, candidates: Iterable[Settings]) -> Settings:
+    numbers = [int(each[key]) for each in candidates if each.get(key, "").isdecimal()]
+    return {key: str(max(numbers))} if numbers else {}
+
+
 def of_export(saved: SavedTopic, defaults: Settings) -> Settings:
     kept = {key: text for key, text in saved.inherited.items() if key in PINNED_KEYS or defaults.get(key, text) != text}
-    return kept | saved.settings
+    if MIN_ISR in kept:
+        kept |= highest(MIN_ISR, [kept, defaults])
+    # The size is 0 if the export ran during a restore.
+    return {key: text for key, text in (kept | saved.settings).items() if (key, text) != (SIZE_KEY, "0")}
 
 
 def of_both(saved: SavedTopic, archived: Settings, defaults: Settings) -> Settings:
@@ -44,10 +56,8 @@ def of_both(saved: SavedTopic, archived: Settings, defaults: Settings) -> Settin
     exported = of_export(saved, defaults)
     if "compact" in exported.get("cleanup.policy", ""):
         del exported["cleanup.policy"]  # A tiered topic is never compacted.
-    if exported.get("max.message.bytes") == "0":
-        del exported["max.message.bytes"]  # The export ran during a restore.
-    merged = archived | exported if saved.is_tiered else exported | archived
-    return merged | longest_retention([exported, archived])
+    merged = (archived | exported) if saved.is_tiered else (exported | archived)
+    return merged | longest_retention([exported, archived]) | highest(SIZE_KEY, [exported, archived])
 
 
 def without_tiering(settings: Settings) -> Settings:

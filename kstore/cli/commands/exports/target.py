@@ -9,7 +9,7 @@ from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.refusals import DeniedError, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading
-from kstore.cli.commands.exports.model import JOURNAL_TOPIC, Settings
+from kstore.cli.commands.exports.model import JOURNAL_TOPIC, SavedQuota, Settings
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.figures.groups import SHARE_VERSIONS, Group
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
@@ -35,6 +35,7 @@ class Target:
     topics: dict[str, ExistingTopic]
     groups: dict[str, Group]
     users: dict[str, list[str]]
+    quotas: list[SavedQuota]
     # All keys that a topic or a group can have there.
     topic_defaults: Settings
     group_keys: Collection[str]
@@ -51,6 +52,7 @@ def read_target(session: Session, topics: Collection[str]) -> Target:
             topics=read_topics(survey, survey.topics.keys() & topics),
             groups=reading.read_all_groups(survey),
             users=reading.read_users(session.client),
+            quotas=reading.read_quotas(session.client),
             topic_defaults=_read_topic_defaults(survey),
             group_keys={key for each in probed for key in each.inherited},
             has_share_groups=_has_share_groups(survey),

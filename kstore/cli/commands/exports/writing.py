@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from kstore.cli.changes import NewTopic, create_topics
+from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import raise_if_refused, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands import quotas
@@ -25,14 +26,12 @@ def create_missing(survey: Survey, topics: Sequence[NewTopic]) -> None:
 
 
 def grow(survey: Survey, topic: str, partitions: int) -> None:
-    """Adds the missing partitions. It succeeds only when the metadata has them."""
     if len(survey.chosen(topic, [])) >= partitions:
         return
     wanted = CreatePartitionsRequest.CreatePartitionsTopic(name=topic, count=partitions, assignments=None)
     request = CreatePartitionsRequest(topics=[wanted], timeout_ms=survey.pool.timeout_ms)
     response = survey.pool.ask_controller(request, range(2), codes=lambda found: [found.results[0].error_code])
     raise_if_refused(*response.results)
-    raise CommandError(f"the new partitions of {topic} have not appeared")
 
 
 def replace_settings(session: Session, wanted: Mapping[str, Settings]) -> None:
@@ -56,11 +55,11 @@ def new_producer_id(survey: Survey) -> int:
     return response.producer_id
 
 
-def set_limits(
-    session: Session, groups: Mapping[str, SavedGroup], saved: Sequence[SavedQuota], *, validate_only: bool = False
-) -> None:
-    """Applies the settings of the groups, and then the quotas."""
-    for settings in chunks((name, each.settings) for name, each in groups.items() if each.settings):
-        alter_groups(session.client, dict(settings), validate_only=validate_only)
-    for limits in chunks((Entity.of(each.entity), each.limits) for each in saved):
-        quotas.alter(session.client, dict(limits), validate_only=validate_only)
+def configure_groups(client: ClusterClient, groups: Mapping[str, SavedGroup], *, validate_only: bool = False) -> None:
+    for chunk in chunks((name, each.settings) for name, each in groups.items() if each.settings):
+        alter_groups(client, dict(chunk), validate_only=validate_only)
+
+
+def set_quotas(client: ClusterClient, saved: Sequence[SavedQuota], *, validate_only: bool = False) -> None:
+    for chunk in chunks((Entity.of(each.entity), each.limits) for each in saved):
+        quotas.alter(client, dict(chunk), validate_only=validate_only)
