@@ -180,7 +180,7 @@ def commit_offsets(
             if each.error_code in HAS_MEMBERS:
                 raise CommandError(f"{group} has members: stop them first")
             if each.error_code:
-                raise refusal(each.error_code, None, f"{topic.name}-{each.partition_index}")
+                raise refusal(each.error_code, None, f"group {group}, {topic.name}-{each.partition_index}")
 
 
 def set_start_offsets(survey: Survey, share_group: str, offsets: Mapping[Key, int]) -> None:

@@ -163,8 +163,11 @@ def test_archive_of_a_discarded_cluster_does_not_displace_saved_records(start):
 
 def test_copy_of_a_rehearsal_does_not_bring_a_deleted_topic_back(old, new, start, store):
     create_tiered(old, "t")
-    old.run(EXPORT)
-    start().run(IMPORT, old.store)
+    old.run(EXPORT, "--records=t")
+    (rehearsal := start()).run(IMPORT, old.store)
+    assert "has grown" not in new.run(PLAN, new.store).out
+    fill(rehearsal, "t", numbered(6))
+    assert "has grown" in new.run(PLAN, new.store).out.partition("not come back")[2]
     delete(old, store, "t")
     assert "another import" in new.run(IMPORT, new.store).out
     assert new.read("t") == []
@@ -194,6 +197,23 @@ def test_message_size_is_not_lowered(old, new):
     assert [new.settings(name)["max.message.bytes"] for name in ("t", "later")] == ["3000000", "2000000"]
 
 
+def test_saved_records_take_the_place_of_an_empty_archive(old, new):
+    create_tiered(old, "t", 3)
+    old.run(EXPORT, "--records=t")
+    new.run(IMPORT, new.store)
+    assert (new.read("t"), new.settings("t")["remote.storage.enable"]) == (numbered(3), "true")
+
+
+def test_later_topic_returns_despite_new_defaults_and_a_lost_partition(old, new, store):
+    old.run(EXPORT)
+    create_tiered(old, "t", partitions=2, retention_ms=2**50)
+    old.broker.stop()
+    shutil.rmtree(Path("store", find_topic(store, "t").folder, "1"))
+    new.run(f"cluster config --set log.retention.ms=-1 --set log.local.retention.ms={2**51}")
+    assert "t-1: all records, because it has no archive" in new.run(IMPORT, new.store).out
+    assert new.read("t") == numbered(10)
+
+
 def test_longer_retention_wins(old, new):
     create_tiered(old, "t", retention_bytes=50_000)
     old.run(EXPORT)
@@ -219,6 +239,7 @@ def test_tiered_topic_becomes_ordinary_without_the_store(old, new):
     old.run(EXPORT, "--records=t")
     assert "becomes an ordinary topic" in new.run(IMPORT).out
     assert new.read("t") == numbered(13)
+    assert len(list(Path("data-1/t-0").glob("*.log"))) > 1
     assert not [key for key in new.settings("t") if key.startswith(("remote.", "local."))]
     assert "without --store" in new.run(IMPORT, new.store, status=1).err
 
@@ -227,6 +248,8 @@ def test_damaged_manifest_and_wrong_store_are_refused_before_any_change(old, new
     create_tiered(old, "t")
     old.run(EXPORT)
     old.broker.stop()
+    next(Path("store").rglob("0000*")).unlink()
+    assert "is missing" in new.run(IMPORT, new.store, status=1).err
     next(Path("store").rglob("manifest")).write_text("damaged")
     assert "remote rebuild" in new.run(IMPORT, new.store, status=1).err
     edit(lambda export: export.update(cluster_id="other"))

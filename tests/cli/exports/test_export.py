@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 from kstore.cli.changes import empty
 from kstore.cli.commands.exports import reading, session
 from kstore.cli.commands.exports.directory import ExportDirectory
-from tests.cli.exports.sites import EXPORT, MAIN_FILE, numbered, saved, saved_files
+from tests.cli.exports.sites import EXPORT, MAIN_FILE, WITH_ACLS, numbered, saved, saved_files
 
 
 def test_export_has_all_parts_in_private_files_without_a_password(old):
@@ -88,7 +88,7 @@ def test_export_is_whole_at_each_rename_and_leaves_other_files(old, monkeypatch)
     monkeypatch.setattr(os, "replace", replace_and_copy)
     old.run(EXPORT, "--records=t")
     assert [len(list(each.read_records(each.read().topics["t"].records))) for each in copies] == [1, 2]
-    old.run(EXPORT)
+    assert "records of t" in old.run(EXPORT).err
     assert saved_files().keys() == {"cluster.json", "records-notes.jsonl"}
 
 
@@ -118,6 +118,15 @@ def test_export_of_another_cluster_is_not_replaced(old, new):
     assert saved_files() == before
     MAIN_FILE.write_text("{}")
     assert "not replaced" in old.run(EXPORT, status=1).err
+
+
+def test_saved_topic_that_is_hidden_now_is_an_error(start):
+    old = start(WITH_ACLS | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": True})
+    for name in ("t", "hidden"):
+        old.create(name)
+    old.run(EXPORT)
+    old.run("acls add --user alice --operation Read --topic hidden")
+    assert "may not describe hidden" in old.run(EXPORT, status=1).err
 
 
 def test_missing_topic_and_second_export_are_refused(old):

@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Consumer
 
 from kstore.cli.changes import append_batch
-from kstore.cli.commands.exports import replay
+from kstore.cli.commands.exports import importing, replay
 from tests.cli.exports.sites import EXPORT, IMPORT, MAIN_FILE, PLAN, WITH_ACLS, edit, numbered, saved
 from tests.judge.java import wait_until
 
@@ -64,9 +64,13 @@ def test_records_pass_the_limits_of_their_topic(old, start):
     old.create("t")
     old.write("t", records, compression=1)
     old.run("topics alter t -c message.timestamp.type=LogAppendTime -c cleanup.policy=compact,delete")
+    old.run("topics alter t -c segment.bytes=2MB")
+    old.commit("g", "t", 1)
     old.run(EXPORT, "--records=t")
     new = start({"log.message.timestamp.before.max.ms": 1000})
-    assert "t has records that expire at once" in new.run(IMPORT).out
+    output = new.run(IMPORT).out
+    assert "t has records that expire at once" in output
+    assert "auto.offset.reset=earliest for g" in output
     assert new.read("t") == records
     pinned = {"max.message.bytes": "1048588", "retention.bytes": "-1", "retention.ms": "604800000"}
     assert new.settings("t") == old.settings("t") | pinned
@@ -183,7 +187,7 @@ def interrupt_second_batch(site):
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(replay, "append_batch", append)
-        site.run(IMPORT, status=130)
+        assert "repeat the command" in site.run(IMPORT, status=130).err
     return batches[-1]
 
 
@@ -199,6 +203,16 @@ def test_lost_response_doubles_nothing_if_the_leader_has_forgotten_the_producer(
     monkeypatch.setattr(replay, "BatchBuilder", lambda kind=replay.BatchBuilder, **_producer: kind())
     new.brokers.faults.disconnect(api="Produce", topic="t", after_work=True)
     new.run(IMPORT)
+    assert new.read("t") == numbered(9)
+
+
+def test_import_that_another_has_overtaken_advises_no_deletion(exported, new, monkeypatch):
+    def overtake(*_arguments, show_plan=importing.show_plan):
+        monkeypatch.setattr(importing, "show_plan", show_plan)
+        new.run(IMPORT)
+
+    monkeypatch.setattr(importing, "show_plan", overtake)
+    assert "another run" in new.run(IMPORT, status=1).err
     assert new.read("t") == numbered(9)
 
 

@@ -17,6 +17,7 @@ from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import Store
 from kstore.model import uuid_to_text
 from kstore.remote.manifest import Manifest
+from kstore.remote.names import RESTORED
 from kstore.server.metadata import tiered
 
 # An import has this among the settings in the notes of its copies. `kstore remote restore` refuses that key.
@@ -34,6 +35,9 @@ class Extent(NamedTuple):
     # The timestamp from which retention counts for the first of them.
     oldest_ms: int = NO_TIMESTAMP
     holes: Sequence[range] = ()
+    lacks_archive: bool = False
+    # The size of a batch with the largest saved record.
+    largest_batch: int = 0
 
 
 class Skip(Enum):
@@ -41,6 +45,8 @@ class Skip(Enum):
     CLOSED = "it is closed, because tiering was turned off"
     UNFINISHED = "it is an unfinished copy"
     COPY = "it is a copy that another import has made"
+    GROWN_COPY = "it is a copy that another import has made, and has grown since; `kstore remote restore` can get it"
+    EMPTY = "it has never had a record, so the saved ones are replayed"
     IGNORED = "the export ignores it, as it does the archives of earlier clusters"
     EARLIER = "it is older than the export, which does not have its topic"
     NAMESAKE = "another archive of that name is restored"
@@ -96,11 +102,22 @@ def _read_archive(topic: ArchivedTopic, export: Export) -> Archive | Skip:
     is_turned_off = (saved := _saved_as(topic, export)) and tiered.is_turned_off(saved.settings)
     if not any(each.is_open for each in manifests) or (is_turned_off and any(each.is_closed for each in manifests)):
         return Skip.CLOSED
+    if saved and saved.records and saved.records.count and not any(each.end_offset for each in manifests):
+        return Skip.EMPTY
     return Archive(topic, list(map(_extent_of, manifests)), settings_of(manifests))
 
 
 def _read_manifest(topic: ArchivedTopic, partition: int) -> Manifest:
-    return with_later_objects(topic.files(partition), topic.manifest(partition))
+    files = topic.files(partition)
+    manifest, present = with_later_objects(files, topic.manifest(partition)), files.object_sizes()
+    missing = [row for row in manifest.rows if row.has_object and row.name not in present]
+    # The retention of a running source may just have deleted them.
+    if missing and missing[-1].end_offset > topic.manifest(partition).start_offset:
+        raise CommandError(
+            f"{files.key_of(missing[-1].name)} is missing in the store. Put it back, or run"
+            f" `kstore remote rebuild {topic.store.address} {topic.full_name} --partition {partition} --give-up`"
+        )
+    return manifest
 
 
 def _source_id(topic: ArchivedTopic) -> str | None:
@@ -128,7 +145,8 @@ def _reason_to_skip(topic: ArchivedTopic, export: Export, ancestors: Collection[
     if _saved_as(topic, export):
         return None
     if topic.restore_note and IMPORT_MARK.items() <= topic.restore_note.settings.items():
-        return Skip.COPY
+        has_grown = any(row.claim > RESTORED for each in topic.readable_manifests() for row in each.rows)
+        return Skip.GROWN_COPY if has_grown else Skip.COPY
     return Skip.EARLIER if topic_id in ancestors or not _has_changed_since(topic, export.exported_ms) else None
 
 
@@ -153,4 +171,6 @@ def _extent_of(manifest: Manifest) -> Extent:
     rows = manifest.rows
     oldest_ms = next((each.max_timestamp for each in rows if each.has_object), NO_TIMESTAMP)
     holes = [each.offsets for each in rows if not each.has_object]
-    return Extent(manifest.start_offset, manifest.end_offset, rows.size_in_bytes, oldest_ms, holes)
+    return Extent(
+        manifest.start_offset, manifest.end_offset, rows.size_in_bytes, oldest_ms, holes, not manifest.is_open
+    )

@@ -36,7 +36,7 @@ def add_export(group: Commands) -> None:
     parser.add_argument("directory", metavar="DIR", help="the directory of the export, which is created if necessary")
     parser.add_argument(
         "--records",
-        type=lambda text: [name.strip() for name in text.split(",")],
+        type=lambda text: text.replace(",", " ").split() or [text],
         action="extend",
         default=[],
         metavar="TOPIC",

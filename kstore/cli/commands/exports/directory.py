@@ -116,11 +116,14 @@ class ExportDirectory:
 
     @contextmanager
     def _writing(self) -> Iterator[BinaryIO]:
-        (path := self.path / TEMPORARY_FILE).unlink(missing_ok=True)
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            yield file
-            file.flush()
-            calls.sync(file.fileno())
+        try:
+            (path := self.path / TEMPORARY_FILE).unlink(missing_ok=True)
+            with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+                yield file
+                file.flush()
+                calls.sync(file.fileno())
+        except OSError as error:
+            raise CommandError(f"cannot write to {self.path}: {error.strerror}") from None
 
     def _install(self, name: str) -> None:
         os.replace(self.path / TEMPORARY_FILE, self.path / name)

@@ -1,7 +1,8 @@
 """Carries out the plan of an import. Each step can be repeated, so a run after an interruption takes them again."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from copy import deepcopy
 
 from kstore.cli.changes import commit_offsets, set_start_offsets
 from kstore.cli.clients.pool import MAX_IDLE
@@ -22,6 +23,7 @@ from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.commands.exports.target import read_topics
 from kstore.cli.commands.remote.restore import Restore, Wanted
 from kstore.cli.figures.groups import Group
+from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, warn
 from kstore.cli.terminal.places import Bounds
 from kstore.cli.terminal.progress import Progress
@@ -37,6 +39,7 @@ class Execution:
 
     def __init__(self, session: Session, directory: ExportDirectory, plan: Plan) -> None:
         self._session, self._directory, self._plan, self._facts = session, directory, plan, plan.facts
+        self._known = deepcopy(plan.facts.journal)
 
     def run(self, foreign_archives: list[str]) -> list[str]:
         """Returns what did not come back."""
@@ -61,6 +64,14 @@ class Execution:
 
     def _note(self, entry: Entry) -> None:
         append_entry(self._session, self._facts.export.identity, entry)
+        self._known.add(entry)
+
+    def _refuse(self, conflicts: Iterable[str]) -> None:
+        if found := list(conflicts):
+            stored = read_journal(self._session)[self._facts.export.identity]
+            if (stored.topics, set(stored.groups)) != (self._known.topics, set(self._known.groups)):
+                raise CommandError("another run of this import has overtaken this one; let it end")
+            refuse(found)
 
     def _create(self, topics: Sequence[TopicPlan]) -> None:
         """A topic may exist already, from a killed run or from a client that has asked for it."""
@@ -73,10 +84,10 @@ class Execution:
                 for part in chunks(chunk, PARTITIONS_PER_REQUEST // max(len(each.partitions) for each in chunk) or 1):
                     session.retry(writing.create_missing, [each.new_topic for each in part])
                     progress.advance(len(part))
-        refuse(topic_conflicts(self._plan, session.retry(read_topics, names)))
+        self._refuse(topic_conflicts(self._plan, session.retry(read_topics, names)))
         writing.replace_settings(session, {each.name: each.initial_settings for each in topics})
         # A client may have written before the settings took effect.
-        refuse(topic_conflicts(self._plan, existing := session.retry(read_topics, names)))
+        self._refuse(topic_conflicts(self._plan, existing := session.retry(read_topics, names)))
         claims = {}
         for topic in topics:
             session.retry(writing.grow, topic.name, len(topic.partitions))
@@ -111,7 +122,7 @@ class Execution:
             return []
         say(f"setting the offsets of {count_text(len(groups), 'group')}")
         # The plan may be hours old by now.
-        refuse(group_conflicts(self._plan, existing := self._session.retry(read_all_groups)))
+        self._refuse(group_conflicts(self._plan, existing := self._session.retry(read_all_groups)))
         self._note(Entry(groups=list(groups)))
         bounds = self._session.retry(read_offsets, {topic for each in groups.values() for topic in each.offsets})
         progress = Progress("committing", len(groups), has_bar=True, amount_text="{:,} groups".format)

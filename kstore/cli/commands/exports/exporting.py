@@ -5,6 +5,8 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from kstore._native.batches.record import Record
+from kstore.cli.clients.pool import METADATA_VERSIONS
+from kstore.cli.clients.refusals import DENIALS
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading
 from kstore.cli.commands.exports.directory import ExportDirectory
@@ -14,10 +16,11 @@ from kstore.cli.commands.exports.session import Session
 from kstore.cli.commands.exports.settings import INHERITED_KEYS
 from kstore.cli.figures.groups import SHARE, Group
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import count_text, timestamp_text, warn
+from kstore.cli.terminal.output import count_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import uuid_to_text
+from kstore.protocol.messages.metadata import MetadataRequest
 
 # Compaction may remove an unread record in favour of a later one. So further passes read what has been added meanwhile.
 COMPACTED_PASSES = 5
@@ -27,7 +30,8 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
     if internal := UNSAVED_TOPICS.intersection(with_records):
         raise UsageError(f"--records: {min(internal)} is an internal topic, which an export leaves out")
     with directory.locked(is_writer=True):
-        _check_replaceable(directory, session.survey)
+        if previous := _check_replaceable(directory, session.survey):
+            _check_omissions(previous, session.survey, with_records)
         session.client.metadata(list(with_records))  # It names a topic that is missing or hidden.
         try:
             export = _read_cluster(session)
@@ -48,11 +52,12 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
     print(f"exported {', '.join(count_text(count, noun) for noun, count in counts.items())} to {directory.path}")
 
 
-def _check_replaceable(directory: ExportDirectory, survey: Survey) -> None:
+def _check_replaceable(directory: ExportDirectory, survey: Survey) -> Export | None:
+    """Returns the previous export."""
     advice = "It was not replaced; export into a new directory"
     try:
         if (previous := directory.read()) is None:
-            return
+            return None
     except CommandError as error:
         raise CommandError(f"{error}. {advice}") from None
     saved_ids = {each.id for each in previous.topics.values()}
@@ -61,14 +66,24 @@ def _check_replaceable(directory: ExportDirectory, survey: Survey) -> None:
     elif saved_ids and saved_ids.isdisjoint(map(uuid_to_text, survey.topic_ids.values())):
         evidence = "this cluster has none of its topic ids"
     else:
-        return
+        return previous
     raise CommandError(f"{directory.path} contains the export of another cluster: {evidence}. {advice}")
+
+
+def _check_omissions(previous: Export, survey: Survey, with_records: Collection[str]) -> None:
+    """A broker admits that it hides a topic only if a request names it."""
+    missing = [MetadataRequest.MetadataRequestTopic(name=name) for name in previous.topics if name not in survey.topics]
+    response = survey.pool.ask_any(MetadataRequest(topics=missing, allow_auto_topic_creation=False), METADATA_VERSIONS)
+    if hidden := [each.name or "" for each in response.topics if each.error_code in DENIALS]:
+        raise CommandError(f"this user may not describe {some_of(hidden)}; run the export as a super user")
+    if dropped := [name for name, each in previous.topics.items() if each.records and name not in with_records]:
+        warn(f"the previous export has the records of {some_of(dropped)}, but this one leaves them out; see --records")
 
 
 def _read_cluster(session: Session) -> Export:
     client, imports = session.client, read_journal(session).values()
     if not all(each.is_finished for each in imports):
-        warn("an import into this cluster has not finished, so the export may be incomplete")
+        warn("an import into this cluster has not finished, so the export may lack parts, and have temporary settings")
 
     def read(survey: Survey) -> Export:
         # The groups come before the topics, so that no offset is beyond the saved end.

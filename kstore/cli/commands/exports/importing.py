@@ -14,7 +14,7 @@ from kstore.cli.commands.exports.model import JOURNAL_TOPIC, Export
 from kstore.cli.commands.exports.plan import Facts, make_plan
 from kstore.cli.commands.exports.reading import read_users
 from kstore.cli.commands.exports.replay import measure
-from kstore.cli.commands.exports.report import losses_of, say, show_losses, show_plan
+from kstore.cli.commands.exports.report import losses_of, say, show_losses, show_plan, show_reset_advice
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.commands.exports.target import read_target
 from kstore.cli.commands.remote.restore import REPEAT_ADVICE, check_cluster
@@ -47,13 +47,15 @@ def import_cluster(
         check_plan(session, directory, plan)
     show_plan(plan, round(1000 * time.time()))
     if not should_execute:
+        show_reset_advice(plan)
         show_losses("What will not come back:", list(losses_of(plan)), export, target.users)
         say("Nothing was changed. Repeat the command with --execute, and keep all clients stopped until it ends.")
         return
     say("Keep all clients stopped until the import ends.")
-    with _advising("The import has not finished; repeat the command to continue it"):
+    with _advising("This run has not finished; repeat the command to continue the import"):
         losses = Execution(session, directory, plan).run(_foreign_archives(store, session.survey))
     say("The import has finished.")
+    show_reset_advice(plan)
     _show_end(directory, export, losses, target.users)
 
 
@@ -61,6 +63,9 @@ def import_cluster(
 def _advising(advice: str) -> Iterator[None]:
     try:
         yield
+    except KeyboardInterrupt as interrupt:
+        interrupt.args = (advice,)
+        raise
     except UsageError:
         raise
     except (CommandError, StoreError) as error:

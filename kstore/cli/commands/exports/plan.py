@@ -10,7 +10,7 @@ from kstore.cli.commands.exports.archives import Archive, Archives, Extent, Skip
 from kstore.cli.commands.exports.journal import Claim, Entry
 from kstore.cli.commands.exports.model import Commit, Export, SavedAcl, SavedGroup, SavedRecords, SavedTopic, Settings
 from kstore.cli.commands.exports.target import Target
-from kstore.cli.commands.remote.restore import CLOSED_TO_PRODUCERS, SIZE_KEY
+from kstore.cli.commands.remote.restore import CLOSED_TO_PRODUCERS
 
 
 @dataclass(frozen=True)
@@ -25,6 +25,11 @@ class Facts:
     journal: Entry
     # The option --replicas.
     replicas: int | None
+
+    def skip_of(self, topic: str) -> Skip | None:
+        """Why the archive with the saved id is not restored."""
+        saved = self.export.topics.get(topic)
+        return self.archives.skipped.get(f"{topic}.{saved.id}") if saved and self.archives else None
 
     def claim_of(self, topic: str) -> Claim | None:
         """A claim ends with the deletion of its topic."""
@@ -85,15 +90,17 @@ def make_plan(facts: Facts) -> Plan:
 def _plan_topic(facts: Facts, name: str, usual_replicas: int) -> TopicPlan:
     saved, defaults = facts.export.topics.get(name), facts.target.topic_defaults
     archive = facts.archives.chosen.get(name) if facts.archives else None
-    records = saved.records if saved and not archive else None
+    records = saved.records if saved and not archive and facts.skip_of(name) is not Skip.DELETED else None
     existing = facts.target.topics.get(name)
     replicas = existing.replicas if existing else facts.replicas or (saved.replicas if saved else usual_replicas)
     if archive:
         partitions, wanted = _restored(facts, name, archive)
     else:
-        partitions, wanted = _created(facts, name)
+        partitions, wanted = _created(facts, name, records)
     final = settings.fitted(wanted, replicas, defaults)
-    initial = CLOSED_TO_PRODUCERS if archive else settings.for_replay(final, defaults) if records else final
+    initial = CLOSED_TO_PRODUCERS if archive else final
+    if records:
+        initial = settings.for_replay(final, defaults, max(each.largest_batch for each in partitions))
     return TopicPlan(
         name, saved, archive, records, partitions, replicas, initial, final, sorted(wanted.keys() - defaults)
     )
@@ -107,19 +114,17 @@ def _restored(facts: Facts, name: str, archive: Archive) -> tuple[list[Extent], 
         for number, each in enumerate(archive.partitions)
     ]
     if saved is None or saved.id != archive.id:
-        # A manifest lacks the old brokers' default size, but the saved topics show it.
-        old_default = settings.highest(SIZE_KEY, (each.inherited for each in facts.export.topics.values()))
-        return partitions, old_default | archive.settings
+        return partitions, settings.of_later_archive(archive.settings, facts.export.topics.values(), defaults)
     unarchived = [Extent()] * (len(saved.end_offsets) - len(partitions))
     return partitions + unarchived, settings.of_both(saved, archive.settings, defaults)
 
 
-def _created(facts: Facts, name: str) -> tuple[list[Extent], Settings]:
+def _created(facts: Facts, name: str, records: SavedRecords | None) -> tuple[list[Extent], Settings]:
     saved = facts.export.topics[name]
     wanted = settings.of_export(saved, facts.target.topic_defaults)
-    if facts.archives is None or facts.archives.skipped.get(f"{name}.{saved.id}") is Skip.CLOSED:
+    if facts.archives is None or facts.skip_of(name) is Skip.CLOSED:
         wanted = settings.without_tiering(wanted)
-    return facts.records.get(name) or [Extent()] * len(saved.end_offsets), wanted
+    return facts.records[name] if records else [Extent()] * len(saved.end_offsets), wanted
 
 
 def _plan_group(saved: SavedGroup, topics: Mapping[str, TopicPlan], target: Target) -> SavedGroup:

@@ -38,13 +38,14 @@ def measure(directory: ExportDirectory, saved: SavedRecords) -> list[Extent]:
     extents = [Extent()] * len(saved.end_offsets)
     with Progress(f"checking {saved.file}", saved.count, amount_text="{:,} records".format) as progress:
         for number, records in _by_partition(directory, saved):
-            end_offset, size, oldest_ms = 0, 0, NO_TIMESTAMP
+            end_offset, size, largest, oldest_ms = 0, 0, 0, NO_TIMESTAMP
             for record in records:
-                end_offset, size = record.offset + 1, size + _size_of(record)
+                end_offset, size = record.offset + 1, size + (added := _size_of(record))
+                largest = max(largest, HEADER_SIZE + added)
                 if oldest_ms == NO_TIMESTAMP or NO_TIMESTAMP < record.timestamp < oldest_ms:
                     oldest_ms = record.timestamp
                 progress.advance(1)
-            extents[number] = Extent(0, end_offset, size, oldest_ms)
+            extents[number] = Extent(0, end_offset, size, oldest_ms, largest_batch=largest)
     return extents
 
 
@@ -64,7 +65,7 @@ def check_replayed(session: Session, directory: ExportDirectory, name: str, save
 def replay(session: Session, directory: ExportDirectory, topic: TopicPlan, producer_id: int) -> None:
     assert topic.records is not None
     ends = check_replayed(session, directory, topic.name, topic.records)
-    limits = [int(topic.settings.get(key, BATCH_BYTES)) for key in ("max.message.bytes", "segment.bytes")]
+    limits = [int((topic.initial_settings | topic.settings)[key]) for key in ("max.message.bytes", "segment.bytes")]
     with Progress("replaying", topic.records.count, has_bar=True, amount_text="{:,} records".format) as progress:
         for number, records in _by_partition(directory, topic.records):
             for batch in _cut(records, min(BATCH_BYTES, *limits)):

@@ -76,24 +76,39 @@ def _warnings_of(plan: Plan, topic: TopicPlan) -> Iterator[str]:
         yield "exists, but is empty. It gets the saved settings"
     if saved and saved.is_tiered and facts.archives is None:
         yield "was tiered. Without --store it becomes an ordinary topic, and its archive is not restored"
-    elif saved and facts.archives and facts.archives.skipped.get(f"{topic.name}.{saved.id}") is Skip.DELETED:
-        yield "was deleted after the export" + (", but its saved records are replayed" if topic.records else "")
-    elif saved and saved.is_tiered and not topic.archive:
+    elif facts.skip_of(topic.name) is Skip.DELETED:
+        yield "was deleted after the export, so the records from before stay deleted"
+    elif saved and saved.is_tiered and not topic.archive and not facts.skip_of(topic.name):
         yield "was tiered, but the store has no archive to restore it from"
     if saved and saved.records and topic.archive:
         yield "is restored from its archive, so its saved records are not replayed"
     if any(each.holes for each in topic.partitions):
-        yield "has offsets without records in its archive, where consumers may stop; see `kstore remote rebuild`"
+        yield "lacks offsets in its archive. Consumers stop there, unless `kstore remote rebuild` has given them up"
 
 
 def _expiry_warnings(topic: TopicPlan, now_ms: int) -> Iterator[str]:
-    if "delete" not in topic.settings.get("cleanup.policy", "delete"):
-        return
-    limits = Limits.of_settings(topic.settings)
+    limits = _limits_of(topic)
     if any(each.oldest_ms >= 0 and 0 <= limits.max_age_ms < now_ms - each.oldest_ms for each in topic.partitions):
         yield f"has records that expire at once, because they are older than retention.ms={limits.max_age_ms}"
     if any(0 <= limits.max_bytes < each.size for each in topic.partitions):
         yield f"has records that may expire at once, because it is larger than retention.bytes={limits.max_bytes}"
+
+
+def show_reset_advice(plan: Plan) -> None:
+    """No committed offset is safe from retention, and an import leaves many groups at the oldest record."""
+    at_risk = {
+        name
+        for name, topic in plan.topics.items()
+        if max(_limits_of(topic)) >= 0 and any(each.size for each in topic.partitions)
+    }
+    if groups := [
+        name for name, each in plan.groups.items() if not each.is_share_group and at_risk & set(each.offsets)
+    ]:
+        say(f"Use auto.offset.reset=earliest for {some_of(groups)}, because retention may pass the imported offsets.")
+
+
+def _limits_of(topic: TopicPlan) -> Limits:
+    return Limits.of_settings(topic.settings if "delete" in topic.settings.get("cleanup.policy", "delete") else {})
 
 
 def losses_of(plan: Plan) -> Iterator[str]:
@@ -105,10 +120,15 @@ def losses_of(plan: Plan) -> Iterator[str]:
             yield f"{name}: {count_text(count, 'offset')} lost ({', '.join(places)})"
         if topic.replicas < (wanted := plan.facts.replicas or (topic.saved or topic).replicas):
             yield f"{name}: its {wanted} replicas, because it existed with {topic.replicas}; see `topics reassign`"
+        for number in (number for number, each in enumerate(topic.partitions) if each.lacks_archive):
+            yield f"{name}-{number}: all records, because it has no archive"
         if topic.saved is None:
             yield f"{name}: the offsets of its groups; set them, or auto.offset.reset=latest skips its records"
         if topic.unknown_keys:
             yield f"{name}: settings that this cluster does not have ({', '.join(topic.unknown_keys)})"
+    for name, skip in plan.facts.archives.skipped.items() if plan.facts.archives else ():
+        if skip is Skip.GROWN_COPY:
+            yield f"the archive {name}: {skip.value}"
     for name, group in export.groups.items():
         if name not in plan.groups:
             yield f"share group {name}, because this cluster has no share groups"

@@ -5,9 +5,11 @@ from collections.abc import Iterable
 from kstore.cli.commands.exports.model import SavedTopic, Settings
 from kstore.cli.commands.remote.restore import SIZE_KEY
 from kstore.model import LONG_MAX
+from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.remote.recovery import longest_retention
 from kstore.server.metadata import tiered
 
+SEGMENT_KEY = "segment.bytes"
 MIN_ISR = "min.insync.replicas"
 # An imported topic has these as its own settings, even if it inherited them before.
 PINNED_KEYS = ("cleanup.policy", SIZE_KEY, "retention.bytes", "retention.ms")
@@ -30,7 +32,6 @@ DURING_REPLAY = {
     "retention.bytes": "-1",
     "retention.ms": "-1",
     SIZE_KEY: str(1 << 30),
-    "segment.bytes": str(1 << 30),
     "message.timestamp.type": "CreateTime",
     "message.timestamp.after.max.ms": str(LONG_MAX),
     "message.timestamp.before.max.ms": str(LONG_MAX),
@@ -60,6 +61,16 @@ def of_both(saved: SavedTopic, archived: Settings, defaults: Settings) -> Settin
     return merged | longest_retention([exported, archived]) | highest(SIZE_KEY, [exported, archived])
 
 
+def of_later_archive(archived: Settings, saved: Iterable[SavedTopic], defaults: Settings) -> Settings:
+    """A manifest lacks the old brokers' default size, but the saved topics show it."""
+    settings = highest(SIZE_KEY, (each.inherited for each in saved)) | archived
+    for key in ("retention.bytes", "retention.ms"):
+        local, total = int(defaults.get(f"local.{key}", SAME_AS_TOTAL)), int(archived[key])
+        if total >= 0 and (local == -1 or local > total):  # Brokers would refuse the topic with this default.
+            settings.setdefault(f"local.{key}", str(SAME_AS_TOTAL))
+    return settings
+
+
 def without_tiering(settings: Settings) -> Settings:
     return {key: text for key, text in settings.items() if not key.startswith(TIERING_PREFIXES)}
 
@@ -72,5 +83,7 @@ def fitted(settings: Settings, replicas: int, defaults: Settings) -> Settings:
     return kept if tiered.is_true(kept, tiered.KEY) else without_tiering(kept)
 
 
-def for_replay(settings: Settings, defaults: Settings) -> Settings:
-    return without_tiering(settings) | {key: text for key, text in DURING_REPLAY.items() if key in defaults}
+def for_replay(settings: Settings, defaults: Settings, largest_batch: int) -> Settings:
+    """Segments stay as small as possible, because only whole ones expire. A record may have been compressed before."""
+    segments = highest(SEGMENT_KEY, [defaults | settings, {SEGMENT_KEY: str(largest_batch)}])
+    return without_tiering(settings) | {key: text for key, text in DURING_REPLAY.items() if key in defaults} | segments

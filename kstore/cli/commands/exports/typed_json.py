@@ -25,7 +25,7 @@ def _convert(kind: Any, value: Any, place: str) -> Any:
     if origin is UnionType:
         return None if value is None else _convert(arguments[0], value, place)
     expected = dict if is_dataclass(origin) else origin
-    if type(value) is int:
+    if type(value) is int and kind in (int, float):
         if not 0 <= value <= LONG_MAX:
             raise ValueError(f"{place} is out of range")
         value = float(value) if kind is float else value
