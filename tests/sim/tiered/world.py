@@ -12,7 +12,7 @@ from kstore.cluster.zk import znodes
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition, uuid_from_text
 from kstore.remote import objects
-from kstore.remote.manifest import BatchId, Manifest
+from kstore.remote.manifest import BatchId
 from kstore.remote.names import MANIFEST, MARKS, reserve_key, store_file_key
 from kstore.remote.recovery import given_up
 from kstore.replica.partition import Partition
@@ -95,7 +95,7 @@ class TieredWorld(World):
         self.zookeeper.expire(session)
 
     def _confirm_missed_switch(self, key: TopicPartition) -> None:
-        """A leader waits if it was down when tiering was turned on, and no other one could begin the archive.
+        """A leader waits if it has missed the switch or a deletion just before it, and no other one began the archive.
 
         The operator follows its alarm with `remote init --force`, and deletes the offsets that this gives up.
         """
@@ -103,9 +103,9 @@ class TieredWorld(World):
         if leader is None or leader.archive is None or Alarm.WAITING not in leader.archive.alarms():
             return
         note, path = leader.log.tiered_note, f"{self.archive_of(key).folder}/{MANIFEST}"
-        if self.faults.counts["tiering on"] and note and not note.saw_switch and path not in self.bucket.files:
-            start_offset = leader.log.log_start_offset
-            manifest = given_up(Manifest(key.topic), start_offset).with_start(start_offset, BatchId())
+        before, start_offset = self.archive_of(key).manifest, leader.log.log_start_offset
+        if self.faults.counts["tiering on"] and note and note.deleted_offset < start_offset and not before.is_open:
+            manifest = given_up(before, start_offset).with_start(start_offset, BatchId())
             self.bucket.files[path] = stored = with_new_write_id(manifest).encode()
             self._on_store_changed(path, stored)
 
