@@ -342,6 +342,11 @@ class Fetcher(FetcherCore):
             self.on_useless_records(partition, state, self.last_response_ms)
         state.last_truncation = leader_end, state.offset
 
+    def restart_at(self, partition: Partition, state: PartitionFetchState, offset: int, now_ms: int) -> None:
+        self._session.ask_again(partition.topic_partition)
+        partition.log.begin_again(offset, now_ms=now_ms, wait=False)
+        state.offset = offset
+
     # --- waiting for the disk ---
 
     def on_disk_work_ended(

@@ -94,8 +94,8 @@ def truncate_copy(source: PartitionLog, copy: PartitionLog, *, now_ms: int, wait
             copy.truncate_to(source.log_end_offset, now_ms=now_ms, wait=wait)
         return
     end = source.epoch_end_offset(epoch)
-    if end.epoch < 0:
-        # Restart the copy, because the source was truncated fully and does not know the epoch any more.
+    if end.epoch < 0 or copy.high_watermark < end.end_offset == source.log_start_offset:
+        # The source was truncated fully, or has deleted all records of that epoch (rule no-unchecked-records).
         copy.truncate_fully_and_start_at(source.log_start_offset, now_ms=now_ms, wait=wait)
     elif end.epoch < epoch or end.end_offset < copy.log_end_offset:
         offset = truncation_offset(end, copy.epoch_end_offset(end.epoch), copy.log_end_offset)

@@ -100,8 +100,8 @@ class Broker:
         self.fetcher.add(self.partition)
         return effects
 
-    def append(self, *values: bytes, acks: int = 1) -> tuple:
-        batch = BatchBuilder()
+    def append(self, *values: bytes, acks: int = 1, **producer: int) -> tuple:
+        batch = BatchBuilder(**producer)
         for value in values:
             batch.append(NOW, None, value)
         data = batch.build()

@@ -340,6 +340,45 @@ def test_follower_out_of_range_fits_its_log_to_leader(
     assert two.fetcher.fetch_states[KEY].offset == expected[1]
 
 
+def append_as_producer(broker: Broker, count: int) -> None:
+    for sequence in range(count):
+        broker.append(b"a", producer_id=7, producer_epoch=0, base_sequence=sequence)
+
+
+@pytest.mark.parametrize("count", [2, 3], ids=["it ends at the start", "it ends later"])
+def test_follower_forgets_uncommitted_batches_below_the_leaders_start(one: Broker, two: Broker, count: int) -> None:
+    two.lead(0, isr=(1, 2))
+    append_as_producer(two, count)
+    one.lead(1, isr=(1,))
+    for _ in range(4):
+        one.append(b"b")
+    one.partition.delete_records(2)
+    two.follow(one, 1)
+    for _ in range(4):
+        two.fetch(one)
+    assert (two.log.log_start_offset, two.log.high_watermark) == (2, 4)
+    two.lead(2, isr=(2,))
+    append_as_producer(two, count)
+    assert two.log.log_end_offset == 4 + count
+
+
+@pytest.mark.parametrize("has_election", [False, True])
+def test_follower_remembers_committed_batches_below_the_leaders_start(
+    one: Broker, two: Broker, has_election: bool
+) -> None:
+    one.lead(0, isr=(1, 2))
+    two.follow(one, 0)
+    append_as_producer(one, 2)
+    while (two if has_election else one).log.high_watermark < 2:
+        two.fetch(one)
+    if has_election:
+        one.lead(1, isr=(1, 2))
+        two.follow(one, 1)
+    one.partition.delete_records(2)
+    two.fetch(one)
+    assert (two.log.log_start_offset, list(two.log.producer_state.producers)) == (2, [7])
+
+
 @pytest.mark.parametrize(
     ("leader", "own", "expected"),
     [((3, 10), (3, 8), 8), ((3, 5), (3, 8), 5), ((3, 10), (2, 6), 6), ((3, 10), (-1, -1), 9)],

@@ -123,6 +123,10 @@ class FetcherCore:
         """Truncates a log that has diverged from the leader's (rule truncate-on-fetch)."""
 
     @abstractmethod
+    def restart_at(self, partition: Partition, state: PartitionFetchState, offset: int, now_ms: int) -> None:
+        """Empties a log that the leader cannot compare with its own (rule no-unchecked-records)."""
+
+    @abstractmethod
     def before_copy(self, partition: Partition, data: FetchedPartition, now_ms: int) -> None:
         """Prepares an empty log or an unfinished copy for the response, or raises (rule one-source)."""
 

@@ -119,6 +119,14 @@ MUTANTS = (
         "pass",
     ),
     Mutant(
+        "no-unchecked-records",
+        "a follower keeps uncommitted records below the leader's start",
+        "replica.fetcher:Fetcher.restart_at",
+        "partition.log.begin_again(offset, now_ms=now_ms, wait=False)",
+        "partition.log.truncate_to(offset, now_ms=now_ms); partition.log.update_high_watermark(offset)",
+        ("tests/replica/test_replication.py",),
+    ),
+    Mutant(
         "no-later-epoch/1",
         "a follower appends batches of epochs above the one it fetched in",
         "_native.log.log:LogCore.plan_as_follower",

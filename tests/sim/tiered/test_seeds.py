@@ -11,7 +11,11 @@ MISSED_SWITCH = 120283
 FIRST_READ = 120424
 # An archive begins below the start of the next leader, because of retention and because of DeleteRecords.
 LOW_BEGINNINGS = [5294, 5473]
-PINNED = [MISSED_SWITCH, FIRST_READ, *LOW_BEGINNINGS]
+# A replica learns of a deletion only after the switch, and is elected before the archive has begun.
+MISSED_DELETION = 7059
+# A replaced leader returns with uncommitted batches, whose offsets its successor has released.
+RELEASED_DIVERGENCE = 7201
+PINNED = [MISSED_SWITCH, FIRST_READ, *LOW_BEGINNINGS, MISSED_DELETION, RELEASED_DIVERGENCE]
 
 
 @pytest.mark.parametrize("seed", first_cases(3, [*range(1, 1 + amount(5, long=24)), *PINNED]))
