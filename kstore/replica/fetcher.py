@@ -343,7 +343,7 @@ class Fetcher(FetcherCore):
         state.last_truncation = leader_end, state.offset
 
     def restart_at(self, partition: Partition, state: PartitionFetchState, offset: int, now_ms: int) -> None:
-        self._session.ask_again(partition.topic_partition)
+        self._session.on_error()  # The response is not used, and a leader sends its offsets only once in a session.
         partition.log.begin_again(offset, now_ms=now_ms, wait=False)
         state.offset = offset
 

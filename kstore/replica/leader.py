@@ -161,6 +161,8 @@ class Leader(LeaderCore):
         end_offset = self.followers[replica_id].end_offset
         if end_offset < self.log.high_watermark or end_offset < self.epoch_start_offset:
             return NO_EFFECTS
+        if 0 <= self.followers[replica_id].log_start_offset < end_offset == self.log.log_start_offset:
+            return NO_EFFECTS  # It may still have to empty its log (rule no-unchecked-records).
         self.isr_state = PendingExpand(state.isr, replica_id)
         # The confirmed change is logged as "ISR changed". One fetch may come here for thousands of partitions.
         logger.debug(

@@ -362,6 +362,15 @@ def test_follower_forgets_uncommitted_batches_below_the_leaders_start(one: Broke
     assert two.log.log_end_offset == 4 + count
 
 
+def test_follower_at_the_leaders_start_joins_only_with_that_start(one: Broker) -> None:
+    one.lead(1, isr=(1,))
+    one.append(b"a", b"b")
+    one.partition.delete_records(2)
+    for start, should_join in ((0, False), (2, True)):
+        effects = one.partition.leader.on_follower_fetch(2, 2, start, 2, 50, START)
+        assert (IsrProposed in map(type, effects)) == should_join
+
+
 @pytest.mark.parametrize("has_election", [False, True])
 def test_follower_remembers_committed_batches_below_the_leaders_start(
     one: Broker, two: Broker, has_election: bool

@@ -690,12 +690,13 @@ class PartitionLog(LogState):
     def _start_at(self, offset: int, log_start_offset: int, now_ms: int) -> None:
         self._remove_segments(list(self.segments), now_ms)
         try:
+            # This comes first, because after a crash an old snapshot at `offset` would fit the new segment.
+            self.producer_state.truncate_fully_and_start_at(offset)
             segment = create_segment(self.directory, offset, self.config, now_ms)
             self.segments.add(segment)
             self._active = segment
             self.store_cleaner_notes(NO_NOTES)
             self.leader_epoch_cache.clear()
-            self.producer_state.truncate_fully_and_start_at(offset)
         except OSError as error:
             raise self.log_dir.fail(f"truncating {self.topic_partition}", error) from error
         self.sync_before_append(Change.NAMES)

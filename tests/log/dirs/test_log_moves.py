@@ -363,6 +363,18 @@ def test_impossible_moves_are_refused_by_name(manager: LogManager, tmp_path: Pat
         manager.moves.prefer(TP, str(tmp_path / "b"))
 
 
+def test_copy_drops_uncommitted_records_below_the_start_of_its_replica(manager: LogManager, tmp_path: Path) -> None:
+    source, copy = manager.logs[TP], manager.moves.begin(TP, str(tmp_path / "b"), NOW)
+    copy_all(source, copy)
+    source.truncate_to(4, now_ms=NOW)
+    source.assign_epoch_start_offset(5, 4)
+    append(source, batch(), leader_epoch=5)
+    source.update_high_watermark(5)
+    source.maybe_increment_log_start_offset(5)
+    truncate_copy(source, copy, now_ms=NOW)
+    assert (copy.log_end_offset, copy.segments.size_in_bytes) == (5, 0)
+
+
 def test_a_copy_is_cut_where_its_replica_was(manager: LogManager, tmp_path: Path) -> None:
     source = manager.logs[TP]
     copy = manager.moves.begin(TP, str(tmp_path / "b"), NOW)
