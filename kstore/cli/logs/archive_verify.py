@@ -12,7 +12,7 @@ from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
-from kstore.client.stores.later_objects import find_later_objects
+from kstore.client.stores.later_objects import find_later_objects, with_later_objects
 from kstore.remote.envelope import DamagedArchiveError, require
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST, ObjectName
@@ -26,6 +26,8 @@ class Checked(NamedTuple):
     manifest: Manifest
     damage: str | None = None
     later: Collection[ObjectName] = ()
+    # Why a restore refuses the later objects.
+    later_damage: str | None = None
 
 
 def verify_archives(archives: Archives, *, as_json: bool, quiet: bool) -> Findings:
@@ -72,9 +74,18 @@ def _look_again(checked: Checked) -> Checked:
         return checked
     try:
         checked.files.require_manifest()
-        return checked._replace(later=find_later_objects(checked.files, checked.manifest))
+        later = find_later_objects(checked.files, checked.manifest)
     except DamagedArchiveError as error:
         return checked._replace(damage=str(error))
+    return checked._replace(later=later, later_damage=_find_later_damage(checked)) if later else checked
+
+
+def _find_later_damage(checked: Checked) -> str | None:
+    try:
+        with_later_objects(checked.files, checked.manifest)
+    except DamagedArchiveError as error:
+        return str(error)
+    return None
 
 
 def _report_later_objects(checked: Checked, findings: Findings) -> None:
@@ -83,7 +94,9 @@ def _report_later_objects(checked: Checked, findings: Findings) -> None:
         return
     address, manifest = checked.files.address_of(MANIFEST), checked.manifest
     facts = f"it ends at offset {manifest.end_offset}, but the objects at {max(checked.later).end_offset}"
-    if any(name.claim > manifest.claim for name in checked.later):
+    if checked.later_damage:
+        _report(findings, address, "later-objects", f"{checked.later_damage}; see `kstore remote rebuild`")
+    elif any(name.claim > manifest.claim for name in checked.later):
         findings.damaged(address, "later-objects", f"the manifest is outdated: {facts}; see `kstore remote rebuild`")
     else:
         causes = "an upload has not finished, or this is a copy of the store with an outdated manifest"

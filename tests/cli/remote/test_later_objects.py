@@ -79,3 +79,10 @@ def test_objects_that_do_not_continue_the_manifest_stop_the_restore(tiered, remo
         tiered.store.copy(tiered.files.key_of(older.rows[1].name), tiered.files.key_of(again))
     assert "do not continue it; run `kstore remote rebuild`" in remote("restore", "t", status=1).err
     assert "later objects" in remote("rebuild", "t").err
+
+
+def test_gap_before_an_object_of_the_same_leader_is_damage(tiered, remote, verify, older):
+    lose_cluster(tiered.fill(10), remote, older)
+    tiered.objects[2].unlink()
+    assert verify() == (1, ["later-objects"])
+    assert "do not continue it" in remote("restore", "t", status=1).err
