@@ -120,6 +120,21 @@ def test_export_of_another_cluster_is_not_replaced(old, new):
     assert "not replaced" in old.run(EXPORT, status=1).err
 
 
+@pytest.mark.parametrize("content", [None, b"", b"\xff", b'{"version": 2}'])
+def test_failed_export_leaves_a_damaged_one_unchanged(old, content):
+    old.create("t")
+    old.write("t", numbered(1))
+    old.run(EXPORT, "--records=t")
+    if content is None:
+        MAIN_FILE.unlink()
+        old.brokers.faults.error("TOPIC_AUTHORIZATION_FAILED", api="Fetch", times=None)
+    else:
+        MAIN_FILE.write_bytes(content)
+    before = saved_files()
+    old.run(EXPORT, "--records=t", status=1)
+    assert saved_files() == before
+
+
 def test_saved_topic_that_is_hidden_now_is_an_error(start):
     old = start(WITH_ACLS | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": True})
     for name in ("t", "hidden"):

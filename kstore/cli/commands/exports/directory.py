@@ -98,13 +98,21 @@ class ExportDirectory:
             file.write(content)
         self._install(MAIN_FILE)
 
-    def remove_leftovers(self) -> None:
-        """Removes what earlier and failed exports have written, and no other file."""
-        topics = export.topics.values() if (export := self.read()) else ()
-        needed = {each.records.file for each in topics if each.records}
-        for name in set(os.listdir(self.path)) - needed:
-            if name == TEMPORARY_FILE or RECORDS_FILE.fullmatch(name):
-                (self.path / name).unlink()
+    @contextmanager
+    def removing_leftovers(self) -> Iterator[None]:
+        """Ends by removing what earlier and failed exports have written, and no other file.
+
+        While there is no `cluster.json`, the earlier records stay, because they may be all that is left of an export.
+        """
+        kept = set(os.listdir(self.path)) - {TEMPORARY_FILE}
+        try:
+            yield
+        finally:
+            if export := self.read():
+                kept = {each.records.file for each in export.topics.values() if each.records}
+            for name in set(os.listdir(self.path)) - kept:
+                if name == TEMPORARY_FILE or RECORDS_FILE.fullmatch(name):
+                    (self.path / name).unlink()
 
     @contextmanager
     def _reading(self, name: str) -> Iterator[BinaryIO]:

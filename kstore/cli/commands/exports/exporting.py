@@ -33,14 +33,12 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
         if previous := _check_replaceable(directory, session.survey):
             _check_omissions(previous, session.survey, with_records)
         session.client.metadata(list(with_records))  # It names a topic that is missing or hidden.
-        try:
+        with directory.removing_leftovers():
             export = _read_cluster(session)
             for name in sorted(with_records):
                 export.topics[name] = _with_records(session, directory, export, name)
             _check_replaceable(directory, session.survey)  # A retry may have reached a new cluster at this address.
             directory.write(export)
-        finally:
-            directory.remove_leftovers()
     counts = {
         "topic": len(export.topics),
         "record": sum(each.records.count for each in export.topics.values() if each.records),
