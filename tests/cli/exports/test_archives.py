@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import time
 from itertools import count
 from pathlib import Path
 
@@ -9,6 +10,7 @@ import pytest
 
 from kstore.cli.changes import commit_offsets, empty
 from kstore.cli.clients.pool import Pool
+from kstore.cli.terminal.output import timestamp_text
 from kstore.client.stores.catalog import find_topic
 from kstore.client.stores.directory import DirectoryStore
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
@@ -159,6 +161,53 @@ def test_archive_of_a_discarded_cluster_does_not_displace_saved_records(start):
     old.run(EXPORT, "--records=t")
     assert "older than the export" in new.run(IMPORT, new.store).out
     assert new.read("t") == numbered(2, 50)
+
+
+def test_earlier_archive_in_a_copied_store_does_not_displace_saved_records(old, new, start, store):
+    create_tiered(discarded := start(), "t")
+    discarded.broker.stop()
+    old.create("t")
+    old.write("t", numbered(2, 50))
+    old.run(EXPORT, "--records=t")
+    old.run("cluster export bare")
+    for path in Path("store").rglob("*"):
+        os.utime(path)
+    assert "may belong to an earlier cluster" in new.run("cluster import bare", new.store).out
+    archive_id = find_topic(store, "t").full_name.removeprefix("t.")
+    assert f'add "{archive_id}"' in new.run(IMPORT, new.store, status=1).err
+    assert not new.topics
+    edit(lambda export: export.update(ignored_archives=[archive_id]))
+    new.run(IMPORT, new.store)
+    assert new.read("t") == numbered(2, 50)
+
+
+def test_archive_with_newer_records_displaces_the_saved_ones(old, new):
+    old.create("t")
+    old.write("t", numbered(2, 50))
+    old.run(EXPORT, "--records=t")
+    old.run("topics delete t")
+    create_tiered(old, "t", 0)
+    fill(old, "t", records := numbered(6, round(1000 * time.time())))
+    assert "earlier cluster" not in new.run(IMPORT, new.store).out
+    assert new.read("t") == records[:5]
+
+
+def test_last_lines_name_a_later_archive_that_a_wrong_clock_hides(old, new):
+    old.run(EXPORT)
+    edit(lambda export: export.update(exported_at=timestamp_text(round(1000 * (time.time() + 3600)))))
+    create_tiered(old, "later")
+    for _ in range(2):
+        assert "the archive later." in new.run(IMPORT, new.store).out.partition("not come back")[2]
+
+
+def test_last_lines_name_a_later_archive_if_the_saved_one_has_no_deletion_mark(old, new, store):
+    create_tiered(old, "t")
+    old.run(EXPORT)
+    delete(old, store, "t")
+    create_tiered(old, "t", 6)
+    old.broker.stop()
+    shutil.rmtree(Path("store", DEFAULT_CLUSTER_ID, "deleted"))
+    assert "another archive of that name" in new.run(IMPORT, new.store).out.partition("not come back")[2]
 
 
 def test_copy_of_a_rehearsal_does_not_bring_a_deleted_topic_back(old, new, start, store):

@@ -1,7 +1,7 @@
 """Finds the archives that an import restores."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
@@ -45,10 +45,11 @@ class Skip(Enum):
     CLOSED = "it is closed, because tiering was turned off"
     UNFINISHED = "it is an unfinished copy"
     COPY = "it is a copy that another import has made"
-    GROWN_COPY = "it is a copy that another import has made, and has grown since; `kstore remote restore` can get it"
+    GROWN_COPY = "it is a copy that another import has made, and has grown since"
     EMPTY = "it has never had a record, so the saved ones are replayed"
     IGNORED = "the export ignores it, as it does the archives of earlier clusters"
-    EARLIER = "it is older than the export, which does not have its topic"
+    ANCESTOR = "a saved topic was restored from it"
+    EARLIER = "the export does not have its topic, and its files are older than the export, unless a clock was wrong"
     NAMESAKE = "another archive of that name is restored"
 
 
@@ -57,6 +58,8 @@ class Archive:
     source: ArchivedTopic
     partitions: list[Extent]
     settings: Settings
+    # True if only the times of its files connect it with the saved cluster. A copy of the store has new times.
+    is_doubtful: bool
 
     @property
     def id(self) -> str:
@@ -88,7 +91,18 @@ def find_archives(store: Store, export: Export, live_ids: Collection[bytes]) -> 
     chosen = {name: _choose(candidates, saved_ids) for name, candidates in namesakes.items()}
     for name, candidates in namesakes.items():
         skipped |= {each.source.full_name: Skip.NAMESAKE for each in candidates if each is not chosen[name]}
+        _check_displacement(chosen[name], export, skipped)
     return Archives(chosen, skipped)
+
+
+def _check_displacement(archive: Archive, export: Export, skipped: Mapping[str, Skip]) -> None:
+    saved = export.topics.get(name := archive.source.name)
+    if archive.is_doubtful and saved and saved.records and skipped.get(f"{name}.{saved.id}") is not Skip.DELETED:
+        raise CommandError(
+            f"{name} has saved records, and an archive with another id, which may belong to an earlier cluster. To"
+            f' replay the records, add "{archive.id}" to "ignored_archives" in {MAIN_FILE}. If the topic was recreated'
+            f' after the export, set its "records" to null instead; {EDIT_HINT}'
+        )
 
 
 def _saved_as(topic: ArchivedTopic, export: Export) -> SavedTopic | None:
@@ -104,7 +118,9 @@ def _read_archive(topic: ArchivedTopic, export: Export) -> Archive | Skip:
         return Skip.CLOSED
     if saved and saved.records and saved.records.count and not any(each.end_offset for each in manifests):
         return Skip.EMPTY
-    return Archive(topic, list(map(_extent_of, manifests)), settings_of(manifests))
+    timestamps = (row.max_timestamp for each in manifests for row in each.rows)
+    is_doubtful = saved is None and max(timestamps, default=NO_TIMESTAMP) < export.exported_ms
+    return Archive(topic, list(map(_extent_of, manifests)), settings_of(manifests), is_doubtful)
 
 
 def _read_manifest(topic: ArchivedTopic, partition: int) -> Manifest:
@@ -147,7 +163,9 @@ def _reason_to_skip(topic: ArchivedTopic, export: Export, ancestors: Collection[
     if topic.restore_note and IMPORT_MARK.items() <= topic.restore_note.settings.items():
         has_grown = any(row.claim > RESTORED for each in topic.readable_manifests() for row in each.rows)
         return Skip.GROWN_COPY if has_grown else Skip.COPY
-    return Skip.EARLIER if topic_id in ancestors or not _has_changed_since(topic, export.exported_ms) else None
+    if topic_id in ancestors:
+        return Skip.ANCESTOR
+    return None if _has_changed_since(topic, export.exported_ms) else Skip.EARLIER
 
 
 def _has_changed_since(topic: ArchivedTopic, time_ms: int) -> bool:

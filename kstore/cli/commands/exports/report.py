@@ -9,6 +9,7 @@ from kstore.cli.commands.exports.plan import Plan, TopicPlan
 from kstore.cli.commands.remote.listing import offsets_texts
 from kstore.cli.terminal.output import Column, count_text, one_line, print_table, size_text, some_of
 from kstore.cluster.quotas.entity import Entity
+from kstore.cluster.quotas.keys import BYTE_RATES
 from kstore.remote.expiry import Limits
 
 COLUMNS = (
@@ -17,6 +18,8 @@ COLUMNS = (
     Column("REPLICAS", "replicas", right=True),
     Column("ACTION", "action"),
 )
+# An archive that is skipped for one of these reasons may hold records that the application needs.
+POSSIBLE_LOSSES = (Skip.GROWN_COPY, Skip.EARLIER, Skip.NAMESAKE)
 
 
 def say(text: str) -> None:
@@ -82,6 +85,8 @@ def _warnings_of(plan: Plan, topic: TopicPlan) -> Iterator[str]:
         yield "was tiered, but the store has no archive to restore it from"
     if saved and saved.records and topic.archive:
         yield "is restored from its archive, so its saved records are not replayed"
+    if topic.archive and topic.archive.is_doubtful and any(each.size for each in topic.partitions):
+        yield "has only records from before the export. If the store is a copy, they may belong to an earlier cluster"
     if any(each.holes for each in topic.partitions):
         yield "lacks offsets in its archive. Consumers stop there, unless `kstore remote rebuild` has given them up"
 
@@ -127,13 +132,17 @@ def losses_of(plan: Plan) -> Iterator[str]:
         if topic.unknown_keys:
             yield f"{name}: settings that this cluster does not have ({', '.join(topic.unknown_keys)})"
     for name, skip in plan.facts.archives.skipped.items() if plan.facts.archives else ():
-        if skip is Skip.GROWN_COPY:
-            yield f"the archive {name}: {skip.value}"
+        if skip in POSSIBLE_LOSSES:
+            yield f"the archive {name}: {skip.value}; `kstore remote restore` can get it"
     for name, group in export.groups.items():
         if name not in plan.groups:
             yield f"share group {name}, because this cluster has no share groups"
         elif keys := sorted(group.settings.keys() - plan.groups[name].settings):
             yield f"group {name}: settings that this cluster does not have ({', '.join(keys)})"
+        if absent := sorted(group.offsets.keys() - plan.topics):
+            yield f"group {name}: its offsets in topics that the export does not have ({', '.join(absent)})"
+    if keys := sorted({key for each in export.quotas for key in each.limits}.difference(BYTE_RATES)):
+        yield f"on kstore brokers, which enforce only byte rates: the effect of the other quotas ({', '.join(keys)})"
     if export.acls and not plan.acls:
         yield f"{count_text(len(export.acls), 'ACL')}, because this cluster has no authorizer and allows everything"
 
