@@ -8,7 +8,7 @@ from typing import NamedTuple
 from kstore._native.batches.builder import BatchBuilder
 from kstore.cli.clients.broker_connection import Address
 from kstore.cli.clients.pool import Pool
-from kstore.cli.clients.refusals import raise_if_refused, reason, refusal
+from kstore.cli.clients.refusals import PermanentError, raise_if_refused, reason, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.offsets import read_bounds
 from kstore.cli.terminal.errors import CommandError
@@ -178,7 +178,7 @@ def commit_offsets(
     for topic in response.topics:
         for each in topic.partitions:
             if each.error_code in HAS_MEMBERS:
-                raise CommandError(f"{group} has members: stop them first")
+                raise PermanentError(f"{group} has members: stop them first")
             if each.error_code:
                 raise refusal(each.error_code, None, f"group {group}, {topic.name}-{each.partition_index}")
 

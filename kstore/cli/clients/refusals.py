@@ -4,7 +4,7 @@ from typing import Protocol
 
 from kstore import errors
 from kstore.cli.terminal.errors import CommandError
-from kstore.error_names import error_name
+from kstore.error_names import error_codes, error_name
 
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
 UNKNOWN_TOPIC = errors.UnknownTopicOrPartitionError.code
@@ -13,6 +13,17 @@ DENIALS = (
     errors.TopicAuthorizationError.code,
     errors.GroupAuthorizationError.code,
     errors.ClusterAuthorizationError.code,
+)
+# A refused record is not among these, because its leader may not know the topic's new settings yet.
+PERMANENT = error_codes(
+    "INVALID_COMMIT_OFFSET_SIZE",
+    "INVALID_CONFIG",
+    "INVALID_GROUP_ID",
+    "INVALID_TOPIC_EXCEPTION",
+    "NON_EMPTY_GROUP",
+    "OFFSET_METADATA_TOO_LARGE",
+    "POLICY_VIOLATION",
+    "UNSUPPORTED_VERSION",
 )
 # Messages for error codes without one in the response (Errors.java).
 REASONS = {
@@ -31,8 +42,12 @@ REASONS = {
 }
 
 
-class DeniedError(CommandError):
-    """The client lacks a permission, so it is no use to try again."""
+class PermanentError(CommandError):
+    """It is no use to try again until a person has changed something."""
+
+
+class DeniedError(PermanentError):
+    """The client lacks a permission."""
 
 
 def reason(code: int, message: str | None) -> str:
@@ -43,7 +58,7 @@ def reason(code: int, message: str | None) -> str:
 
 
 def refusal(code: int, message: str | None = None, subject: str | None = None) -> CommandError:
-    kind = DeniedError if code in DENIALS else CommandError
+    kind = DeniedError if code in DENIALS else PermanentError if code in PERMANENT else CommandError
     return kind(f"{subject}: {reason(code, message)}" if subject else reason(code, message))
 
 

@@ -103,6 +103,22 @@ def test_parts_that_the_cluster_lacks_are_named(exported, old, start):
     assert all(text in losses for text in ("vendor.key", "2 ACLs", "share group workers", "session.timeout"))
 
 
+def test_offsets_of_a_renamed_topic_and_quotas_without_effect_are_named(exported, new):
+    quota = {"entity": {"user": "alice"}, "limits": {"request_percentage": 50, "producer_byte_rate": 1000}}
+    edit(lambda export: export.update(topics={"renamed": export["topics"]["t"]}, quotas=[quota]))
+    losses = new.run(IMPORT).out.partition("did not come back")[2]
+    assert "group g: its offsets in topics that the export does not have (t)" in losses
+    assert "other quotas (request_percentage)" in losses
+
+
+@pytest.mark.parametrize(
+    ("error", "status"), [("OFFSET_METADATA_TOO_LARGE", 1), ("UNKNOWN_MEMBER_ID", 1), ("NOT_COORDINATOR", 0)]
+)
+def test_only_a_temporary_refusal_is_retried(exported, new, error, status):
+    new.brokers.faults.error(error, api="OffsetCommit", times=1)
+    new.run(IMPORT, status=status)
+
+
 def test_used_topics_and_groups_are_refused_before_any_change(exported, new):
     new.create("t")
     new.write("t", numbered(1))

@@ -8,7 +8,7 @@ from typing import Concatenate, ParamSpec, TypeVar
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.pool import RETRY_S
-from kstore.cli.clients.refusals import DeniedError
+from kstore.cli.clients.refusals import PermanentError
 from kstore.cli.clients.survey import Survey
 from kstore.cli.terminal.errors import CommandError
 
@@ -40,7 +40,7 @@ class Session:
                     self.survey = Survey(self.client)
                 return attempt(self.survey, *arguments, **options)
             except CommandError as error:
-                if isinstance(error, DeniedError | UnsupportedRequestError) or time.monotonic() > deadline:
+                if isinstance(error, PermanentError | UnsupportedRequestError) or time.monotonic() > deadline:
                     raise
             if has_failed:
                 time.sleep(RETRY_S)

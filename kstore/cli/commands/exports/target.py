@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from kstore.cli.changes import NewTopic, create_topics
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
-from kstore.cli.clients.refusals import DeniedError, refusal
+from kstore.cli.clients.refusals import PermanentError, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading
 from kstore.cli.commands.exports.model import JOURNAL_TOPIC, SavedQuota, Settings
@@ -80,7 +80,7 @@ def _read_topic_defaults(survey: Survey) -> Settings:
     if code := result.error_code or result.topic_config_error_code:
         raise refusal(code, result.error_message, "cannot create and describe topics")
     if not result.configs:
-        raise DeniedError("the cluster does not report the defaults of topics, which Kafka does since 2.4")
+        raise PermanentError("the cluster does not report the defaults of topics, which Kafka does since 2.4")
     return {each.name: each.value or "" for each in result.configs}
 
 
