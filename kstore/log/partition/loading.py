@@ -109,7 +109,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     state = ProducerState(
         options.topic_partition, directory, expiration_ms=options.producer_id_expiration_ms, names=names
     )
-    is_tiered = state.keeps_first_snapshot = options.config.remote_storage_enable
+    is_tiered = state.keeps_first_snapshot = options.config.remote_storage_enable or TIERED_FILE in names
     partial_ms = directory.modified_ms(PARTIAL_FILE) if PARTIAL_FILE in names else None
 
     def mark_partial() -> None:

@@ -123,7 +123,7 @@ class LogState(LogCore):
 
     def update_config(self, config: LogConfig) -> None:
         self.config = config
-        self.producer_state.keeps_first_snapshot = config.remote_storage_enable
+        self.producer_state.keeps_first_snapshot = config.remote_storage_enable or self.tiered_note is not None
         self._rules = AppendRules(self.topic_partition, config)
         self._active.set_roll_limits(config.segment_bytes, config.max_segment_ms)
         if config.flush_ms < LONG_MAX:

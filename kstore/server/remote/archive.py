@@ -96,9 +96,10 @@ class Archive(ArchiveCore):
         self.stop_reason = ""
         self.stop_alarm_ms = 0
         self._facts = AdmissionFacts()
+        has_older_settings = self.log.has_unexplained_note and not self.log.config.is_tiering_turned_off
         self.update_admission(
             awaits_adoption=mode is Mode.TIERED and shared.awaits_adoption,
-            awaits_producers=mode in (Mode.TIERED, Mode.UNCONFIRMED),
+            awaits_producers=mode in (Mode.TIERED, Mode.UNCONFIRMED) or has_older_settings,
         )
 
         # Work for the next round.

@@ -177,6 +177,13 @@ def _producers_of(archive: Archive, manifest: Manifest, fit: Fit) -> ProducerTab
     return ProducerTable(stored, now_ms=now_ms, expiration_ms=expiration_ms)
 
 
+async def learn_producers(archive: Archive, manifest: Manifest) -> None:
+    """For a leader that only reads the archive (rule keep-producers)."""
+    if archive.may_lack_producers and compare(manifest, await _tail_of(archive, manifest)) is Fit.CONTINUES:
+        _producers_of(archive, manifest, Fit.CONTINUES).copy_missing_to(archive.log.producer_state)
+    archive.update_admission(awaits_producers=False)
+
+
 async def _make_fit(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> Manifest:
     if fit is Fit.BEHIND:
         await _restart_log(archive, manifest.end_offset)
@@ -215,6 +222,9 @@ def _on_claimed(archive: Archive, manifest: Manifest, producers: ProducerTable) 
         producers.copy_missing_to(archive.log.producer_state)
     else:
         archive.log.end_partial()
+    if (note := archive.log.tiered_note) is not None and manifest.start_offset < note.deleted_offset:
+        # This replica has heard of tiering late, and has taken released records for deleted ones.
+        archive.log.set_tiered_note(note._replace(start_offset=manifest.start_offset))
     archive.update_admission(awaits_producers=False, awaits_adoption=False)
     archive.forget_cached()
     archive.adopt(manifest)

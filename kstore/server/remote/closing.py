@@ -9,7 +9,7 @@ from kstore.log.storage.tiered_note import TieredNote
 from kstore.remote.claims import Verdict, judge_note
 from kstore.remote.manifest import Manifest
 from kstore.server.metadata import tiered
-from kstore.server.remote import remedies
+from kstore.server.remote import claiming, remedies
 from kstore.server.remote.archive import Archive
 from kstore.server.remote.reader import DoubtError
 
@@ -93,6 +93,7 @@ async def look_for_archive(archive: Archive) -> None:
         raise DoubtError(remedies.for_unseen_off(archive, manifest))
     else:
         log.note_tiering(saw_switch=False)
+        await claiming.learn_producers(archive, manifest)
         if manifest.start_offset <= log.log_end_offset:
             archive.serve_continued(manifest)  # This replica may have missed a deletion.
         else:

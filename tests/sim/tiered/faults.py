@@ -25,7 +25,7 @@ ELECTION_S = 8.0
 
 
 def _knows_of_release(log: PartitionLog) -> bool:
-    return log.tiered_note is not None and log.log_start_offset > 0
+    return log.tiered_note is not None and log.log_start_offset > log.tiered_note.deleted_offset
 
 
 class TieredFaults(Faults):

@@ -130,6 +130,36 @@ def test_settings_from_before_tiering_neither_hide_nor_delete_records(cluster: T
 
 
 @story
+def test_fresh_leader_with_older_settings_recognizes_the_retry_of_a_released_batch(cluster: TieredCluster) -> None:
+    first_batch = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
+    cluster.begin([2, 3])
+    cluster.send(b"old", **first_batch)
+    cluster.fill(20)
+    cluster.settle()
+    cluster.move(KEY, [2, 4])
+    cluster.overwrite_settings(KEY.topic, {**cluster.settings_of(KEY.topic), **NOT_YET})
+    with cluster.trouble():
+        cluster.elect(4)
+        cluster.wait(1)
+        assert cluster.send(b"old", **first_batch).error_code == KafkaStorageError.code
+    cluster.until(lambda: cluster.leader.archive.is_stopped)
+    assert cluster.send(b"old", **first_batch).base_offset == 0
+    assert cluster.alter(ON) == 0
+
+
+@story
+def test_claim_corrects_a_note_that_calls_released_records_deleted(cluster: TieredCluster) -> None:
+    begin_released(cluster, [2, 3])
+    cluster.log_on(3).set_tiered_note(TieredNote(28, saw_switch=True))
+    cluster.elect(3)
+    cluster.settle()
+    with cluster.hidden_folder():
+        cluster.restart(3)
+        cluster.elect(3)
+        assert_waits(cluster)
+
+
+@story
 def test_restored_off_deletes_no_archive(cluster: TieredCluster) -> None:
     begin_released(cluster, [2, 3])
     restore_settings(cluster, OFF)
