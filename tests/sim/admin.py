@@ -65,12 +65,20 @@ class Admin(Client):
         self.asked_starts[key] = max(self.asked_starts[key], before)
         part = DeleteRecordsRequest.DeleteRecordsPartition(partition_index=key.partition, offset=before)
         topic = DeleteRecordsRequest.DeleteRecordsTopic(name=key.topic, partitions=[part])
+        was_final = self._is_deletion_final(host, key)
         answer = await self.ask(host, DeleteRecordsRequest(topics=[topic], timeout_ms=3000), DELETE_RECORDS_VERSION)
         code = None if answer is None else answer.topics[0].partitions[0].error_code
         self.world.trace(f"records of {key} below {before} are deleted: {code}")
-        if code == 0:
+        if code == 0 and was_final and self._is_deletion_final(host, key):
             self.confirmed_starts[key] = max(self.confirmed_starts[key], before)
         return code
+
+    def _is_deletion_final(self, host: str, key: TopicPartition) -> bool:
+        """Without an archive, a replica that is down may bring the records back (guarantee 4.9)."""
+        world = self.world
+        if (replica := world.broker(host).partition(key)) is not None and replica.log.config.remote_storage_enable:
+            return True
+        return all(f"/brokers/ids/{each}" in world.zookeeper.nodes for each in world.judge.assignments.get(key, ()))
 
     def reassign(self, key: TopicPartition, replicas: list[int] | None) -> None:
         """None cancels the running move."""
