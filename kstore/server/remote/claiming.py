@@ -63,8 +63,8 @@ async def _claim_within(archive: Archive, max_bytes: int) -> None:
 async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str | None) -> None:
     local_start = archive.log.log_start_offset
     if await _has_deleted_beyond(archive, manifest, local_start):
-        line = "%s: the empty archive begins at deleted records, start_offset=%d local_start_offset=%d"
-        logger.info(line, archive.topic_partition, manifest.start_offset, local_start)
+        line = "%s: the archive ends within deleted records, end_offset=%d local_start_offset=%d"
+        logger.info(line, archive.topic_partition, manifest.end_offset, local_start)
         manifest = manifest.with_start(local_start, BatchId())
     tail = await _tail_of(archive, manifest)
     fit = compare(manifest, tail)
@@ -114,7 +114,7 @@ def _highest_local_start(archive: Archive) -> int:
 
 
 async def _has_deleted_beyond(archive: Archive, manifest: Manifest, local_start: int) -> bool:
-    """True if the archive is empty, and begins at records that this log deleted before tiering was turned on.
+    """True if the archive ends within records that this log deleted before tiering was turned on.
 
     For example, the last leader began it at its own start, 100, when retention had already moved this replica to 120.
     The note alone is no proof, because a follower that hears of tiering late takes a release for a deletion.
@@ -124,7 +124,7 @@ async def _has_deleted_beyond(archive: Archive, manifest: Manifest, local_start:
         return any(name.end_offset >= local_start and name.claim >= manifest.claim for name, _ in files.list_objects())
 
     note = archive.log.tiered_note or TieredNote()
-    if manifest.rows or not manifest.end_offset < local_start <= note.deleted_offset:
+    if not manifest.end_offset < local_start <= note.deleted_offset:
         return False
     return not await archive.files.run(shows_release)
 
