@@ -22,14 +22,18 @@ def find_later_objects(files: ArchiveFiles, manifest: Manifest) -> dict[ObjectNa
     return {name: sizes[name] for name in later}
 
 
+def inspect_object(files: ArchiveFiles, name: ObjectName, size: int, now_ms: int) -> rebuilding.FoundObject:
+    footer = files.find_footer(name, size)
+    return rebuilding.FoundObject(footer.row(name.claim, now_ms), footer)
+
+
 def with_later_objects(files: ArchiveFiles, manifest: Manifest) -> Manifest:
     """Adds their rows, without changing the store. Returns `manifest` itself if there are none."""
     if not (sizes := find_later_objects(files, manifest)):
         return manifest
 
     def inspect(name: ObjectName) -> rebuilding.FoundObject:
-        footer = files.find_footer(name, sizes[name])
-        return rebuilding.FoundObject(footer.row(name.claim, time.time_ns() // 1_000_000), footer)
+        return inspect_object(files, name, sizes[name], time.time_ns() // 1_000_000)
 
     if (extended := rebuilding.extended(manifest, dict(zip(sizes, map_ahead(inspect, sizes), strict=True)))) is None:
         address = files.address_of(MANIFEST)

@@ -5,6 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 from kstore.client.stores.archive_files import ArchiveFiles, LargeManifestError
+from kstore.client.stores.later_objects import inspect_object
 from kstore.client.stores.store import StoreError, SwapConflictError
 from kstore.cluster.standalone_election import raise_epoch_above
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError
@@ -12,10 +13,13 @@ from kstore.log.checks.epochs import epoch_at
 from kstore.log.storage.tiered_note import TieredNote
 from kstore.model import LONG_MAX
 from kstore.remote.claims import Fit, Tail, Verdict, compare, fitted, is_probably_copy, judge_note
+from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.expiry import total_limits
 from kstore.remote.manifest import Manifest
+from kstore.remote.names import ObjectName
 from kstore.remote.objects import BatchId
 from kstore.remote.producers import ProducerTable
+from kstore.remote.rebuilding import FoundObject, extended, later_objects
 from kstore.server.metadata.tiered import is_tiered
 from kstore.server.remote import local_log, remedies
 from kstore.server.remote.archive import REPLACED_ALARM_MS, Alarm, Archive, describe_hole
@@ -61,11 +65,7 @@ async def _claim_within(archive: Archive, max_bytes: int) -> None:
 
 
 async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str | None) -> None:
-    local_start = archive.log.log_start_offset
-    if await _has_deleted_beyond(archive, manifest, local_start):
-        line = "%s: the archive ends within deleted records, end_offset=%d local_start_offset=%d"
-        logger.info(line, archive.topic_partition, manifest.end_offset, local_start)
-        manifest = manifest.with_start(local_start, BatchId())
+    manifest = await _pass_deleted(archive, manifest)
     tail = await _tail_of(archive, manifest)
     fit = compare(manifest, tail)
     if not _may_claim(archive, manifest, fit, tail):
@@ -113,20 +113,29 @@ def _highest_local_start(archive: Archive) -> int:
     return max([log.log_start_offset, *(each for each in starts.values() if each <= log.log_end_offset)])
 
 
-async def _has_deleted_beyond(archive: Archive, manifest: Manifest, local_start: int) -> bool:
-    """True if the archive ends within records that this log deleted before tiering was turned on.
+async def _pass_deleted(archive: Archive, manifest: Manifest) -> Manifest:
+    """Moves the end to the local start if it lies within records that this log deleted before tiering was turned on.
 
-    For example, the last leader began it at its own start, 100, when retention had already moved this replica to 120.
-    The note alone is no proof, because a follower that hears of tiering late takes a release for a deletion.
+    For example, the last leader began the archive at 100, when retention had already moved this replica to 120. But a
+    follower that hears of tiering late takes a release for a deletion. So the records are kept if the store has them.
     """
-
-    def shows_release(files: ArchiveFiles) -> bool:
-        return any(name.end_offset >= local_start and name.claim >= manifest.claim for name, _ in files.list_objects())
-
-    note = archive.log.tiered_note or TieredNote()
+    local_start, note = archive.log.log_start_offset, archive.log.tiered_note or TieredNote()
     if not manifest.end_offset < local_start <= note.deleted_offset:
-        return False
-    return not await archive.files.run(shows_release)
+        return manifest
+    line = "%s: the archive ends within deleted records, end_offset=%d local_start_offset=%d"
+    logger.info(line, archive.topic_partition, manifest.end_offset, local_start)
+    sizes, now_ms = await archive.files.run(ArchiveFiles.object_sizes), archive.context.clock.now_ms()
+    if not any(name.end_offset >= local_start and name.claim >= manifest.claim for name in sizes):
+        return manifest.with_start(local_start, BatchId())
+
+    def inspect_later(files: ArchiveFiles) -> dict[ObjectName, FoundObject]:
+        return {name: inspect_object(files, name, sizes[name], now_ms) for name in later_objects(manifest, sizes)}
+
+    with suppress(DamagedArchiveError):
+        if (later := await archive.files.run(inspect_later)) and (longer := extended(manifest, later)):
+            # The rest is uploaded again from this log, which then needs no comparison with those objects.
+            return longer.cut(min(longer.end_offset, max(longer.start_offset, local_start)))
+    return manifest  # It gets a hole.
 
 
 async def _tail_of(archive: Archive, manifest: Manifest) -> Tail:

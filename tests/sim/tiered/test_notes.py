@@ -285,15 +285,31 @@ def test_empty_archive_moves_to_the_start_of_a_leader_that_had_deleted_more(clus
     assert cluster.leader.archive.alarms() == {}
 
 
-@story
-def test_older_empty_manifest_deletes_no_release_that_a_late_note_calls_deleted(cluster: TieredCluster) -> None:
+def put_empty_manifest_back_under_late_note(cluster: TieredCluster) -> None:
+    """To broker 3 this looks like an unfinished upload of records that it had deleted before the switch."""
     cluster.begin([2, 3], key=OLD)
     older = dict(cluster.bucket.files)
-    cluster.fill(30)
-    cluster.settle()
-    objects = cluster.archive_of(OLD).objects
+    for _ in range(2):
+        cluster.fill(15)
+        cluster.settle()
     cluster.log_on(3).set_tiered_note(TieredNote(28, saw_switch=True))
     cluster.bucket.files |= older
+
+
+@story
+def test_leader_takes_over_the_objects_of_records_that_its_note_calls_deleted(cluster: TieredCluster) -> None:
+    put_empty_manifest_back_under_late_note(cluster)
+    cluster.elect(3)
+    cluster.fill(10)
+    assert_archived_from(cluster, 0)
+    assert cluster.leader.archive.alarms() == {}
+
+
+@story
+def test_unfinished_copy_deletes_no_release_that_a_late_note_calls_deleted(cluster: TieredCluster) -> None:
+    put_empty_manifest_back_under_late_note(cluster)
+    first, *others = cluster.archive_of(OLD).objects
+    del cluster.bucket.files[f"{cluster.archive_of(OLD).folder}/{first}"]
     cluster.elect(3)
     cluster.settle()
-    assert (cluster.fetch(0).error_code, cluster.archive_of(OLD).objects) == (CorruptRecordError.code, objects)
+    assert (cluster.fetch(0).error_code, cluster.archive_of(OLD).objects) == (CorruptRecordError.code, others)

@@ -10,7 +10,7 @@ MISSED_SWITCH = 120283
 # A broker without a replica first reads the settings while the folder is hidden and the partition has no leader.
 FIRST_READ = 120424
 # An archive begins below the start of the next leader, because of retention and because of DeleteRecords.
-LOW_BEGINNINGS = [5294, 5473, 9435]
+LOW_BEGINNINGS = [5294, 5473, 9435, 10494]
 # A replica learns of a deletion only after the switch, and is elected before the archive has begun.
 MISSED_DELETION = 7059
 # A replaced leader returns with uncommitted batches, whose offsets its successor has released.
