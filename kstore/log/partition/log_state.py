@@ -121,9 +121,13 @@ class LogState(LogCore):
 
     # --- configuration ---
 
+    @property
+    def may_be_tiered(self) -> bool:
+        return self.config.remote_storage_enable or self.tiered_note is not None
+
     def update_config(self, config: LogConfig) -> None:
         self.config = config
-        self.producer_state.keeps_first_snapshot = config.remote_storage_enable or self.tiered_note is not None
+        self.producer_state.keeps_first_snapshot = self.may_be_tiered
         self._rules = AppendRules(self.topic_partition, config)
         self._active.set_roll_limits(config.segment_bytes, config.max_segment_ms)
         if config.flush_ms < LONG_MAX:

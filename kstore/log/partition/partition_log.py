@@ -284,7 +284,7 @@ class PartitionLog(LogState):
         """The next append waits until the change is durable."""
         if note != self.tiered_note:
             self.tiered_note, self._durability.must_write_tiered_note = note, True
-            self.producer_state.keeps_first_snapshot = note is not None or self.config.remote_storage_enable
+            self.producer_state.keeps_first_snapshot = self.may_be_tiered
             self.store_tiered_note()
             self.note_change()
 
@@ -317,7 +317,7 @@ class PartitionLog(LogState):
 
         Other logs only remember the time, because their broker may not have learned yet that they are tiered.
         """
-        if self.config.remote_storage_enable or self.has_unexplained_note:
+        if self.may_be_tiered:
             self._store_partial(now_ms, is_new=self.partial_ms is None)
         self.partial_ms = now_ms
 
