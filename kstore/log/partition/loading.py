@@ -13,7 +13,6 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
-from kstore.log.config import LogConfig
 from kstore.log.file_table import (
     CLEANER_NOTES_FILE,
     COPY_FILE,
@@ -102,7 +101,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     removed = lost_segments(directory, found, options.log_start_offset)
     gap_offset = find_gap(options, found, removed)
     names = finish_interrupted_work(directory, found)
-    segments, damaged = _load_segments(directory, names, options.config, now_ms)
+    segments, damaged = _load_segments(options, names)
     if reindexed := to_reindex(directory, names):
         damaged = [segment for segment in segments if segment.base_offset in reindexed or segment in damaged]
     is_new = not len(segments)
@@ -268,16 +267,17 @@ def _check_log_start(options: LoadOptions, segments: Segments) -> int:
     return 0
 
 
-def _load_segments(
-    directory: Directory, names: list[str], config: LogConfig, now_ms: int
-) -> tuple[Segments, list[Segment]]:
+def _load_segments(options: LoadOptions, names: list[str]) -> tuple[Segments, list[Segment]]:
     """All segments, and the ones whose indexes must be rebuilt. Only each segment's first batch header is read."""
+    directory, config, now_ms = options.directory, options.config, options.now_ms
+    # The files of a segment are created, replaced and deleted one by one, so any crash may leave only some of them.
+    level = logging.WARNING if options.clean_shutdown else logging.INFO
     present = set(names)
     segments = Segments()
     damaged = []
     for name in names:
         if name.endswith(INDEX_SUFFIXES) and name[: name.rindex(".")] + LOG_SUFFIX not in present:
-            logger.warning("%s: deleting index %s, because its segment is missing", directory.path, name)
+            logger.log(level, "%s: deleting index %s, because its segment is missing", directory.path, name)
             directory.delete(name)
         if not name.endswith(LOG_SUFFIX):
             continue
@@ -305,7 +305,7 @@ def _load_segments(
             missing.append(TXN_INDEX_SUFFIX)
             logger.warning("%s: %s", directory.path, error)
         if missing:
-            logger.warning("%s: rebuilding missing or damaged indexes %s of %s", directory.path, missing, name)
+            logger.log(level, "%s: rebuilding missing or damaged indexes %s of %s", directory.path, missing, name)
             damaged.append(segment)
     for segment in segments:
         segment.check_format()

@@ -68,6 +68,25 @@ def test_finished_rewrite_replaces_the_segments_of_its_range(tmp_path: Path) -> 
     assert not [n for n in os.listdir(directory) if n.startswith("00000000000000000005")]
 
 
+def test_crash_during_a_rewrite_causes_no_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    directory = tmp_path / "topic-0"
+    three_segments(directory)
+    (directory / name(0, SWAP_SUFFIX)).write_bytes(batch(10))
+    assert offsets_of(batches_of(load(directory, clean_shutdown=False, recovery_point=15))) == list(range(15))
+    assert not [each.message for each in caplog.records if each.levelname != "INFO"]
+
+
+@pytest.mark.parametrize("was_clean", [True, False])
+@pytest.mark.parametrize("lost", [name(0), "00000000000000000010.index"])
+def test_incomplete_segment_is_a_warning_only_after_a_clean_stop(tmp_path, caplog, lost, was_clean) -> None:
+    directory = tmp_path / "topic-0"
+    three_segments(directory)
+    (directory / lost).unlink()
+    log = load(directory, clean_shutdown=was_clean, log_start_offset=5, recovery_point=15)
+    assert offsets_of(batches_of(log)) == list(range(5, 15))
+    assert any(each.levelname == "WARNING" for each in caplog.records) == was_clean
+
+
 def test_foreign_files_are_left_alone(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     three_segments(directory)
