@@ -122,20 +122,30 @@ async def _pass_deleted(archive: Archive, manifest: Manifest) -> Manifest:
     local_start, note = archive.log.log_start_offset, archive.log.tiered_note or TieredNote()
     if not manifest.end_offset < local_start <= note.deleted_offset:
         return manifest
-    line = "%s: the archive ends within deleted records, end_offset=%d local_start_offset=%d"
-    logger.info(line, archive.topic_partition, manifest.end_offset, local_start)
-    sizes, now_ms = await archive.files.run(ArchiveFiles.object_sizes), archive.context.clock.now_ms()
-    if not any(name.end_offset >= local_start and name.claim >= manifest.claim for name in sizes):
+    sizes = await archive.files.run(ArchiveFiles.object_sizes)
+    is_uploaded = any(name.end_offset >= local_start and name.claim >= manifest.claim for name in sizes)
+    line = "%s: the archive ends within deleted records, end_offset=%d local_start_offset=%d is_uploaded=%s"
+    logger.info(line, archive.topic_partition, manifest.end_offset, local_start, is_uploaded)
+    if not is_uploaded:
         return manifest.with_start(local_start, BatchId())
+    longer = await _take_over_objects(archive, manifest, sizes)
+    # The rest is uploaded again from this log, which then needs no comparison with those objects.
+    return longer.cut(min(longer.end_offset, local_start))
+
+
+async def _take_over_objects(archive: Archive, manifest: Manifest, sizes: dict[ObjectName, int]) -> Manifest:
+    """Adds the rows of the later objects. It adds none if one is missing or damaged, so the claim leaves a hole."""
+    now_ms = archive.context.clock.now_ms()
 
     def inspect_later(files: ArchiveFiles) -> dict[ObjectName, FoundObject]:
         return {name: inspect_object(files, name, sizes[name], now_ms) for name in later_objects(manifest, sizes)}
 
-    with suppress(DamagedArchiveError):
+    try:
         if (later := await archive.files.run(inspect_later)) and (longer := extended(manifest, later)):
-            # The rest is uploaded again from this log, which then needs no comparison with those objects.
-            return longer.cut(min(longer.end_offset, max(longer.start_offset, local_start)))
-    return manifest  # It gets a hole.
+            return longer
+    except DamagedArchiveError as error:
+        logger.warning("%s: %s", archive.topic_partition, error)
+    return manifest
 
 
 async def _tail_of(archive: Archive, manifest: Manifest) -> Tail:

@@ -313,3 +313,13 @@ def test_unfinished_copy_deletes_no_release_that_a_late_note_calls_deleted(clust
     cluster.elect(3)
     cluster.settle()
     assert (cluster.fetch(0).error_code, cluster.archive_of(OLD).objects) == (CorruptRecordError.code, others)
+
+
+@story
+def test_leader_takes_over_no_damaged_object(cluster: TieredCluster) -> None:
+    put_empty_manifest_back_under_late_note(cluster)
+    objects = cluster.archive_of(OLD).objects
+    cluster.bucket.files[f"{cluster.archive_of(OLD).folder}/{objects[-1]}"] = bytes(100)
+    cluster.elect(3)
+    cluster.settle()
+    assert (cluster.fetch(0).error_code, cluster.archive_of(OLD).objects) == (CorruptRecordError.code, objects)
