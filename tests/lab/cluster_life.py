@@ -325,6 +325,15 @@ def test_site_turns_on_tiered_storage(lab: Cluster) -> None:
         wait_until(lambda name=name: lab.query(name), f"Prometheus has {name}")
 
 
+def test_site_corrects_the_address_of_a_store_that_fails(lab: Cluster) -> None:
+    lab["kafka1"].run("sudo mv /srv/archive /srv/moved")
+    lab.kstore("produce history <<< later")
+    wait_until(lambda: "Remote storage fails" in lab.kstore("cluster status || true"), "the status shows the outage")
+    lab.set_in_inventory("kstore_remote_url", "file:///srv/moved")
+    lab.play("site.yml")
+    assert lab.kstore("consume history --exit-at-end") == "archived\nlater\n"
+
+
 def test_site_changes_nothing_at_the_end(lab: Cluster) -> None:
     assert count_changes(lab.play("site.yml")) == 0
 
