@@ -57,7 +57,9 @@ def live_until_a_power_cut(disk, log, life):
 def test_flushed_records_survive_power_cuts_and_the_others_leave_no_gap(disk, opened, caplog):
     def live(life):
         result = live_until_a_power_cut(disk, opened(disk.path / "data", segment_bytes=300_000), life)
-        return result | {"errors": [each.message for each in caplog.records if each.levelname == "ERROR"]}
+        errors = [each.message for each in caplog.records if each.levelname == "ERROR"]
+        # Recovery keeps and names each whole segment that it cuts, because it cannot know whether that was flushed.
+        return result | {"errors": [each for each in errors if "renamed it to" not in each]}
 
     written = []
     for life in range(1, 16):
