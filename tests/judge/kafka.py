@@ -28,10 +28,11 @@ ONE_NODE = {
     "transaction.state.log.min.isr": "1",
     "transaction.state.log.num.partitions": "4",
     "group.initial.rebalance.delay.ms": "0",
-    # After kill -9 a KRaft controller takes a broker back when its old session has run out (else 9 s).
-    "broker.session.timeout.ms": "1000",
     "broker.heartbeat.interval.ms": "200",
 }
+# After kill -9 a KRaft controller takes a broker back when its old session has run out. A first start keeps the default
+# of 9 s, because on a busy machine such a short session may also expire while the broker runs.
+RESTARTED = {"broker.session.timeout.ms": "1000"}
 ONE_NODE_4 = {
     "share.coordinator.state.topic.replication.factor": "1",
     "share.coordinator.state.topic.num.partitions": "4",
@@ -204,6 +205,8 @@ class KafkaBroker(ServerProcess):
 
     def properties(self) -> dict[str, str]:
         common = {"log.dirs": str(self.log_directory), **ONE_NODE}
+        if (self.log_directory / "meta.properties").exists():
+            common |= RESTARTED
         if self.zookeeper is not None:
             mode = {
                 "broker.id": str(self.node_id),
