@@ -114,7 +114,7 @@ def test_error_of_a_read_holds_nothing_back(new_log):
 
 
 def test_truncation_cancels_it_with_an_error_of_the_library(new_log, monkeypatch):
-    log = new_log()
+    log = new_log(min_cleanable_dirty_ratio=1.0)  # Otherwise the truncation may hit a cleaning in the background.
     for _ in range(3):
         log.append("v", key="a")
     with ThreadPoolExecutor(1) as other:
