@@ -1,6 +1,7 @@
 """New leaders continue an archive."""
 
 from kstore.errors import KafkaStorageError
+from kstore.log.storage.tiered_note import TieredNote
 from kstore.remote.names import SAVED_SUFFIX
 from kstore.server.remote.archive import Alarm
 from kstore.server.remote.claiming import HOLD_S
@@ -144,5 +145,23 @@ def test_unclean_leader_that_has_appended_cuts_the_archive(cluster: TieredCluste
 def test_start_of_an_emptied_archive_deletes_no_records_of_an_unclean_leader(cluster: TieredCluster) -> None:
     leave_follower_behind(cluster)
     assert cluster.delete_below(40) == 0
+    append_without_store(cluster)
+    assert cluster.read(10) == [b"new"] * 40
+
+
+@story
+def test_start_in_a_later_object_deletes_no_records_of_an_unclean_leader(cluster: TieredCluster) -> None:
+    """The leader takes the objects over, because the manifest is older and its note calls their records deleted."""
+    cluster.begin([2, 3], UNCLEAN_SETTINGS, UNCLEAN)
+    older = dict(cluster.bucket.files)
+    cluster.fill(10)
+    cluster.settle()
+    cluster.log_on(3).set_tiered_note(TieredNote(cluster.log_on(3).log_start_offset, saw_switch=True))
+    cluster.kill(3)
+    cluster.fill(15)
+    assert cluster.delete_below(20) == 0
+    cluster.fill(15)
+    cluster.settle()
+    cluster.bucket.files |= older
     append_without_store(cluster)
     assert cluster.read(10) == [b"new"] * 40
