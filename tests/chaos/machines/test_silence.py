@@ -68,8 +68,10 @@ def test_whole_cluster_stops_within_the_grace_of_docker(site, voters):
     began_s = time.monotonic()
     for each in brokers:
         each.signal(signal.SIGTERM)
-    assert [each.wait_for_end() for each in brokers] == [0, 0, 0]
+    # Once a broker has logged this, a kill does no harm. Python's own exit can take seconds on a busy machine.
+    site.wait(lambda: all(each.has_logged("kstore.server.app stopped") for each in brokers), "all have stopped")
     assert time.monotonic() - began_s < DOCKER_GRACE_S
+    assert [each.wait_for_end(DOCKER_GRACE_S) for each in brokers] == [0, 0, 0]
 
 
 @pytest.mark.extended
