@@ -7,9 +7,11 @@ import pytest
 from confluent_kafka import Producer
 
 from kstore.cli.changes import empty
+from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading, session
 from kstore.cli.commands.exports.directory import ExportDirectory
 from tests.cli.exports.sites import EXPORT, MAIN_FILE, WITH_ACLS, numbered, saved, saved_files
+from tests.judge.java import wait_until
 
 
 def test_export_has_all_parts_in_private_files_without_a_password(old):
@@ -27,6 +29,22 @@ def test_export_has_all_parts_in_private_files_without_a_password(old):
     assert b"hunter2" not in MAIN_FILE.read_bytes()
     old.run(EXPORT, "--records=t")
     assert {key for key, value in saved().items() if value != first[key]} == {"checksum", "exported_at"}
+
+
+def test_moving_topic_is_saved_with_the_replication_factor_of_its_target(start):
+    site = start({"replica.fetch.max.bytes": 1000}, size=2)
+    site.create("t")
+    for _ in range(50):
+        site.write("t", numbered(1000))
+
+    def replicas():
+        return Survey(site.client).partitions["t", 0].replicas
+
+    (other,) = Survey(site.client).brokers.keys() - replicas()
+    site.run(f"topics reassign t --brokers {other} --throttle 1kB --execute")
+    wait_until(lambda: len(replicas()) == 2, timeout=60, what="the move has begun")
+    site.run(EXPORT)
+    assert (saved()["topics"]["t"]["replicas"], len(replicas())) == (1, 2)
 
 
 def test_only_committed_records_are_saved(old):

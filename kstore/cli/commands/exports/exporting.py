@@ -1,7 +1,7 @@
 """`kstore cluster export`. All functions raise CommandError and OSError."""
 
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from kstore._native.batches.record import Record
@@ -15,6 +15,7 @@ from kstore.cli.commands.exports.model import UNSAVED_TOPICS, Commit, Export, Sa
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.commands.exports.settings import INHERITED_KEYS
 from kstore.cli.figures.groups import SHARE, Group
+from kstore.cli.figures.moves import read_moves
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
@@ -84,6 +85,7 @@ def _read_cluster(session: Session) -> Export:
         warn("an import into this cluster has not finished, so the export may lack parts, and have temporary settings")
 
     def read(survey: Survey) -> Export:
+        factors = _read_replication_factors(survey)
         # The groups come before the topics, so that no offset is beyond the saved end.
         export = Export(
             cluster_id=survey.cluster_id,
@@ -92,7 +94,7 @@ def _read_cluster(session: Session) -> Export:
             quotas=reading.read_quotas(client),
             users=reading.read_users(client),
             groups=_read_groups(survey),
-            topics=dict(sorted(_read_topics(survey))),
+            topics=dict(sorted(_read_topics(survey, factors))),
             ignored_archives=sorted({id for each in imports for id in each.foreign_archives}),
         )
         _check_ids(export, Survey(client))
@@ -108,12 +110,24 @@ def _check_ids(export: Export, survey: Survey) -> None:
             raise CommandError(f"{name} was recreated during the export")
 
 
-def _read_topics(survey: Survey) -> Iterator[tuple[str, SavedTopic]]:
+def _read_replication_factors(survey: Survey) -> dict[str, int]:
+    """A moving partition lists its old and its new replicas, and only the controller can tell them apart."""
+    replicas = {key: each.replicas for key, each in survey.partitions.items()}
+    # A move ends when its replicas are in sync, so a cluster at rest needs no controller here.
+    if any(len(each.isr) < len(each.replicas) for each in survey.partitions.values()):
+        replicas |= {key: move.target for key, move in read_moves(survey.aside()).items()}
+    return {
+        name: min((len(replicas[name, each.number]) for each in partitions), default=0)
+        for name, partitions in survey.topics.items()
+    }
+
+
+def _read_topics(survey: Survey, factors: Mapping[str, int]) -> Iterator[tuple[str, SavedTopic]]:
     bounds = reading.read_offsets(survey, survey.topics.keys() - UNSAVED_TOPICS)
     for name, own, inherited in reading.read_settings(survey, TOPIC_RESOURCE, bounds):
         topic = SavedTopic(
             id=uuid_to_text(survey.topic_ids[name]),
-            replicas=min(len(each.replicas) for each in survey.topics[name]),  # A partition has more while it moves.
+            replicas=factors[name],
             first_offsets=[each.first_offset for each in bounds[name]],
             end_offsets=[each.end_offset for each in bounds[name]],
             settings=own,
