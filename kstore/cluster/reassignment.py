@@ -13,6 +13,7 @@ from collections.abc import Container, Iterable
 from kstore.cluster.image import PartitionImage
 from kstore.errors import (
     InvalidReplicaAssignmentError,
+    InvalidReplicationFactorError,
     KafkaError,
     NoReassignmentInProgressError,
     UnknownTopicOrPartitionError,
@@ -46,6 +47,13 @@ def check_target(partition: PartitionImage, target: Iterable[int], *, live: Cont
     dead = [replica for replica in with_target(partition, replicas).adding_replicas if replica not in live]
     if dead:
         raise InvalidReplicaAssignmentError(f"the new replicas {dead} are on brokers that are not alive")
+
+
+def check_replication_factor(key: TopicPartition, partition: PartitionImage, target: tuple[int, ...]) -> None:
+    """Raises InvalidReplicationFactorError. During a reassignment, the replication factor is that of its target."""
+    count = len(target_replicas(partition))
+    if len(target) != count:
+        raise InvalidReplicationFactorError(f"{key} has {count} replicas, and would have {len(target)}")
 
 
 def standalone_refusal(

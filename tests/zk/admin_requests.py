@@ -56,14 +56,16 @@ def elected(answer: Any) -> dict[tuple[str, int], int]:
     }
 
 
-def reassign(port: int, topic: str, targets: Mapping[int, Sequence[int] | None]) -> Any:
+def reassign(port: int, topic: str, targets: Mapping[int, Sequence[int] | None], *, keeps_counts: bool = False) -> Any:
     request = AlterPartitionReassignmentsRequest
     partitions = [
         request.ReassignablePartition(partition_index=index, replicas=None if to is None else list(to))
         for index, to in targets.items()
     ]
+    topics = [request.ReassignableTopic(name=topic, partitions=partitions)]
+    asked = request(topics=topics, allow_replication_factor_change=not keeps_counts)
     with Client(port) as client:
-        return client.ask(request(topics=[request.ReassignableTopic(name=topic, partitions=partitions)]), 0)
+        return client.ask(asked, 1 if keeps_counts else 0)
 
 
 def reassigned(answer: Any) -> dict[int, int]:

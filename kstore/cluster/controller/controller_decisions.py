@@ -42,6 +42,7 @@ from kstore.cluster.controller.plan import Plan, StopReplica
 from kstore.cluster.controller.preferred_leaders import partitions_to_rebalance
 from kstore.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.reassignment import (
+    check_replication_factor,
     check_target,
     complete_reassignment,
     is_reassigning,
@@ -429,14 +430,16 @@ class ControllerDecisions:
 
     # --- reassignment ---
 
-    def alter_reassignments(self, targets: Mapping[TopicPartition, tuple[int, ...] | None]) -> tuple[Plan, Refusals]:
+    def alter_reassignments(
+        self, targets: Mapping[TopicPartition, tuple[int, ...] | None], *, keeps_counts: bool = False
+    ) -> tuple[Plan, Refusals]:
         """AlterPartitionReassignments: starts to move partitions to other replicas, or cancels that if the target is
-        None."""
+        None. With `keeps_counts`, it refuses targets that would change the replication factor (KIP-860)."""
         writes: dict[TopicPartition, PartitionImage] = {}
         refusals: Refusals = {}
         for key, target in targets.items():
             try:
-                after = self._reassign(key, target)
+                after = self._reassign(key, target, keeps_counts=keeps_counts)
             except KafkaError as error:
                 refusals[key] = error
             else:
@@ -444,7 +447,9 @@ class ControllerDecisions:
                     writes[key] = after
         return self._reassignment_plan(writes, "reassignment started"), refusals
 
-    def _reassign(self, key: TopicPartition, target: tuple[int, ...] | None) -> PartitionImage | None:
+    def _reassign(
+        self, key: TopicPartition, target: tuple[int, ...] | None, *, keeps_counts: bool
+    ) -> PartitionImage | None:
         """The new state, or None if the partition has these replicas already. Raises KafkaError."""
         partition = self._known(key)
         if key.topic in self.deleting:
@@ -456,6 +461,8 @@ class ControllerDecisions:
         else:
             replicas = target
             check_target(partition, replicas, live=frozenset(self.image.brokers) - self.shutting_down)
+            if keeps_counts:
+                check_replication_factor(key, partition, target)
         if replicas == partition.replicas and not is_reassigning(partition):
             return None
         live = self._live_replicas(key, partition)

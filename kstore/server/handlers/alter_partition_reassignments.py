@@ -9,7 +9,7 @@ Kafka: KafkaController.processApiPartitionReassignment, AlterPartitionReassignme
 from collections.abc import Mapping
 
 from kstore._native.network.connection import Request
-from kstore.errors import NONE, InvalidReplicationFactorError, KafkaError
+from kstore.errors import NONE, KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
@@ -29,25 +29,6 @@ def handle(context: Context, request: Request) -> object:
     return respond_later(context, request, alter(context, asked))
 
 
-async def refuse_other_counts(
-    context: Context, targets: Mapping[TopicPartition, tuple[int, ...] | None]
-) -> dict[TopicPartition, KafkaError]:
-    """Errors for partitions whose replication factor would change. During a reassignment, that of its target counts."""
-    refusals: dict[TopicPartition, KafkaError] = {}
-    # Only the controller knows the targets, because UpdateMetadata has no adding or removing replicas.
-    moving, brokers = await context.backend.reassignments(), context.backend.live_brokers.keys()
-    for key, target in targets.items():
-        partition = moving.get(key) or context.topics.image.partition(key)
-        is_sound = target and len({*target}) == len(target) and brokers >= {*target}
-        if target is None or partition is None or not is_sound:
-            # Skip a cancellation, and an invalid reassignment, whose own error takes precedence.
-            continue
-        count = len({*partition.replicas, *partition.adding_replicas} - {*partition.removing_replicas})
-        if len(target) != count:
-            refusals[key] = InvalidReplicationFactorError(f"{key} has {count} replicas, and would have {len(target)}")
-    return refusals
-
-
 async def alter(context: Context, asked: AlterPartitionReassignmentsRequest) -> AlterPartitionReassignmentsResponse:
     targets = {
         TopicPartition(topic.name, each.partition_index): None if each.replicas is None else tuple(each.replicas)
@@ -55,16 +36,13 @@ async def alter(context: Context, asked: AlterPartitionReassignmentsRequest) -> 
         for each in topic.partitions
     }
     try:
-        refusals = {} if asked.allow_replication_factor_change else await refuse_other_counts(context, targets)
-        results = await context.backend.reassign(
-            {key: target for key, target in targets.items() if key not in refusals}
-        )
+        results = await context.backend.reassign(targets, keeps_counts=not asked.allow_replication_factor_change)
     except KafkaError as error:
         return AlterPartitionReassignmentsResponse(error_code=error.code, error_message=str(error))
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=asked.allow_replication_factor_change,
         error_message=None,
-        responses=topic_responses({**results, **refusals}),
+        responses=topic_responses(results),
     )
 
 

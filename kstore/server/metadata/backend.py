@@ -255,8 +255,8 @@ class MetadataBackend(ABC):
         """Elects leaders of these partitions, or of all. Raises KafkaError."""
 
     @abstractmethod
-    async def reassign(self, targets: Targets) -> Results:
-        """Raises KafkaError."""
+    async def reassign(self, targets: Targets, *, keeps_counts: bool = False) -> Results:
+        """With `keeps_counts`, it refuses targets that would change the replication factor. Raises KafkaError."""
 
     @abstractmethod
     async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:

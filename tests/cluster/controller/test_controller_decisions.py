@@ -15,6 +15,7 @@ from kstore.errors import (
     EligibleLeadersNotAvailableError,
     IneligibleReplicaError,
     InvalidReplicaAssignmentError,
+    InvalidReplicationFactorError,
     InvalidTopicError,
     NoReassignmentInProgressError,
     PreferredLeaderNotAvailableError,
@@ -429,6 +430,33 @@ def test_reassignment_starts_and_completes(controller: ControllerDecisions) -> N
     assert (state(controller).replicas, state(controller).isr, state(controller).leader) == ((3, 2), (3, 2), 3)
     assert (roles(requests), stopped(requests)) == ({2: False, 3: False}, {1: True})
     assert controller.reassignments() == {}
+
+
+def test_replication_factor_is_the_same_before_during_and_after_a_move(controller: ControllerDecisions) -> None:
+    def refusal(target: tuple[int, ...] | None) -> Exception | None:
+        return controller.alter_reassignments({KEY: target}, keeps_counts=True)[1].get(KEY)
+
+    def check_only_two_replicas_are_accepted() -> None:
+        assert refusal((3, 2)) is None
+        assert isinstance(refusal((1, 2, 3)), InvalidReplicationFactorError)
+        assert isinstance(refusal((2,)), InvalidReplicationFactorError)
+        for invalid in ((), (1, 1, 2), (7,)):
+            assert isinstance(refusal(invalid), InvalidReplicaAssignmentError)
+
+    check_only_two_replicas_are_accepted()
+    apply_writes(controller, controller.alter_reassignments({KEY: (3, 2)})[0])
+    check_only_two_replicas_are_accepted()
+    assert refusal(None) is None
+    in_sync(controller, 1, 2, 3)
+    apply_writes(controller, controller.complete_reassignments())
+    check_only_two_replicas_are_accepted()
+
+
+def test_replication_factor_of_a_moving_partition_is_that_of_its_target(controller: ControllerDecisions) -> None:
+    apply_writes(controller, controller.alter_reassignments({KEY: (3,)})[0])
+    assert not controller.alter_reassignments({KEY: (2,)}, keeps_counts=True)[1]
+    _, refusals = controller.alter_reassignments({KEY: (1, 2)}, keeps_counts=True)
+    assert isinstance(refusals[KEY], InvalidReplicationFactorError)
 
 
 def test_cancelled_reassignment_deletes_added_replicas(controller: ControllerDecisions) -> None:

@@ -338,7 +338,7 @@ class KraftBackend(ClusterBackend):
     async def elect_leaders(self, election_type: int, keys: Collection[TopicPartition] | None) -> Results:
         raise NotControllerError(ONLY_CONTROLLERS)
 
-    async def reassign(self, targets: Targets) -> Results:
+    async def reassign(self, targets: Targets, *, keeps_counts: bool = False) -> Results:
         raise NotControllerError(ONLY_CONTROLLERS)
 
     async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:

@@ -202,7 +202,8 @@ class StandaloneBackend(MetadataBackend):
 
         return elect_alone(self._context, election_type, keys)
 
-    async def reassign(self, targets: Targets) -> Results:
+    async def reassign(self, targets: Targets, *, keeps_counts: bool = False) -> Results:
+        """The number of replicas never changes, because this broker is the only valid target."""
         from kstore.cluster.reassignment import standalone_refusal
 
         image = self.metadata.image

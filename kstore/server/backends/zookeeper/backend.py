@@ -165,8 +165,8 @@ class ZooKeeperBackend(ClusterBackend):
     async def elect_leaders(self, election_type: int, keys: Collection[TopicPartition] | None) -> Results:
         return await self.member.controller.api.elect_leaders(election_type, keys)
 
-    async def reassign(self, targets: Targets) -> Results:
-        return await self.member.controller.api.reassign(targets)
+    async def reassign(self, targets: Targets, *, keeps_counts: bool = False) -> Results:
+        return await self.member.controller.api.reassign(targets, keeps_counts=keeps_counts)
 
     async def reassignments(self) -> Mapping[TopicPartition, PartitionImage]:
         return await self.member.controller.api.reassignments()

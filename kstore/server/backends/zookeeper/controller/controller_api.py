@@ -4,6 +4,7 @@ import asyncio
 import logging
 from asyncio.tasks import sleep
 from collections.abc import Collection, Mapping
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -254,10 +255,12 @@ class ControllerApi:
         await wait_for_brokers(responses)
         return results
 
-    async def reassign(self, targets: Mapping[TopicPartition, tuple[int, ...] | None]) -> Results:
+    async def reassign(
+        self, targets: Mapping[TopicPartition, tuple[int, ...] | None], *, keeps_counts: bool = False
+    ) -> Results:
         """Starts or cancels reassignments. They replace entries of /admin/reassign_partitions."""
         async with self._term.event() as decisions:
-            plan, refusals = await decide_reassignments(decisions, targets)
+            plan, refusals = await decide_reassignments(decisions, targets, keeps_counts=keeps_counts)
             accepted = [key for key in targets if key not in refusals]
             await self._broker.admin_znodes.remove_reassignment(accepted, self._term.controller_epoch)
             await self._executor.execute(plan)
@@ -269,11 +272,14 @@ class ControllerApi:
 
 
 async def decide_reassignments(
-    decisions: ControllerDecisions, targets: Mapping[TopicPartition, tuple[int, ...] | None]
+    decisions: ControllerDecisions,
+    targets: Mapping[TopicPartition, tuple[int, ...] | None],
+    *,
+    keeps_counts: bool = False,
 ) -> tuple[Plan, Refusals]:
     """`alter_reassignments` in slices. That gives the same plan, because a decision concerns one partition only."""
     chunks = (dict(chunk) for chunk in chunks_of(targets.items(), DECISIONS_AT_ONCE))
-    parts = await TimeSlices().map(decisions.alter_reassignments, chunks)
+    parts = await TimeSlices().map(partial(decisions.alter_reassignments, keeps_counts=keeps_counts), chunks)
     writes = {key: state for plan, _ in parts for key, state in plan.writes.items()}
     stop = tuple(each for plan, _ in parts for each in plan.stop)
     reason = next((plan.reason for plan, _ in parts), "")
