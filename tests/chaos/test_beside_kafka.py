@@ -23,6 +23,8 @@ pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(900)]
 
 TOPIC = "orders"
 PARTITIONS = 3
+# A controller sends requests until it notices that /controller is gone. Kafka refuses the late ones, and logs an error.
+LATE_REQUEST = re.compile(r"ControllerMovedException: .* from an old controller")
 
 
 def controls(cluster: Cluster) -> str | None:
@@ -102,10 +104,10 @@ def verify_replicas(cluster: Cluster) -> None:
     assert not re.search("different|Exception|error", text, re.IGNORECASE), text
 
 
-def assert_all_agree(cluster: Cluster, tools: KafkaTools) -> None:
+def assert_all_agree(cluster: Cluster, tools: KafkaTools, *, expected_error: re.Pattern[str] | None = None) -> None:
     verify_replicas(cluster)
     # Check before the shutdown, because the last broker to stop has no successor for its partitions.
-    assert errors_of(cluster) == []
+    assert [each for each in errors_of(cluster) if not (expected_error and expected_error.search(each))] == []
     for number in cluster.brokers:
         cluster.stop(number)
     assert assert_same_batches(cluster, tools) > 100
@@ -129,7 +131,7 @@ def test_kafka_and_kstore_replicas_stay_equal_through_leader_changes_and_kills(
             cluster.wait_until_in_sync(120)
             move_controller(cluster, controller)
             story.wait_for_progress(300)
-    assert_all_agree(cluster, tools_39)
+    assert_all_agree(cluster, tools_39, expected_error=LATE_REQUEST)
 
 
 def test_three_kafka_brokers_become_three_of_kstore_and_go_back(
