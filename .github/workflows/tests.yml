@@ -14,12 +14,19 @@ concurrency:
 
 jobs:
   linux:
+    # The oldest supported Python is Debian's own, and runs all checks. The newest one runs `make test`.
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {image: "debian:12", command: .ci/run}
+          - {image: "python:3.15-bookworm", command: make test}
     runs-on: ubuntu-latest
     timeout-minutes: 90
     # The tests use Debian's packages. Some of them mount file systems on loop devices, or create networks.
     # The volume keeps their files off the container's overlay file system.
     container:
-      image: debian:12
+      image: ${{ matrix.image }}
       options: --privileged --init --shm-size 2g
       volumes:
         - /dev:/dev
@@ -41,7 +48,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run
+      - run: ${{ matrix.command }}
 
   macos-preview:
     runs-on: macos-latest
