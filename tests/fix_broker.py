@@ -112,6 +112,15 @@ class Client(FramedConnection):
         records = self.fetch(topic, offset, partition=partition).records
         return [record.value for record in records_in(records) if record.offset >= offset]
 
+    def read(self, topic: str, *, partition: int = 0) -> list[Record]:
+        """All records. One fetch returns only one segment, and stored data rolls when it gets older."""
+        records: list[Record] = []
+        offset = 0
+        while data := self.fetch(topic, offset, partition=partition).records:
+            records += records_in(data)
+            offset = max(each.last_offset for each in iter_batches(data, allow_partial_tail=True)) + 1
+        return records
+
     def reset(self) -> None:
         """Closes with a reset. After a plain close the broker cannot know that the client reads no more."""
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))

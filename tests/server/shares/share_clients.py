@@ -165,7 +165,5 @@ class Member:
 
 def letters(client, topic):
     """Key, value and headers of the records of a dead-letter topic."""
-    return [
-        (each.key, each.value, {name: text.decode() for name, text in each.headers})
-        for each in records_in(client.fetch(topic, 0).records or b"")
-    ]
+    records = client.read(topic)
+    return [(each.key, each.value, {name: text.decode() for name, text in each.headers}) for each in records]
