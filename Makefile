@@ -112,6 +112,16 @@ test-slow: export KSTORE_KAFKA_4 ?= 4.3.0
 test-slow: judges ## the tests that CI leaves out, except those of `make wheel-test`
 	$(PARALLEL_PYTEST) -m slow --ignore tests/setup/test_wheels.py
 
+# Stored records, groups and certificates get older every day, and their tests must not notice. TESTS= selects others.
+TESTS ?= tests/promises $(shell grep -rlE --include 'test_*.py' --exclude-dir promises 'tests\.(golden|promises)' tests) \
+    tests/security/test_stores.py tests/security/test_same_as_java.py tests/server/authentication tests/fuzz/test_handshakes.py
+
+test-later: judges ## the tests with stored data or certificates, with the clock set forward: DAYS=n
+	@$(PYTHON) tests/setup/prepare.py faketime
+	$(CC) -shared -fPIC -o build/faketime_waits.so tests/setup/faketime_waits.c
+	LD_PRELOAD=$(abspath build/faketime_waits.so) FAKETIME_DONT_FAKE_MONOTONIC=1 FAKETIME_FORCE_MONOTONIC_FIX=0 \
+	    faketime -m -f +$(or $(DAYS),1096)d env $(PARALLEL_PYTEST) $(END_HANGS) $(TESTS)
+
 QUICK_OF_UPPER_LAYERS := tests/server/config tests/server/test_dispatch.py tests/security/test_sasl.py \
     tests/embedded/test_log.py tests/embedded/queues/test_queue.py tests/testing/test_topics.py tests/cli/test_output.py
 

@@ -5,7 +5,8 @@ by Maven where `mvn` is present.
 Idempotent, and quick when there is nothing to do. Standard library only: it runs before the virtual
 environment exists.
 
-    python3 tests/setup/prepare.py [packages] [jars] [clang] [podman] [fuse] [jmx-exporter] [minio] [seaweedfs]
+    python3 tests/setup/prepare.py [packages] [jars] [clang] [faketime] [podman] [fuse] [jmx-exporter] [minio]
+        [seaweedfs]
 
 Without an argument it does the first two.
 """
@@ -36,6 +37,8 @@ PACKAGES: dict[str, Callable[[], bool]] = {
 }
 # Only for `make fuzz`.
 CLANG: dict[str, Callable[[], bool]] = {"clang": lambda: shutil.which("clang") is not None}
+# Only for `make test-later`.
+FAKETIME: dict[str, Callable[[], bool]] = {"faketime": lambda: shutil.which("faketime") is not None}
 # Only for the model of a cloud volume.
 FUSE: dict[str, Callable[[], bool]] = {
     "libfuse3-dev": lambda: Path("/usr/include/fuse3").exists(),
@@ -169,6 +172,8 @@ def main(wanted: list[str]) -> int:
     if "clang" in wanted:
         install_packages(CLANG)
         install_packages(clang_runtime())
+    if "faketime" in wanted:
+        install_packages(FAKETIME)
     if "fuse" in wanted:
         install_packages(FUSE)
     if "podman" in wanted:
