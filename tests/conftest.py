@@ -21,6 +21,8 @@ pytest_plugins = [
     "tests.selection",
 ]
 
+# They change how a program treats its streams. Users do not set them, so the programs that tests start must lack them.
+UNUSUAL_VARIABLES = ("PYTHONUNBUFFERED", "PYTHONIOENCODING", "PYTHONUTF8", "PYTHONWARNINGS", "PYTHONINSPECT")
 HAS_FAILED = pytest.StashKey[bool]()
 
 
@@ -36,6 +38,8 @@ def kstore_broker(request: pytest.FixtureRequest, new_kstore_broker: Callable[..
 
 
 def pytest_configure() -> None:
+    for name in UNUSUAL_VARIABLES:
+        os.environ.pop(name, None)
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         # A shell ignores it in background jobs. The processes that tests interrupt would inherit that.
         signal.signal(signal.SIGINT, signal.default_int_handler)

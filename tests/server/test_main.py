@@ -68,7 +68,6 @@ def test_closed_terminal_stops_the_broker_cleanly(tmp_path: Path) -> None:
     data = tmp_path / "data"
     process, terminal = pty.fork()
     if process == 0:
-        os.environ.pop("PYTHONUNBUFFERED", None)
         os.execv(sys.executable, [sys.executable, "-m", "kstore.server.main", "--data-dir", str(data), "--port", "0"])
     said = b""
     while b" ready " not in said:
