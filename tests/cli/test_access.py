@@ -131,6 +131,9 @@ def test_certs_keeps_its_authority_and_overwrites_nothing_unasked(kstore):
     assert kstore("certs", "one", "--replace").status == 0
     assert [name for name, data in files().items() if data != before[name]] == ["one.pem"]
     assert {Path("certs", name).stat().st_mode & 0o777 for name in ("one.pem", "ca.key")} == {0o600}
+    Path("certs/one.pem").chmod(0o640)  # for the broker's group
+    assert kstore("certs", "one", "--replace").status == 0
+    assert Path("certs/one.pem").stat().st_mode & 0o777 == 0o640
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,10 @@
 """`kstore log export` writes Parquet, CSV and JSON Lines."""
 
 import csv
+import io
+import json
+import os
+import stat
 from base64 import b64decode
 
 import pyarrow as pa
@@ -55,14 +59,43 @@ def test_csv_tells_null_from_empty_and_bytes_from_text(kstore, data, tmp_path):
 
 
 def test_csv_text_stays_text_in_a_spreadsheet(kstore, tmp_path):
-    guarded = ["=1+1", "+49 30", "-2", "@SUM(A1)", " =1", "\t=1", "\r=1", "'quoted", "007", "1" * 16, "1e5"]
-    plain = ["a=b", 'say "hi", twice', "two\nlines", "42", "0"]
+    guarded = ["=1+1", "+49 30", "-2", "@SUM(A1)", " =1", "\t=1", "\ra", "'quoted", "007", "1" * 16, "1e5"]
+    guarded += ["1.10", "00.50", "1.0", ".5", "5.", "1,10", "0.1234567890123456789", "12345678901234.5678", "1/2", " 7"]
+    plain = ["a=b", 'say "hi", twice', "two\nlines", "42", "0", "0.5", "19.99", "a;b;5;c", "v1.10", "...", "1" * 15]
     with Log.open(tmp_path / "log") as log:
         log.extend([*guarded, *plain, b"\x1b[2J", b"\xf8\x00"])
     kstore("log", "export", tmp_path / "log", "-o", tmp_path / "out.csv")
     *texts, controls, binary = csv_rows(tmp_path / "out.csv")
     assert [row["value"] for row in texts] == [f"'{text}" for text in guarded] + plain
     assert (b64decode(controls["value_base64"]), binary["value_base64"]) == (b"\x1b[2J", "'+AA=")
+
+
+@pytest.mark.parametrize("options", [[], ["--value-format", "text"], ["--value-format", "json"]], ids=str)
+def test_csv_has_no_formula_in_a_spreadsheet_that_splits_at_semicolons(kstore, tmp_path, options):
+    texts = ["a;=1+1;b", "a\n=1+1", "\r=1", 'a;"=1"', "a; +1", "a;\t@b", "a;007;b", "a\r\n1.10\r\n", '["a;-1"]']
+    with Log.open(tmp_path / "log") as log:
+        for text in texts:
+            log.append(text, key=text, headers={text: text})
+    kstore("log", "export", tmp_path / "log", "-o", tmp_path / "out.csv", *options)
+    content = (tmp_path / "out.csv").read_bytes().decode("utf-8-sig")
+    cells = [cell.strip() for row in csv.reader(io.StringIO(content, newline=""), delimiter=";") for cell in row]
+    assert [cell for cell in cells if cell.startswith(tuple("=+-@")) or cell in ("007", "1.10")] == []
+    for text, row in zip(texts, csv_rows(tmp_path / "out.csv"), strict=True):
+        assert [b64decode(row[f"{part}_base64"]).decode() for part in ("key", "value")] == [text, text]
+        assert json.loads(row["headers"]) == [{"key": text, "value": text}]
+        assert row["value"] == "" or json.loads(row["value"]) == json.loads(text)
+
+
+@pytest.mark.parametrize("mode", [0o600, 0o664, 0o400])
+def test_replaced_file_keeps_its_mode_and_its_owner(kstore, data, tmp_path, mode):
+    (file := tmp_path / "out.csv").touch()
+    file.chmod(mode)
+    owner = (1234, 5678) if os.geteuid() == 0 else (os.geteuid(), os.getegid())
+    os.chown(file, *owner)
+    (link := tmp_path / "link.csv").symlink_to(file)
+    assert kstore("log", "export", data / "orders-0", "-o", link).status == 0
+    found = file.stat()
+    assert (stat.S_IMODE(found.st_mode), found.st_uid, found.st_gid, len(csv_rows(file))) == (mode, *owner, 2)
 
 
 @pytest.mark.parametrize(

@@ -37,6 +37,12 @@ def sync_data(descriptor: int) -> None:
     os.fdatasync(descriptor)
 
 
+def copy_acl(source: str, descriptor: int) -> None:
+    """Raises OSError, also if the source has no access control list."""
+    attribute = "system.posix_acl_access"
+    os.setxattr(descriptor, attribute, os.getxattr(source, attribute))
+
+
 def allocate(descriptor: int, start: int, size: int) -> None:
     os.posix_fallocate(descriptor, start, size)
 

@@ -22,6 +22,10 @@ MOST_DESCRIPTORS = GUEST_DESCRIPTORS = 10_240
 sync_data = sync
 
 
+def copy_acl(source: str, descriptor: int) -> None:
+    """POSIX has no call for access control lists."""
+
+
 def allocate(descriptor: int, start: int, size: int) -> None:
     while (end := os.fstat(descriptor).st_size) < start + size:
         os.pwrite(descriptor, bytes(start + size - end), end)

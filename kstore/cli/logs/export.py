@@ -4,9 +4,9 @@ import argparse
 import os
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, BinaryIO
+from typing import TYPE_CHECKING
 
 from kstore._native.library.piece import Piece
 from kstore.cli.logs.export_formats import WRITERS
@@ -14,6 +14,7 @@ from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line, warn_of_open_transaction
 from kstore.cli.terminal.places import BEGINNING, END, Bounds, RequestedOffset
 from kstore.cli.terminal.progress import Progress
+from kstore.cli.terminal.replacing import replacing
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.reading.views.scan import Scan
@@ -91,6 +92,9 @@ def export(options: argparse.Namespace, archives: "Archives | None" = None) -> N
             scan.warn_of_open_transactions(logs)
     except KstoreError as error:
         raise CommandError(str(error)) from error
+    except KeyboardInterrupt as interrupt:
+        interrupt.args = ("interrupted before the export was complete; repeat the command",)
+        raise
     if options.output is not None:
         print(f"{count_text(count, 'record')} written to {one_line(options.output)}", file=sys.stderr)
 
@@ -148,24 +152,3 @@ def offset_in(log: ReadonlyLog, requested: RequestedOffset) -> int | None:
 
 def time_of(requested: RequestedOffset) -> int | None:
     return requested.number if requested.kind == "time" else None
-
-
-@contextmanager
-def replacing(path: str) -> Iterator[BinaryIO]:
-    """A file that takes the place of `path` when it is complete. A failed export leaves no part of the records."""
-    is_special = os.path.exists(path) and not os.path.isfile(path)  # such as a pipe
-    target = os.path.realpath(path)
-    temporary = path if is_special else f"{target}.{os.getpid()}.tmp"
-    try:
-        with open(temporary, "wb") as out:
-            yield out
-        if not is_special:
-            os.replace(temporary, target)
-    except OSError as error:
-        if error.filename in (None, temporary):
-            error.filename = path
-        raise
-    finally:
-        if not is_special:
-            with suppress(OSError):
-                os.unlink(temporary)

@@ -21,9 +21,18 @@ if TYPE_CHECKING:
 Decoders = Callable[[int], Decode]
 
 CSV_HEADER = "partition,offset,timestamp,key,value,headers,key_base64,value_base64"
-# A spreadsheet would run such text as a formula, or change it as a number: leading zeros, exponents, more than 15
-# digits. An apostrophe prevents that. Text with a leading apostrophe gets one too, so that a program can remove it.
-CHANGED_BY_SPREADSHEETS = re.compile(r"\s*[=+\-@＝＋－＠]|['\t\r\n]|\s*(0\d+|\d{16,}|[\d.]+[eE][+-]?\d+)\s*$")
+# A spreadsheet runs a cell that begins like this.
+FORMULA = r"[=+\-@＝＋－＠]"
+# It reads such a cell as a number, an amount, a date or a time, and shows it in its own way: 007, 1.10, 1e5, 1/2.
+NUMBER = r"(?=[^\w;\r\n]*+\d)(?:[\d.,:/%$€£()\- ]++|[\d.,]++[eE][+-]?\d++ *+)"
+# It keeps the digits of a number that has no needless zero, and no more than 15 of them.
+PLAIN_NUMBER = r"(?![\d.]{16})(?:0|[1-9]\d*+)(?:\.\d*[1-9])?"
+# An apostrophe in front prevents both. Text that begins with one gets another, so that a program can remove it.
+CHANGED_BY_SPREADSHEETS = re.compile(rf"['\t\r\n]|\s*+{FORMULA}|(?!{PLAIN_NUMBER}\Z)\s*+{NUMBER}\s*+\Z")
+# A spreadsheet that splits at semicolons ignores our quotes. So new cells begin inside the text, where no apostrophe
+# can protect them.
+CELL_END = r"[;\r\n]"
+CHANGED_INSIDE = re.compile(rf'{CELL_END}(?:[^\S\r\n]|")*+(?:{FORMULA}|(?!{PLAIN_NUMBER}{CELL_END}){NUMBER}{CELL_END})')
 CONTROLS = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 
 
@@ -91,9 +100,9 @@ def write_csv(scan: Scan, out: BinaryIO, decoders: Decoders | None) -> int:
         else:
             contents = [decoders(partition)(record, part) for part in PARTS]
             (key, key_base64), (value, value_base64) = map(_decoded_cells, contents)
-            details = "".join(f",{_quoted(each)}" if each else "," for each in _details(contents))
+            details = "".join(f",{_quoted(_escaped(each))}" if each else "," for each in _details(contents))
         timestamp = timestamp_text(record.timestamp) if record.timestamp >= 0 else ""
-        headers = _quoted(encode_json(header_rows(record))) if record.headers else ""
+        headers = _quoted(_escaped(encode_json(header_rows(record)))) if record.headers else ""
         line = f"{partition},{record.offset},{timestamp},{key},{value},{headers},{key_base64},{value_base64}{details}"
         out.write(f"{terminal_text(line) if is_terminal else line}\r\n".encode())
         count += 1
@@ -112,14 +121,25 @@ def _cells(data: bytes | None) -> tuple[str, str]:
         text = data.decode()
     except UnicodeDecodeError:
         return "", _quoted(b64encode(data).decode())
-    return ("", _quoted(b64encode(data).decode())) if CONTROLS.search(text) else (_quoted(text), "")
+    if CONTROLS.search(text) or CHANGED_INSIDE.search(text):
+        return "", _quoted(b64encode(data).decode())
+    return _quoted(text), ""
 
 
 def _decoded_cells(content: Content | None) -> tuple[str, str]:
     if content is None or content.form is None:
         return _cells(content.data if content else None)
-    text = CONTROLS.sub(lambda found: f"\\u{ord(found[0]):04x}", content.text)
-    return _quoted(text), _quoted(b64encode(content.data).decode())
+    text = CONTROLS.sub(_unicode_escape, _escaped(content.text) if content.is_json else content.text)
+    return "" if CHANGED_INSIDE.search(text) else _quoted(text), _quoted(b64encode(content.data).decode())
+
+
+def _escaped(text: str) -> str:
+    """One line of JSON with the same value, or a remark, in which a spreadsheet finds no cell that it would change."""
+    return re.sub(CELL_END, _unicode_escape, text) if CHANGED_INSIDE.search(text) else text
+
+
+def _unicode_escape(character: re.Match[str]) -> str:
+    return f"\\u{ord(character[0]):04x}"
 
 
 def _quoted(text: str) -> str:

@@ -1,4 +1,5 @@
 """Reads command lines, and writes tables, progress and errors. No module here talks to a broker.
 
-In dependency order: errors, held_signals, output, progress, places, habits, arguments, store_options.
+In dependency order: errors, held_signals, output, streams, replacing, progress, places, habits, arguments,
+store_options.
 """

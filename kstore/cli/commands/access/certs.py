@@ -12,7 +12,6 @@ import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from kstore._native.system import calls
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
 
@@ -125,11 +124,11 @@ def open_authority(directory: Path, now: datetime.datetime) -> "Identity":
     return authority
 
 
-def write_file(path: Path, data: bytes, mode: int) -> None:
-    """Replaces the file as a whole, because a broker may read it at any time."""
-    staged = path.with_name(f".{path.name}.{os.getpid()}")
-    with open(os.open(staged, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as file:
+def write_file(path: Path, data: bytes, new_mode: int) -> None:
+    """Replaces the file as a whole, because a broker may read it at any time. That broker stays its owner."""
+    from kstore._native.storage.new_files import check_link
+    from kstore.cli.terminal.replacing import replacing
+
+    check_link(os.path.abspath(path))
+    with replacing(str(path), new_mode) as file:
         file.write(data)
-        file.flush()
-        calls.sync(file.fileno())
-    staged.replace(path)
