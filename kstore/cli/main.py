@@ -1,10 +1,9 @@
 """The command `kstore`: topics, records and groups of a running broker, and log directories without one."""
 
-import os
+import argparse
 import signal
 import sys
 from collections.abc import Sequence
-from typing import TextIO
 
 from kstore.cli.commands import completion, groups, quotas
 from kstore.cli.commands.access import acls, certs, users
@@ -21,6 +20,7 @@ from kstore.cli.terminal import habits
 from kstore.cli.terminal.arguments import Parser
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import one_line
+from kstore.cli.terminal.streams import discard_output, replace_closed_streams, tolerant_stderr, tolerant_stdout
 
 GROUPS = (
     topics,
@@ -77,20 +77,22 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # Records would count as printed, and the first file that is opened would get the descriptor.
         print("kstore: standard output is closed; to discard it, write >/dev/null", file=sys.stderr)
         return FAILED
-    status, message = run(arguments)
-    try:
-        sys.stdout.flush()  # before the message on standard error
-    except BrokenPipeError:
-        discard_output(sys.stdout)  # the reader has closed the pipe, like `head`
-    except OSError as error:
-        discard_output(sys.stdout)
-        status, message = FAILED, message or f"standard output: {error.strerror}"
-    if message:
+    replace_closed_streams()
+    with tolerant_stderr():
+        status, message = run(arguments)
         try:
+            sys.stdout.flush()  # before the message on standard error
+        except BrokenPipeError:
+            discard_output(sys.stdout)  # the reader has closed the pipe, like `head`
+        except OSError as error:
+            discard_output(sys.stdout)
+            status, message = FAILED, message or f"standard output: {error.strerror}"
+        except KeyboardInterrupt as interrupt:
+            discard_output(sys.stdout)
+            status = status_after(interrupt)
+        if message:
             # The message of a broker may contain names that other users have chosen.
             print("kstore:", "\n".join(map(one_line, message.split("\n"))), file=sys.stderr)
-        except OSError:
-            discard_output(sys.stderr)  # the terminal is closed
     return status
 
 
@@ -99,13 +101,17 @@ def on_signal(number: int, _frame: object) -> None:
     raise EndedBySignal(number)
 
 
+def status_after(interrupt: KeyboardInterrupt) -> int:
+    return SIGNAL_STATUS + (interrupt.number if isinstance(interrupt, EndedBySignal) else signal.SIGINT)
+
+
 def run(arguments: Sequence[str] | None) -> tuple[int, str]:
     """Runs the command. Returns the exit status and the error message."""
     try:
         parser = build_parser()
         complete_if_asked(parser)
         options = habits.parse(parser, sys.argv[1:] if arguments is None else arguments)
-        return options.run(options), ""
+        return (run_until_output_fails if options.needs_output else run_to_the_end)(options), ""
     except habits.NoCommandError as error:
         print(error, file=sys.stderr)
         return USAGE, ""
@@ -115,20 +121,31 @@ def run(arguments: Sequence[str] | None) -> tuple[int, str]:
         if error.encoding.lower().replace("_", "-") != "utf-8":
             return FAILED, f"standard output cannot show {error.object!r} in {error.encoding}"
         return USAGE, f"{error.object!r} is not valid UTF-8 text"
-    except EndedBySignal as asked:
-        return SIGNAL_STATUS + asked.number, str(asked)
     except KeyboardInterrupt as interrupt:
-        return SIGNAL_STATUS + signal.SIGINT, str(interrupt)
-    except BrokenPipeError:
-        return 0, ""
+        return status_after(interrupt), str(interrupt)
     except OSError as error:
-        # Errors of files have a file name. Without one, the error is from standard output.
-        return FAILED, f"{error.filename or 'standard output'}: {error.strerror or error}"
+        return FAILED, f"{error.filename}: {error.strerror}" if error.filename else error.strerror or str(error)
 
 
-def discard_output(stream: TextIO) -> None:
-    """Redirects the stream to /dev/null, so that the flush at exit does not fail again."""
-    os.dup2(os.open(os.devnull, os.O_WRONLY), stream.fileno())
+def run_until_output_fails(options: argparse.Namespace) -> int:
+    try:
+        status: int = options.run(options)
+    except BrokenPipeError:
+        return 0
+    except OSError as error:
+        error.filename = error.filename or "standard output"  # Errors of other files have a name.
+        raise
+    return status
+
+
+def run_to_the_end(options: argparse.Namespace) -> int:
+    try:
+        with tolerant_stdout() as output:
+            status: int = options.run(options)
+    except KeyboardInterrupt as interrupt:
+        interrupt.args = interrupt.args or ("interrupted; check what the command has done before you repeat it",)
+        raise
+    return FAILED if output.has_failed else status
 
 
 if __name__ == "__main__":

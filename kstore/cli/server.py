@@ -49,7 +49,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         for name in EPHEMERAL_ONLY:
             if getattr(options, name) is not None:
                 parser.error(f"--{name.replace('_', '-')} needs --ephemeral")
-        return run_broker(parse_arguments(arguments, parser))
+        options = parse_arguments(arguments, parser)
+        if not options.check or sys.stdout is None:
+            return run_broker(options)
+        from kstore.cli.terminal.streams import tolerant_stdout
+
+        with tolerant_stdout() as output:
+            status = run_broker(options)
+        return status or int(output.has_failed)
     for name, spelling in NOT_EPHEMERAL.items():
         if getattr(options, name):
             parser.error(f"{spelling} cannot be used with --ephemeral")

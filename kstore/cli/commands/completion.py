@@ -16,7 +16,12 @@ kstore completion fish > ~/.config/fish/completions/kstore.fish
 
 def add_commands(commands: Commands) -> None:
     parser = add_command(
-        commands, "completion", run, summary="print the tab completion script for a shell", examples=EXAMPLES
+        commands,
+        "completion",
+        run,
+        summary="print the tab completion script for a shell",
+        examples=EXAMPLES,
+        needs_output=True,
     )
     parser.add_argument("shell", choices=("bash", "zsh", "fish"))
 

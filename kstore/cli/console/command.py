@@ -31,6 +31,7 @@ def add_commands(commands: Commands) -> None:
             " read-only\nunless you add --write. On any address other than loopback, it requires a token."
         ),
         examples=EXAMPLES,
+        needs_output=True,
     )
     parser.add_argument(
         "--listen",

@@ -15,6 +15,7 @@ from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.pool import NoResponseError, Pool
 from kstore.cli.container import topics_script
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.cli.terminal.streams import tolerant_stdout
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 
@@ -108,20 +109,15 @@ def main(name: str, arguments: Sequence[str]) -> int:
     script = name.removesuffix(".sh")
     try:
         options = parse(script, arguments)
-        with Pool.from_options(options) as pool:
+        with tolerant_stdout() as output, Pool.from_options(options) as pool:
             wait_for_broker(pool)
             SCRIPTS[script](pool, options)
-        sys.stdout.flush()
     except CommandError as error:
         print(f"{name}: {error}", file=sys.stderr)
         return FAILED
-    except BrokenPipeError:
-        from kstore.cli.main import discard_output  # not earlier, because it loads all commands
-
-        discard_output(sys.stdout)  # `grep -q` has found its line
     except KeyboardInterrupt:
         return 128 + signal.SIGINT
-    return 0
+    return FAILED if output.has_failed else 0
 
 
 if __name__ == "__main__":

@@ -35,7 +35,7 @@ class ArchiveDump(Dump):
             return
         address = files.address_of(row.name if row.has_object else MANIFEST)
         file = LogFile(address, address, SEGMENT, row.first_offset, "", key)
-        self._begin(file, row.size)
+        self.out.write(self._title(file, row.size))
         if not self.options.as_json:
             self.out.write(BATCH_TITLE + "\n")
         for position, found in walk:

@@ -3,7 +3,7 @@
 import argparse
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
@@ -105,6 +105,7 @@ def add_commands(commands: Commands) -> None:
             " cannot be read."
         ),
         examples=DUMP_EXAMPLES,
+        needs_output=True,
     )
     dump.add_argument(
         "paths",
@@ -194,6 +195,7 @@ def add_export(group: Commands) -> None:
         description="Writes the committed records of a topic to a file. You can run it while a broker is using the"
         " directory.",
         examples=EXPORT_EXAMPLES,
+        needs_output=True,
     )
     export.add_argument("path", metavar="PATH", help="a log directory, a partition's directory, or a store's address")
     export.add_argument("--topic", help="the topic to export; required if the directory contains several")
@@ -404,20 +406,22 @@ def run_dump(options: argparse.Namespace) -> int:
 
         if options.only not in (None, ("log",)):
             raise UsageError(f"--only {','.join(options.only)}: an archive has only the kind log")
-        with reporting("standard output", UsageError):
-            (archive_dump := ArchiveDump(sys.stdout, shown)).archives(archives)
+        archive_dump = ArchiveDump(sys.stdout, shown)
+        with reporting("standard output", UsageError), suppress(BrokenPipeError):
+            archive_dump.archives(archives)
         return FAILED if archive_dump.damaged else 0
     dump = Dump(sys.stdout, shown)
     try:
-        for path in options.paths:
-            for file in find_files(path):
-                if options.only is None or file.kind in options.only:
-                    dump.file(file)
-            dump.report_emptied_partitions(path)
-    except BrokenPipeError:
-        raise
+        with suppress(BrokenPipeError):  # The damage that a reader has seen before it left still counts.
+            for path in options.paths:
+                for file in find_files(path):
+                    if options.only is None or file.kind in options.only:
+                        dump.file(file)
+                dump.report_emptied_partitions(path)
     except OSError as error:
-        raise UsageError(f"{error.filename or path}: {error.strerror or error}") from error
+        if error.filename is None:  # It is from standard output.
+            raise
+        raise UsageError(f"{error.filename}: {error.strerror or error}") from error
     return FAILED if dump.damaged else 0
 
 
@@ -432,8 +436,6 @@ def run_verify(options: argparse.Namespace) -> int:
 
             with reporting("standard output", UsageError):
                 findings = verify_archives(archives, as_json=options.json, quiet=options.quiet)
-    except BrokenPipeError:
-        raise
     except OSError as error:
         raise UsageError(f"{error.filename or 'reading'}: {error.strerror or error}") from error
     return FAILED if findings.damage or (options.strict and findings.notices) else 0
@@ -444,8 +446,6 @@ def run_repair(options: argparse.Namespace) -> int:
 
     try:
         return repair(options.path, options.backup, may_give_up=options.give_up, executes=options.execute)
-    except BrokenPipeError:
-        raise
     except OSError as error:
         raise UsageError(f"{error.filename or options.path}: {error.strerror or error}") from error
 
@@ -469,8 +469,6 @@ def reporting(path: str, kind: type[CommandError] = CommandError) -> Iterator[No
     """Turns the errors of the library into one line."""
     try:
         yield
-    except BrokenPipeError:
-        raise
     except OSError as error:
         raise UsageError(f"{error.filename or path}: {error.strerror or error}") from error
     except (KstoreError, ValueError) as error:

@@ -78,17 +78,16 @@ class Dump:
 
     def file(self, file: LogFile) -> None:
         """Prints one file. A file that cannot be read becomes a damage row."""
+        self.out.writelines(self._lines(file))
+
+    def _lines(self, file: LogFile) -> Iterator[str]:
         try:
-            size = os.stat(file.path).st_size
-            self._begin(file, size)
-            lines = self._batch_lines(file) if file.kind in BATCH_FILES else self._small_lines(file)
-            self.out.writelines(lines)
+            yield self._title(file, os.stat(file.path).st_size)
+            yield from self._batch_lines(file) if file.kind in BATCH_FILES else self._small_lines(file)
         except FileNotFoundError:
             warn(f"{file.label} was deleted or renamed since its directory was listed")
-        except BrokenPipeError:
-            raise
         except (KstoreError, OSError) as error:
-            self._damage(file, None, Damage(0, str(error), True))
+            yield self._damage_line(file, None, Damage(0, str(error), True))
 
     def report_emptied_partitions(self, path: str) -> None:
         """A partition that has lost all its segments has no file that could show the loss. Raises OSError."""
@@ -99,7 +98,7 @@ class Dump:
                 if loss := loss_of_all_segments(directory):
                     self._damage(describe_file(directory, directory), None, Damage(0, f"{directory}: {loss}", True))
 
-    def _begin(self, file: LogFile, size: int) -> None:
+    def _title(self, file: LogFile, size: int) -> str:
         if self.options.as_json:
             row = {"type": "file", "file": file.label, "kind": file.kind, "size": size}
             if file.partition is not None:
@@ -108,10 +107,9 @@ class Dump:
                 row["base_offset"] = file.base_offset
             if file.state:
                 row["state"] = file.state.removeprefix(".")
-            self.out.write(encode_json(row) + "\n")
-        else:
-            state = f" ({file.state.removeprefix('.')})" if file.state else ""
-            self.out.write(heading(f"{file.label}: {file.kind}{state}, {size_text(size)}", self.out) + "\n")
+            return encode_json(row) + "\n"
+        state = f" ({file.state.removeprefix('.')})" if file.state else ""
+        return heading(f"{file.label}: {file.kind}{state}, {size_text(size)}", self.out) + "\n"
 
     def _damage(self, file: LogFile, position: int | None, damage: Damage) -> None:
         self.out.write(self._damage_line(file, position, damage))

@@ -41,16 +41,26 @@ def add_group(commands: Commands, name: str, summary: str) -> Commands:
 
 
 def add_command(
-    commands: Commands, name: str, run: Run, *, summary: str, description: str = "", examples: str = ""
+    commands: Commands,
+    name: str,
+    run: Run,
+    *,
+    summary: str,
+    description: str = "",
+    examples: str = "",
+    needs_output: bool = False,
 ) -> argparse.ArgumentParser:
-    """Adds a command. `run` gets the parsed arguments and returns the exit status."""
+    """Adds a command. `run` gets the parsed arguments and returns the exit status.
+
+    A command that `needs_output` ends when its output fails. Any other one finishes its work; see `streams.py`.
+    """
     parser: argparse.ArgumentParser = commands.add_parser(
         name,
         help=summary,
         description=description or summary,
         epilog=f"examples:\n{indent(examples)}" if examples else None,
     )
-    parser.set_defaults(run=run)
+    parser.set_defaults(run=run, needs_output=needs_output)
     return parser
 
 

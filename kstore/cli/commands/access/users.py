@@ -148,6 +148,8 @@ def read_password() -> str:
             raise UsageError("the two passwords differ")
     except EncodingError:
         raise UsageError("the password on standard input is not valid UTF-8") from None
+    except OSError as error:
+        raise UsageError(f"standard input: {error.strerror or error}") from None
     except EOFError:
         return ""
     return password

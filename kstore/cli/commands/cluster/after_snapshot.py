@@ -71,8 +71,6 @@ def run(options: argparse.Namespace) -> int:
             )
     except DirectoryInUseError as error:
         raise UsageError(f"{error}; stop the broker first") from None
-    except BrokenPipeError:
-        raise
     except (ConfigError, OSError) as error:
         raise UsageError(str(error)) from None
     return 0

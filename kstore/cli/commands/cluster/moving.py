@@ -191,8 +191,6 @@ class Round:
         except KeyboardInterrupt as interrupt:
             interrupt.args = ("interrupted, but the moves continue. Run the same command again to finish",)
             raise
-        except BrokenPipeError:
-            raise CommandError("the output was closed, but the moves continue. Run the same command again") from None
         if self._options.wait is None and not is_done:
             _say(
                 self._options, "started: run the same command with --wait to follow the moves and to elect the leaders"

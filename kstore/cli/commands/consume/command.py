@@ -38,6 +38,7 @@ def add_commands(commands: Commands) -> None:
             " unless\n-e, -n or --until stops it earlier. Without --group, it joins no group and commits no offsets."
         ),
         examples=EXAMPLES,
+        needs_output=True,
     )
     add_topic(parser, nargs="+")
     start = parser.add_mutually_exclusive_group()
