@@ -106,6 +106,10 @@ class Connection:
             **self._client_options,
         }
 
+    def own_option(self, *names: str) -> str | None:
+        """The value that the user has given to an option of librdkafka, which may have several names."""
+        return next((self._client_options[name] for name in names if name in self._client_options), None)
+
     def _on_error(self, error: "KafkaError") -> None:
         kinds = self.kafka.KafkaError
         if error.code() == kinds._ALL_BROKERS_DOWN:

@@ -2,7 +2,7 @@
 
 import argparse
 import re
-import sys
+from contextlib import closing
 
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import add_connection
@@ -135,19 +135,13 @@ def run(options: argparse.Namespace) -> int:
     config = READER_CONFIG | ({"group.id": options.group, "enable.auto.commit": True} if options.group else {})
     if not options.exit_at_end and options.until is None:
         config["fetch.wait.max.ms"] = FOLLOWING_WAIT_MS
-    consumer = connection.consumer(config)
-    try:
+    with closing(connection.consumer(config)) as consumer:
         reading = Reading(connection, consumer, options, print_record, is_wanted)
         if options.group:
             reading.join()
         else:
             reading.assign(options.start or RequestedOffset(BEGINNING))
         reading.run()
-    finally:
-        try:
-            sys.stdout.flush()
-        finally:
-            consumer.close()
     return 0
 
 

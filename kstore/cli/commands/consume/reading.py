@@ -3,20 +3,23 @@
 import argparse
 import sys
 import time
-from collections.abc import Callable, Collection
-from contextlib import closing, suppress
+from collections.abc import Callable, Collection, Iterator
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import chosen_partitions, offsets_at, start_offsets
 from kstore.cli.clients.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.commands.consume.consumed import record_of
+from kstore.cli.commands.consume.group_offsets import GroupOffsets
 from kstore.cli.commands.consume.hidden import find_hidden, find_hidden_if_possible, warn_of_hidden
 from kstore.cli.commands.offline import OfflinePartitions, offline_text
 from kstore.cli.commands.produce.records import SECONDS
 from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import timestamp_text, warn
 from kstore.cli.terminal.places import BEGINNING, Key, RequestedOffset
+from kstore.cli.terminal.streams import discard_output
 from kstore.cli.values.decoder import TEXT, Decoder
 from kstore.cli.values.filters import RecordFilter
 from kstore.cli.values.options import Decoding, should_decode
@@ -71,8 +74,7 @@ class Reading:
         self._partitions: set[Key] = set()
         self._at_end: set[Key] = set()
         self._finished: set[Key] = set()
-        # The offset and the leader epoch that a member of a group will commit.
-        self._stored: dict[Key, tuple[int, int | None]] = {}
+        self._offsets = GroupOffsets(connection, consumer, options.group) if options.group else None
         self._offline = OfflinePartitions(connection, consumer, "the other partitions are read meanwhile")
         self._offline.note(connection.metadata(consumer), self._chosen)
         # The partitions that were offline at the start, so that their offsets are still unknown.
@@ -148,19 +150,42 @@ class Reading:
         gone = {(found.topic, found.partition) for found in partitions}
         self._partitions -= gone
         self._at_end -= gone
-        self._stored = {key: each for key, each in self._stored.items() if key not in gone}
+        if self._offsets is not None:
+            self._offsets.on_revoked(gone)
 
     def run(self) -> None:
-        while not self._is_done():
-            messages = self._reader.poll(BATCH if self._left is None else min(BATCH, self._left))
-            for message in messages:
-                self._on_message(message)
-            if messages:
-                sys.stdout.flush()
-            if not messages or self._postponed:
-                self._follow_leaders()
+        with HeldSignals() as signals:
+            for messages in signals.read(self._batches()):
+                self._print_batch(messages)
+        if self._offsets is not None:
+            self._offsets.commit()
         if self._left != 0 and (hidden := self._still_hidden()):
             warn_of_hidden(self._options, hidden)
+
+    def _batches(self) -> "Iterator[list[Message]]":
+        while not self._is_done():
+            if messages := self._reader.poll(BATCH if self._left is None else min(BATCH, self._left)):
+                yield messages
+            if not messages or self._postponed:
+                self._follow_leaders()
+
+    def _print_batch(self, messages: "list[Message]") -> None:
+        """If a write fails, Python may drop what it had buffered. So no offset of the batch is stored then."""
+        try:
+            for message in messages:
+                self._on_message(message)
+            self._flush()
+        except CommandError:
+            self._flush()
+            raise
+        except KeyboardInterrupt:  # This is a second signal, so the reader of the output has probably stalled.
+            discard_output(sys.stdout)
+            raise
+
+    def _flush(self) -> None:
+        sys.stdout.flush()
+        if self._offsets is not None:
+            self._offsets.on_flushed(self._partitions)
 
     def _follow_leaders(self) -> None:
         """Starts the partitions that have got a leader. Raises CommandError if only offline ones are awaited."""
@@ -202,8 +227,8 @@ class Reading:
             self._on_record(key, message)
         elif self._reader.is_end(message):
             self._at_end.add(key)
-            if self._options.group and key in self._partitions:
-                self._store_end(key, message.offset())
+            if self._offsets is not None:
+                self._offsets.on_end(key, message.offset())
             self._on_position(key, message.offset())
 
     def _on_record(self, key: Key, message: "Message") -> None:
@@ -219,26 +244,9 @@ class Reading:
             self._print(message)
             if self._left is not None:
                 self._left -= 1
-        if self._options.group:
-            self._consumer.store_offsets(message)
-            self._stored[key] = offset + 1, message.leader_epoch()
+        if self._offsets is not None:
+            self._offsets.on_record(key, message)
         self._on_position(key, offset + 1)
-
-    def _store_end(self, key: Key, end_offset: int) -> None:
-        """The end lies behind the markers of transactions, which would otherwise stay as the group's lag.
-
-        The leader epoch of the last record stays, because a later consumer finds a truncation with it (KIP-320).
-        """
-        partition = self._connection.kafka.TopicPartition
-        with suppress(self._connection.kafka.KafkaException):  # during a failover the lag stays
-            if key not in self._stored:
-                (found,) = self._consumer.committed([partition(*key)], self._connection.timeout)
-                self._stored[key] = max(0, found.offset), found.leader_epoch
-            offset, epoch = self._stored[key]
-            if end_offset > offset:
-                end = partition(*key, end_offset, leader_epoch=-1 if epoch is None else epoch)
-                self._consumer.store_offsets(offsets=[end])
-                self._stored[key] = end_offset, epoch
 
     def _on_position(self, key: Key, next_offset: int) -> None:
         if hidden := self._hidden.get(key):

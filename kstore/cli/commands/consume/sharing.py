@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.commands.share_groups import read_share_group
-from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.model import LONG_MAX
 
@@ -45,6 +45,7 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
     }
     with connection.errors(group), closing(connection.share_consumer(config)) as consumer:
         consumer.subscribe(options.topics)
+        status = 0
         while left > 0:
             try:
                 count = print_next(connection, consumer, print_record)
@@ -55,11 +56,13 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
                 )
                 raise
             left -= count
+            if not commit_acknowledgements(connection, consumer):
+                status = FAILED
             if connection.is_refused:
                 connection.wait_for_broker(admin)
             elif not count and options.exit_at_end and is_finished(options):
                 break
-    return 0
+    return status
 
 
 def records_at_once(count: int | None) -> int:
@@ -84,12 +87,15 @@ def print_next(connection: Connection, consumer: "ShareConsumer", print_record: 
     sys.stdout.flush()
     for message in messages:
         consumer.acknowledge(message)
-    for place, error in consumer.commit_sync(connection.timeout).items():
-        if error is not None:
-            warn(
-                f"{place.topic}-{place.partition}: records may be delivered again: {connection.explain(error.args[0])}"
-            )
     return len(messages)
+
+
+def commit_acknowledgements(connection: Connection, consumer: "ShareConsumer") -> bool:
+    """False if printed records were not accepted."""
+    errors = {place: error for place, error in consumer.commit_sync(connection.timeout).items() if error is not None}
+    for place, error in errors.items():
+        warn(f"{place.topic}-{place.partition}: records may be delivered again: {connection.explain(error.args[0])}")
+    return not errors
 
 
 def is_finished(options: argparse.Namespace) -> bool:

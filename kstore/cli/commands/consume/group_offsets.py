@@ -1,0 +1,97 @@
+"""The offsets that `kstore consume --group` commits.
+
+librdkafka commits each offset that is stored, in the background and when the consumer leaves its group. So an offset is
+stored only after the records before it have left this process.
+"""
+
+from collections.abc import Collection
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.places import Key
+
+if TYPE_CHECKING:
+    from confluent_kafka import Consumer, Message
+
+
+class Place(NamedTuple):
+    """The leader epoch is that of the last record, with which a later consumer finds a truncation (KIP-320)."""
+
+    offset: int
+    leader_epoch: int | None
+
+
+class GroupOffsets:
+    def __init__(self, connection: Connection, consumer: "Consumer", group: str) -> None:
+        self._connection = connection
+        self._consumer = consumer
+        self._group = group
+        # Since the last flush: the last record of each partition, and the ends that were reached.
+        self._last_records: dict[Key, Message] = {}
+        self._end_offsets: dict[Key, int] = {}
+        self._stored: dict[Key, Place] = {}
+
+    def on_record(self, key: Key, message: "Message") -> None:
+        self._last_records[key] = message
+
+    def on_end(self, key: Key, end_offset: int) -> None:
+        """The end lies behind the markers of transactions, which would otherwise stay as the group's lag."""
+        self._end_offsets[key] = end_offset
+
+    def on_revoked(self, keys: Collection[Key]) -> None:
+        self._stored = {key: each for key, each in self._stored.items() if key not in keys}
+
+    def on_flushed(self, assigned: Collection[Key]) -> None:
+        """Stores the offsets. The next owner of a partition that was revoked meanwhile prints its records again."""
+        records, self._last_records = self._last_records, {}
+        ends, self._end_offsets = self._end_offsets, {}
+        for key, message in records.items():
+            if key in assigned:
+                self._store(key, Place(message.offset() + 1, message.leader_epoch()))
+        for key, end_offset in ends.items():
+            if key in assigned and (last := self._last_place(key)) is not None and end_offset > last.offset:
+                self._store(key, Place(end_offset, last.leader_epoch))
+
+    def _last_place(self, key: Key) -> Place | None:
+        """None during a failover, and the lag then stays."""
+        if key not in self._stored:
+            with suppress(self._connection.kafka.KafkaException):
+                asked = [self._connection.kafka.TopicPartition(*key)]
+                (found,) = self._consumer.committed(asked, self._connection.timeout)
+                self._stored[key] = Place(max(0, found.offset), found.leader_epoch)
+        return self._stored.get(key)
+
+    def _store(self, key: Key, place: Place) -> None:
+        kafka, epoch = self._connection.kafka, -1 if place.leader_epoch is None else place.leader_epoch
+        with self._connection.errors(f"{self._group}: the offset of {key[0]}-{key[1]} cannot be stored"):
+            try:
+                self._consumer.store_offsets(offsets=[kafka.TopicPartition(*key, place.offset, leader_epoch=epoch)])
+            except kafka.KafkaException as error:
+                if error.args[0].code() != kafka.KafkaError._STATE:  # The partition is being revoked.
+                    raise
+        self._stored[key] = place
+
+    def commit(self) -> None:
+        """Raises CommandError. Closing the consumer would commit too, but would hide a failure."""
+        if (self._connection.own_option("enable.auto.commit") or "").lower() in ("false", "f", "0"):
+            return
+        try:
+            self._connection.at_coordinator(self._group, self._commit_once)
+        except CommandError as error:
+            raise CommandError(
+                f"{error}; the last offsets are not committed, so the next run prints some records again"
+            ) from None
+
+    def _commit_once(self) -> None:
+        kafka = self._connection.kafka
+        try:
+            results = self._consumer.commit(asynchronous=False)
+        except kafka.KafkaException as error:
+            if error.args[0].code() == kafka.KafkaError._NO_OFFSET:  # All are committed already.
+                return
+            raise
+        for result in results:
+            if result.error is not None:
+                raise kafka.KafkaException(result.error)

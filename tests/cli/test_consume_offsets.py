@@ -1,0 +1,84 @@
+"""`kstore consume --group` commits the offset of a record only after the record has left the process."""
+
+import os
+import resource
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.judge.java import wait_until
+
+COUNT = 3000
+LINES = [f"{number:099}" for number in range(COUNT)]
+
+
+@pytest.fixture
+def command(kstore_broker):
+    kstore_broker.fill("t", LINES)
+    address = kstore_broker.bootstrap_servers
+    return [sys.executable, "-m", "kstore.cli.main", "consume", "t", "--group", "g", "-e", "-b", address]
+
+
+def committed(broker):
+    return broker.committed_offsets("g").get(("t", 0), 0)
+
+
+@pytest.mark.parametrize("form", ["--keys", "--json"], ids=["bytes", "text"])
+@pytest.mark.parametrize("free_bytes", [0, 150_050])
+def test_full_disk_skips_no_record(kstore_broker, command, tmp_path, free_bytes, form):
+    def limit_files():
+        resource.setrlimit(resource.RLIMIT_FSIZE, (free_bytes, free_bytes))
+
+    with (tmp_path / "out").open("wb") as out:
+        done = subprocess.run([*command, form], stdout=out, stderr=-1, preexec_fn=limit_files, timeout=60)
+    assert (done.returncode, done.stderr) == (1, b"kstore: standard output: File too large\n")
+    whole_lines = (tmp_path / "out").read_bytes().count(b"\n")
+    assert whole_lines - 500 <= committed(kstore_broker) <= whole_lines
+
+
+def test_pipe_without_a_reader_skips_no_record(kstore_broker, command):
+    reader, writer = os.pipe()
+    os.close(reader)
+    with open(writer, "wb") as pipe:
+        done = subprocess.run([*command, "-n", "10"], stdout=pipe, stderr=-1, timeout=60)
+    assert (done.returncode, done.stderr, committed(kstore_broker)) == (0, b"", 0)
+
+
+def is_writing_to_a_full_pipe(process):
+    return "pipe_write" in Path(f"/proc/{process.pid}/wchan").read_text()
+
+
+@pytest.mark.linux
+def test_signal_behind_a_slow_reader_neither_skips_nor_repeats(kstore_broker, command):
+    with subprocess.Popen([*command, "--json"], stdout=-1) as process:
+        wait_until(lambda: is_writing_to_a_full_pipe(process), timeout=60, what="a full pipe")
+        process.terminate()
+        printed = process.stdout.read().count(b"\n")
+    assert (process.returncode, committed(kstore_broker)) == (128 + signal.SIGTERM, printed)
+
+
+@pytest.mark.linux
+def test_second_signal_does_not_wait_for_the_reader(kstore_broker, command):
+    def has_ended():
+        process.terminate()
+        return process.poll() is not None
+
+    with subprocess.Popen([*command, "--json"], stdout=-1) as process:
+        wait_until(lambda: is_writing_to_a_full_pipe(process), timeout=60, what="a full pipe")
+        wait_until(has_ended, timeout=60, what="the exit")
+        assert committed(kstore_broker) <= process.stdout.read().count(b"\n")
+
+
+def test_refused_commit_is_a_failure(kstore, kstore_broker, command):
+    kstore_broker.faults.error("GROUP_AUTHORIZATION_FAILED", api="OffsetCommit", times=None)
+    ran = kstore(*command[3:])
+    assert (ran.status, ran.out.split()) == (1, LINES)
+    assert "the next run prints some records again" in ran.err
+
+
+def test_user_can_still_turn_commits_off(kstore, kstore_broker, command):
+    ran = kstore(*command[3:], "-X", "enable.auto.commit=false")
+    assert (ran.status, ran.out.split(), committed(kstore_broker)) == (0, LINES, 0)
