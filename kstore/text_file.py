@@ -4,6 +4,7 @@ Editors and shells on Windows write UTF-8 and UTF-16 with such a mark.
 """
 
 import codecs
+import sys
 from collections.abc import Iterable, Iterator
 from itertools import chain
 
@@ -54,17 +55,19 @@ def _unmarked_utf16(data: bytes) -> str | None:
     return None
 
 
-def read_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
+def read_lines(chunks: Iterable[bytes], longest: int = sys.maxsize) -> Iterator[bytes]:
     """The lines of a file in UTF-8, without line ends. `chunks` are the lines of a file opened with "rb".
 
     Lines end in LF or CR LF, and are yielded as they are read. Without a byte-order mark, their bytes are not changed.
     A last line without LF loses its CR only if all lines before it ended in CR LF. Raises EncodingError.
+
+    A caller that refuses lines of more than `longest` bytes may pass them in pieces, and gets a piece that is too long.
     """
     iterator = iter(chunks)
     first, encoding = split_mark(next(iterator, b""))
     lines: Iterator[bytes] = chain((first,) if first else (), iterator)
     if encoding is not None and encoding != "utf-8":
-        lines = _decoded_lines(lines, encoding)
+        lines = _decoded_lines(lines, encoding, longest)
     is_from_windows: bool | None = None
     for line in lines:
         if line.endswith(b"\r\n"):
@@ -77,7 +80,7 @@ def read_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
             yield line.removesuffix(b"\r") if is_from_windows else line
 
 
-def _decoded_lines(chunks: Iterable[bytes], encoding: str) -> Iterator[bytes]:
+def _decoded_lines(chunks: Iterable[bytes], encoding: str, longest: int) -> Iterator[bytes]:
     """Decodes `chunks`, which may end within a line, into lines with their ends."""
     decoder = codecs.getincrementaldecoder(encoding)()
     unfinished, number = "", 1
@@ -87,6 +90,9 @@ def _decoded_lines(chunks: Iterable[bytes], encoding: str) -> Iterator[bytes]:
             for line in lines:
                 yield f"{line}\n".encode()
                 number += 1
+            if len(unfinished) > longest + len("\r"):
+                yield unfinished.encode()
+                unfinished = ""
         unfinished += decoder.decode(b"", final=True)
     except UnicodeError:
         raise EncodingError(f"line {number} is not {encoding.upper()}; save the file as UTF-8") from None

@@ -16,6 +16,7 @@ from confluent_kafka import Producer
 
 from kstore import Broker, Record
 from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.records import parse_record
 from kstore.cli.terminal.errors import UsageError
 from tests.cli.run import Kstore
@@ -187,11 +188,11 @@ def test_missing_topic_is_reported(kstore: Kstore, bootstrap: str, topic: str) -
 
 def test_records_that_are_refused_are_counted(kstore: Kstore, bootstrap: str, topic: str, type_in: TypeIn) -> None:
     kstore("topics", "create", topic, "--config", "max.message.bytes=2000", "-b", bootstrap)
-    type_in(b"small\n" + b"x" * 5000 + b"\n")
+    type_in(b"small\n" + b"x" * 1950 + b"\n")  # Only the header of its batch makes it too large.
     ran = kstore("produce", topic, "-b", bootstrap, "-X", "linger.ms=0", "-X", "batch.num.messages=1")
     assert ran.status == 1
-    assert f"{topic}: 1 record of 2 not written: " in ran.err
-    assert len(ran.err.splitlines()) == 1
+    assert ran.err.startswith(f"kstore: standard input, line 2: {topic}: ")
+    assert "; 1 record of 2 not written: repeat standard input, line 2" in ran.err
 
 
 def test_consume_waits_for_more_until_it_is_interrupted(
@@ -257,6 +258,7 @@ class SlowProducer:
 def test_signal_during_the_last_flush_loses_no_record(
     kstore: Kstore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("kstore.cli.commands.produce.command.read_limits", lambda *_: Limits())
     monkeypatch.setattr(Connection, "producer", lambda *_: SlowProducer())
     monkeypatch.setattr(
         Connection, "metadata", lambda *_: SimpleNamespace(topics={"t": SimpleNamespace(partitions={})})

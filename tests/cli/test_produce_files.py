@@ -106,6 +106,7 @@ def test_headers_may_be_an_object_and_times_text(time: str) -> None:
 @pytest.mark.parametrize(("name", "kind"), [("out.csv", "csv"), ("out.jsonl", "json")])
 def test_export_comes_back_unchanged(kstore: Kstore, kstore_broker: EphemeralBroker, name: str, kind: str) -> None:
     texts = [None, b"", b"=1+1", b"'a", b"007", b' a,"b"\r\nc\r', b"\xf8\x00", "서울\u2028".encode(), b"x" * 200_000]
+    texts += [b"1.10", b"a;=1+1", b"a\n-1;007;"]
     records = [TopicRecord(each, texts[n - 1], [("h", each)], 1714564800000 + n) for n, each in enumerate(texts)]
     with Log.open("data") as log:
         for each in records:

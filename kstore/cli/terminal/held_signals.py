@@ -8,6 +8,7 @@ send one when a terminal is closed.
 import signal
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from types import FrameType, TracebackType
 from typing import Self, TypeVar
 
@@ -50,6 +51,16 @@ class HeldSignals:
             finally:
                 self._is_reading = False
             yield item
+
+    @contextmanager
+    def holding(self) -> Iterator[None]:
+        """Delays a signal during a step that `read` runs while it waits for the next item."""
+        was_reading, self._is_reading = self._is_reading, False
+        try:
+            yield
+        finally:
+            self._is_reading = was_reading
+        self.raise_held()
 
     def raise_held(self) -> None:
         """Raises KeyboardInterrupt if a signal was delayed."""

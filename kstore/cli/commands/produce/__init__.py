@@ -1,4 +1,4 @@
 """`kstore produce`: reads records from files, and sends them.
 
-In dependency order: records, streams, csv_rows, json_items, inputs, command.
+In dependency order: records, places, limits, streams, csv_rows, json_items, inputs, sending, command.
 """

@@ -4,27 +4,21 @@ import argparse
 import os
 import stat
 import sys
-import time
-from typing import TYPE_CHECKING
+from collections.abc import Iterable
 
 from kstore._native.compression_types import COMPRESSION_NAMES
 from kstore.cli.clients.librdkafka import Connection
-from kstore.cli.clients.options import add_connection, key_values
+from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.completers import add_topic
-from kstore.cli.commands.offline import OfflinePartitions, offline_text
-from kstore.cli.commands.produce.inputs import read_records
-from kstore.cli.commands.produce.records import RecordToSend
+from kstore.cli.commands.produce.inputs import Input, read_records
+from kstore.cli.commands.produce.limits import read_limits
+from kstore.cli.commands.produce.sending import RecordFailedError, Sending
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.habits import did_you_mean
 from kstore.cli.terminal.held_signals import HeldSignals
-from kstore.cli.terminal.output import count_text, print_json, warn
-from kstore.cli.terminal.places import Key
+from kstore.cli.terminal.output import count_text, warn
 from kstore.cli.terminal.progress import Progress
-
-if TYPE_CHECKING:
-    from confluent_kafka import KafkaError, Message, Producer
-    from confluent_kafka.admin import ClusterMetadata
 
 EXAMPLES = """
 echo hello | kstore produce greetings
@@ -102,7 +96,7 @@ def add_commands(commands: Commands) -> None:
         "--acks",
         choices=("0", "1", "all"),
         default="all",
-        help="which replicas must acknowledge a record (default: all)",
+        help="which replicas must acknowledge a record (default: all); with 0, the command cannot notice a lost record",
     )
     add_connection(parser, outlasts_failover=True)
 
@@ -142,8 +136,10 @@ def check(options: argparse.Namespace) -> None:
 
 def run(options: argparse.Namespace) -> int:
     check(options)
+    options.topic.encode()  # refuse invalid UTF-8 here, because it crashes the client library
     connection = Connection(options)
-    config = {
+    limits = read_limits(connection, options.topic, options.compression)
+    config = limits.client_config() | {
         "acks": options.acks,
         "enable.idempotence": options.acks == "all",
         "compression.type": options.compression,
@@ -161,17 +157,13 @@ def run(options: argparse.Namespace) -> int:
     if is_typed(options):
         print("Type one record per line. Press Ctrl-D to finish.", file=sys.stderr)
     with HeldSignals() as signals:
-        sending = Sending(connection, producer, options, signals)
+        sending = Sending(connection, producer, options, limits, signals, progress := new_progress(options))
         sending.watch_leaders(metadata)
         try:
-            send_all(sending, signals, options)
+            send_all(sending, signals, read_records(options, progress, limits, sending.on_waiting_for_input))
         except KeyboardInterrupt as interrupt:
-            interrupt.args = (f"interrupted; {sending.outcome_when_interrupted()}",)
+            interrupt.args = (f"interrupted; {outcome_when_interrupted(sending)}",)
             raise
-    if sending.failed:
-        raise CommandError(
-            f"{options.topic}: {count_text(sending.failed, 'record')} of {sending.sent} not written: {sending.reason}"
-        )
     if not options.json:
         print(f"wrote {count_text(sending.sent, 'record')} to {options.topic}", file=sys.stderr)
     return 0
@@ -194,123 +186,33 @@ def new_progress(options: argparse.Namespace) -> Progress:
     return Progress("producing", 0 if None in sizes else sum(filter(None, sizes)), enabled=is_shown)
 
 
-def send_all(sending: "Sending", signals: HeldSignals, options: argparse.Namespace) -> None:
-    """Sends all records. Returns after each was acknowledged or has failed. Raises CommandError, KeyboardInterrupt."""
-    stopped: CommandError | None = None
+def send_all(sending: Sending, signals: HeldSignals, inputs: Iterable[Input]) -> None:
+    """Returns after all records were acknowledged. Raises KeyboardInterrupt, or CommandError with the way on."""
     try:
-        for where, record in signals.read(read_records(options, sending.progress)):
-            sending.send(record, where)
+        try:
+            for place, record in signals.read(inputs):
+                sending.send(record, place)
+        finally:
+            sending.finish()
+            signals.raise_held()
+    except RecordFailedError:
+        raise CommandError(f"{failure_text(sending)}; then continue after {sending.last_sent}") from None
     except CommandError as error:
-        stopped = error
-    finally:
-        sending.finish()
-    signals.raise_held()
-    if stopped is not None:
-        raise type(stopped)(f"{stopped}; {sending.outcome()}")
+        if failure := failure_text(sending):
+            raise type(error)(f"{failure}; then continue where the reading has stopped: {error}") from None
+        written = count_text(sending.sent, "record")
+        raise type(error)(f"{error}; written before it: {written}; continue from there") from None
+    if sending.missing_text():
+        raise CommandError(failure_text(sending))
 
 
-class Sending:
-    """Sends records. `failed` of them were refused, the first one because of `reason`."""
+def failure_text(sending: Sending) -> str:
+    return "; ".join(filter(None, (sending.failure, sending.missing_text())))
 
-    def __init__(
-        self, connection: Connection, producer: "Producer", options: argparse.Namespace, signals: HeldSignals
-    ) -> None:
-        self._connection = connection
-        self._producer = producer
-        self._signals = signals
-        self._topic: str = options.topic
-        self._partition: int | None = options.partition
-        self._keeps_partitions: bool = options.keep_partitions
-        headers = key_values(options.header, "--header")
-        for text in (self._topic, *headers):
-            text.encode()  # refuse invalid UTF-8 here, because it crashes the client library
-        self._headers = [(key, value.encode()) for key, value in headers.items()]
-        self._prints_results: bool = options.json
-        self.progress = new_progress(options)
-        self._key = None if options.key is None else options.key.encode()
-        self._warned: set[str] = set()
-        self._last_sent = ""  # source of the last record that was sent
-        self.sent = self.written = self.failed = 0
-        self.reason = ""
-        self._offline = OfflinePartitions(connection, producer, "records for an offline partition wait for its leader")
-        self._keys: list[Key] = []
 
-    def watch_leaders(self, metadata: "ClusterMetadata") -> None:
-        numbers = metadata.topics[self._topic].partitions if self._topic in metadata.topics else ()
-        self._keys = [(self._topic, each) for each in numbers if self._partition in (None, each)]
-        self._offline.note(metadata, self._keys)
-
-    def send(self, record: RecordToSend, where: str) -> None:
-        """Sends a record. `where` is its source, for the message of CommandError."""
-        for warning in record.warnings:
-            if warning not in self._warned:
-                self._warned.add(warning)
-                self.progress.clear()
-                warn(f"{where}: {warning}")
-        key = record.key if self._key is None else self._key
-        partition = record.partition if self._keeps_partitions else self._partition
-        arguments: dict[str, int] = {} if partition is None else {"partition": partition}
-        if record.timestamp is not None:
-            arguments["timestamp"] = record.timestamp
-        headers = [*record.headers, *self._headers]
-        while True:
-            try:
-                self._producer.produce(
-                    self._topic, record.value, key, on_delivery=self._delivered, headers=headers, **arguments
-                )
-                break
-            except BufferError:
-                self._signals.raise_held()
-                self._producer.poll(0.1)
-                self._offline.check(self._keys)
-            except self._connection.kafka.KafkaException as error:
-                reason = self._connection.topic_error(error.args[0])
-                raise CommandError(f"{where}: {self._topic}: {reason}") from None
-        self.sent += 1
-        self._last_sent = where
-        self._producer.poll(0)
-        self.progress.advance(0, f"{self.sent:,} records")
-
-    def _delivered(self, error: "KafkaError | None", message: "Message") -> None:
-        if error is not None:
-            self.failed += 1
-            key = (self._topic, message.partition())
-            is_offline = key in self._offline.since_s
-            self.reason = self.reason or (offline_text([key]) if is_offline else self._connection.topic_error(error))
-            return
-        self.written += 1
-        if self._prints_results:
-            row = {"topic": message.topic(), "partition": message.partition(), "offset": message.offset()}
-            try:
-                print_json(row)
-            except BrokenPipeError:
-                # Stop printing results, because the reader has closed the pipe. The remaining records are still
-                # produced.
-                self._prints_results = False
-
-    def outcome(self) -> str:
-        """How many records were written before the line that stopped the command."""
-        written = f"written before it: {count_text(self.written, 'record')}"
-        return f"{written} of {self.sent} ({self.reason})" if self.failed else f"{written}; continue from there"
-
-    def outcome_when_interrupted(self) -> str:
-        """How many records were written, and the last line that the next run can skip."""
-        written = f"written: {count_text(self.written, 'record')}"
-        if self.written < self.sent:
-            return (
-                f"{written} of the {self.sent} up to {self._last_sent} ({self.reason or 'no response for the others'})"
-            )
-        return f"{written}; continue after {self._last_sent}" if self.sent else written
-
-    def finish(self) -> None:
-        """Waits until each record was acknowledged or has failed, at most for `message.timeout.ms`.
-
-        After a signal, it waits at most for `--timeout`.
-        """
-        deadline = float("inf")
-        while self._producer.flush(1) and time.monotonic() < deadline:
-            if self._signals.is_asked:
-                deadline = min(deadline, time.monotonic() + self._connection.timeout)
-            self._offline.check(self._keys)
-            self.progress.advance(0, f"{len(self._producer)} records wait for a response")
-        self.progress.clear()
+def outcome_when_interrupted(sending: Sending) -> str:
+    """What the next run has to repeat, and the last line that it can skip."""
+    if failure := failure_text(sending):
+        return f"{failure}; then continue after {sending.last_sent}"
+    written = f"written: {count_text(sending.sent, 'record')}"
+    return f"{written}; continue after {sending.last_sent}" if sending.sent else written

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain, dropwhile
 
 from kstore.cli.commands.produce.records import DECODER, is_export
+from kstore.cli.commands.produce.streams import TooLongError
 from kstore.model import JsonObject
 from kstore.text_file import guess_delimiter
 
@@ -17,13 +18,13 @@ MAX_CELL_LENGTH = 2**31 - 1
 
 
 def read_rows(
-    lines: Iterable[str], delimiter: str | None, columns: list[str] | None, warn: Callable[[str], None]
+    lines: Iterable[str], delimiter: str | None, columns: list[str] | None, warn: Callable[[str], None], longest: int
 ) -> Iterator[tuple[int, dict[str, str | None]]]:
     """Each row with the number of its first line. An empty cell without quotes is None. Raises ValueError.
 
-    With `columns` the file has no header.
+    With `columns` the file has no header. Raises TooLongError for a row with more than `longest` characters.
     """
-    rows = _read_cells(lines, delimiter, warn, has_header=not columns)
+    rows = _read_cells(lines, delimiter, warn, longest, has_header=not columns)
     header_line, header = (0, columns) if columns else next(rows, (1, []))
     names = [(each or "").strip() for each in header]
     origin = "--columns" if columns else f"the header in line {header_line}"
@@ -47,7 +48,7 @@ def read_rows(
 
 
 def _read_cells(
-    lines: Iterable[str], delimiter: str | None, warn: Callable[[str], None], *, has_header: bool
+    lines: Iterable[str], delimiter: str | None, warn: Callable[[str], None], longest: int, *, has_header: bool
 ) -> Iterator[tuple[int, list[str | None]]]:
     numbered = dropwhile(lambda each: not each[1].strip(), enumerate(lines, 1))
     number, first = next(numbered, (1, ""))
@@ -67,7 +68,11 @@ def _read_cells(
     taken: list[str] = []
 
     def take() -> Iterator[str]:
+        length = 0
         for line in chain([first], (line for _, line in numbered)):
+            length = len(line) + (length if taken else 0)
+            if length > longest:
+                raise TooLongError(number, "; check the quotes of this row" if taken else "")
             taken.append(line)
             yield line
 

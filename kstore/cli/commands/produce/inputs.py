@@ -4,12 +4,18 @@ import argparse
 import io
 import sys
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import nullcontext
+from functools import lru_cache, partial
 from typing import NamedTuple, cast
 
 from kstore.cli.commands.produce.csv_rows import read_rows, record_fields
 from kstore.cli.commands.produce.json_items import read_items
+from kstore.cli.commands.produce.limits import Limits
+from kstore.cli.commands.produce.places import Place
 from kstore.cli.commands.produce.records import (
+    ALL_FIELDS,
+    KCAT_FIELDS,
     RecordToSend,
     has_record_fields,
     is_export,
@@ -18,73 +24,101 @@ from kstore.cli.commands.produce.records import (
     parse_bytes,
     parse_record,
     record_to_send,
+    resembles_export,
 )
-from kstore.cli.commands.produce.streams import counted, hint_for_lines, text_lines, unpacked
-from kstore.cli.terminal.errors import UsageError
+from kstore.cli.commands.produce.streams import MARGIN, TooLongError, hint_for_lines, text_lines, unpacked, watched
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.progress import Progress
 from kstore.text_file import read_lines
 
+DEFAULT_LIMITS = Limits()
 AS_VALUE = (
     "all fields together are written as the value; add --json to use them as the key, value and headers of the record"
 )
+NOT_RESTORED = "each whole row is written as a plain value, and its key, headers and timestamp are not restored"
 EMPTY_CELL = 'a row without a value is a tombstone, which deletes its key in a compacted topic; "" is empty text'
 
 
 class Input(NamedTuple):
-    where: str
+    place: Place
     record: RecordToSend
 
 
-def read_records(options: argparse.Namespace, progress: Progress) -> Iterator[Input]:
-    """Raises UsageError."""
+def read_records(
+    options: argparse.Namespace,
+    progress: Progress,
+    limits: Limits = DEFAULT_LIMITS,
+    on_waiting: Callable[[], None] = lambda: None,
+) -> Iterator[Input]:
+    """Raises UsageError, and CommandError for a record that is too large. It does not read all of such a record."""
     for name in options.files or ["-"]:
-        source = "standard input" if name == "-" else name
+        source, last = "standard input" if name == "-" else name, None
         try:
-            with (
-                cast(io.BufferedIOBase, sys.stdin.buffer) if name == "-" else open(name, "rb") as file,
-                naming_errors(source),
-            ):
-                yield from _read_file(counted(file, progress), source, options)
+            with nullcontext(_raw_stdin()) if name == "-" else io.FileIO(name) as file, naming_errors(source):
+                for last in _read_file(watched(file, progress, on_waiting), source, options, limits):
+                    yield last
+        except TooLongError as error:
+            place = Place(source, error.line)
+            raise CommandError(f"{place}: {options.topic}: {limits.too_large_text}{error.hint}") from None
+        except MemoryError:
+            raise CommandError(f"{_after(last, source)}: there is not enough memory for the document") from None
         except OSError as error:
-            raise UsageError(f"{name}: {error.strerror or error}") from None
+            raise UsageError(f"{_after(last, source)}: {error.strerror or error}") from None
         except (EOFError, zlib.error) as error:
-            raise UsageError(f"{source}: the gzip data is damaged: {error}") from None
+            raise UsageError(f"{_after(last, source)}: the gzip data is damaged: {error}") from None
 
 
-def _read_file(file: io.BufferedReader, source: str, options: argparse.Namespace) -> Iterable[Input]:
+def _raw_stdin() -> io.RawIOBase:
+    """Without Python's buffer, in which data could wait while the descriptor has none."""
+    return cast(io.RawIOBase, getattr(sys.stdin.buffer, "raw", sys.stdin.buffer))
+
+
+def _after(last: Input | None, source: str) -> str:
+    return source if last is None else f"{source}, after {str(last.place).removeprefix(f'{source}, ')}"
+
+
+def _read_file(file: io.BufferedReader, source: str, options: argparse.Namespace, limits: Limits) -> Iterable[Input]:
     if options.whole:
-        return [Input(source, RecordToSend(None, file.read(), []))]
+        if len(content := file.read(limits.record_bytes + 1)) > limits.record_bytes:
+            raise TooLongError(0)
+        return [Input(Place(source), RecordToSend(None, content, []))]
     if not file.peek():
         return []  # a terminal reports its end only once
+    longest = limits.text_bytes
+    if not options.json and options.input_format in (None, "lines"):
+        longest = limits.record_bytes + len((options.key_separator or "").encode())
     if options.input_format is None:
         if not options.json and (hint := hint_for_lines(source, file.peek())):
             warn(f"{source}: {hint}")
-        return _of_lines(read_lines(unpacked(file) if options.json else file), source, options)
-    lines = text_lines(unpacked(file))
+        pieces = iter(partial((unpacked(file) if options.json else file).readline, longest + MARGIN), b"")
+        return _of_lines(read_lines(pieces, longest), source, options, longest)
+    lines = text_lines(unpacked(file), longest)
     if options.input_format == "lines":
-        return _of_lines((each.rstrip("\r\n").encode() for each in lines), source, options)
-    return (_of_csv if options.input_format == "csv" else _of_json)(lines, source, options)
+        return _of_lines((each.rstrip("\r\n").encode() for each in lines), source, options, longest)
+    return (_of_csv if options.input_format == "csv" else _of_json)(lines, source, options, longest)
 
 
-def _of_lines(lines: Iterable[bytes], source: str, options: argparse.Namespace) -> Iterator[Input]:
+def _of_lines(lines: Iterable[bytes], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:
     """Without keys and JSON, an empty line is an empty value, like in Kafka."""
-    separator = (options.key_separator or "").encode()
+    separator, is_json = (options.key_separator or "").encode(), options.json
     for number, line in enumerate(lines, 1):
-        where = f"{source}, line {number}"
-        if not line.strip() and (options.json or separator not in line):
+        if len(line) > longest:
+            raise TooLongError(number)
+        if (is_json or separator not in line) and not line.strip():
             continue
-        yield Input(where, _parse_json(line, where) if options.json else _split(line, separator, where))
+        place = Place(source, number)
+        yield Input(place, _parse_json(line, place) if is_json else _split(line, separator, place))
 
 
-def _parse_json(line: bytes, where: str) -> RecordToSend:
+def _parse_json(line: bytes, where: Place) -> RecordToSend:
     try:
         return parse_record(line.decode(), where)
     except UnicodeDecodeError:
         raise UsageError(f"{where}: is not UTF-8") from None
 
 
-def _split(line: bytes, separator: bytes, where: str) -> RecordToSend:
+def _split(line: bytes, separator: bytes, where: Place) -> RecordToSend:
     if not separator:
         return RecordToSend(None, line, [])
     key, found, value = line.partition(separator)
@@ -93,24 +127,26 @@ def _split(line: bytes, separator: bytes, where: str) -> RecordToSend:
     return RecordToSend(key, value, [])
 
 
-def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace) -> Iterator[Input]:
+def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:
     was_export = False
-    for number, row in read_rows(lines, options.delimiter, options.columns, lambda text: warn(f"{source}: {text}")):
-        with naming_errors(where := f"{source}, line {number}"):
+    rows = read_rows(lines, options.delimiter, options.columns, lambda text: warn(f"{source}: {text}"), longest)
+    for number, row in rows:
+        with naming_errors(where := Place(source, number)):
             if was_export and not (options.json or is_export(row)):
                 raise ValueError("the partition and the offset of an export must be whole numbers")
             was_export = is_export(row)
             is_record = options.json or was_export
             fields = record_fields(row) if is_record else {name: cell or "" for name, cell in row.items()}
             record = _record_of_item(fields, options)
-            if record.value is None and has_record_fields(row) and not was_export:
+            if record.value is None and has_record_fields(row) and not (was_export and "value_base64" in row):
                 record = record._replace(warnings=(*record.warnings, EMPTY_CELL))
             yield Input(where, record)
 
 
-def _of_json(lines: Iterator[str], source: str, options: argparse.Namespace) -> Iterator[Input]:
-    for place, item in read_items(lines, needs_objects=options.json or options.key_field is not None):
-        with naming_errors(where := f"{source}, {place}"):
+def _of_json(lines: Iterator[str], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:
+    needs_objects = options.json or options.key_field is not None
+    for line, item, element in read_items(lines, needs_objects=needs_objects, longest=longest):
+        with naming_errors(where := Place(source, line, element)):
             yield Input(where, _record_of_item(item, options))
 
 
@@ -126,5 +162,16 @@ def _record_of_item(item: object, options: argparse.Namespace) -> RecordToSend:
     if key_field is not None and key_field not in fields:
         raise ValueError(f"has no field {key_field!r}; its fields are {list(fields)!r:.200}")
     key = parse_bytes({"key": fields.get(key_field)}, "key")
-    warnings = (AS_VALUE,) if ("key" in fields or "offset" in fields) and has_record_fields(fields) else ()
-    return RecordToSend(key, json_text(item).encode(), [], warnings=warnings)
+    return RecordToSend(key, json_text(item).encode(), [], warnings=_doubts(tuple(fields)))
+
+
+@lru_cache(16)
+def _doubts(names: tuple[str, ...]) -> tuple[str, ...]:
+    """The warnings for a row with these fields that becomes a value."""
+    if has_record_fields(names) and ("key" in names or "offset" in names):
+        return (AS_VALUE,)
+    if not resembles_export(names):
+        return ()
+    unknown = [name for name in names if name not in ALL_FIELDS and name not in KCAT_FIELDS]
+    difference = f"an export has no field {unknown[0]!r:.60}" if unknown else "it lacks a field"
+    return (f"this looks like an export, but {difference}; {NOT_RESTORED}",)

@@ -2,11 +2,13 @@
 
 import json
 import re
+import sys
 from collections.abc import Iterator
 from itertools import chain, islice
 from typing import NamedTuple
 
 from kstore.cli.commands.produce.records import DECODER
+from kstore.cli.commands.produce.streams import TooLongError
 
 SPACE = re.compile(r"\s*")
 STRING = re.compile(r'"(?:[^"\\]++|\\.)*+"?')
@@ -14,43 +16,79 @@ STRING = re.compile(r'"(?:[^"\\]++|\\.)*+"?')
 GROWTH = 4
 
 
-class Document(NamedTuple):
+class Item(NamedTuple):
+    """A document and its first line, or an element of it. These count from 1."""
+
     line: int
     content: object
+    element: int = 0
 
 
-def read_items(lines: Iterator[str], *, needs_objects: bool) -> Iterator[tuple[str, object]]:
-    """Each item with its place. An array among other documents is one item, if it may be one. Raises ValueError."""
-    documents = _read_documents(lines)
+def read_items(lines: Iterator[str], *, needs_objects: bool, longest: int = sys.maxsize) -> Iterator[Item]:
+    """An array among other documents is one item, if it may be one. Raises ValueError.
+
+    `lines` are those of `text_lines`. Raises TooLongError for a document with more than `longest` characters, unless it
+    is an array.
+    """
+    documents = _read_documents(lines, longest)
     first = list(islice(documents, 1))
     if first and isinstance(first[0].content, list) and not needs_objects:
         first += islice(documents, 1)
     splits_arrays = needs_objects or (len(first) == 1 and isinstance(first[0].content, list))
-    for line, content in chain(first, documents):
-        if splits_arrays and isinstance(content, list):
-            for index, each in enumerate(content, 1):
-                yield f"element {index} of the array in line {line}", each
+    for document in chain(first, documents):
+        if splits_arrays and isinstance(document.content, list):
+            for element, each in enumerate(document.content, 1):
+                yield Item(document.line, each, element)
         else:
-            yield f"line {line}", content
+            yield document
 
 
-def _read_documents(lines: Iterator[str]) -> Iterator[Document]:
+def _read_documents(lines: Iterator[str], longest: int) -> Iterator[Item]:
     """Keeps only the text of the present document. `number` is the line of `start`."""
-    lines = (each.rstrip("\r\n") + "\n" for each in lines)
+    lines = _with_line_feeds(lines, longest)
     number = 1
     for text in lines:
         start = end = 0
         while (space := SPACE.match(text, end)) and space.end() < len(text):
             number, start = number + text.count("\n", start, space.end()), space.end()
+            is_cut, is_array = text[-1] != "\n", text[start] == "["
+            if is_cut and (is_array or len(text) - start <= longest):
+                rest = _rest_of_line(lines) if is_array else next(lines)
+                text, start, end = text[start:] + rest, 0, 0
+                continue
             try:
                 content, end = DECODER.raw_decode(text, start)
             except json.JSONDecodeError as error:
-                if error.pos < len(text) or not (more := "".join(_next_lines(text[start:], lines))):
+                is_open = error.pos >= len(text) or (is_cut and _is_caused_by_cut(error))
+                if is_open and not is_array and len(text) - start > longest:
+                    raise TooLongError(number) from None
+                if not is_open or not (more := "".join(_next_lines(text[start:], lines))):
                     raise ValueError(_error_text(error, start, number)) from None
                 text, start, end = text[start:] + more, 0, 0
             else:
-                yield Document(number, content)
+                yield Item(number, content)
         number += text.count("\n", start)
+
+
+def _with_line_feeds(lines: Iterator[str], longest: int) -> Iterator[str]:
+    """Ends each line with LF. So only the pieces of a long line lack it, and another piece always follows them."""
+    is_cut = False
+    for line in lines:
+        is_cut = len(line) > longest and line[-1] != "\n"
+        yield line if is_cut else line.rstrip("\r\n") + "\n"
+    if is_cut:
+        yield "\n"
+
+
+def _rest_of_line(lines: Iterator[str]) -> str:
+    pieces = [next(lines)]
+    while pieces[-1][-1] != "\n":
+        pieces.append(next(lines))
+    return "".join(pieces)
+
+
+def _is_caused_by_cut(error: json.JSONDecodeError) -> bool:
+    return error.msg.startswith("Unterminated string") or len(error.doc) - error.pos < len("-Infinity")
 
 
 def _next_lines(beginning: str, lines: Iterator[str]) -> Iterator[str]:

@@ -29,6 +29,9 @@ HEADER_FIELDS = {"key", "value", "value_base64"}
 KCAT_FIELDS = {"payload": "value", "ts": "timestamp", "tstype": "timestamp_type", "broker": None}
 # Besides its value, each row of an export has one name of each of these groups.
 EXPORTED_FIELDS = (("partition",), ("offset",), ("timestamp", "ts"), ("key", "key_base64"))
+VALUE_FIELDS = ("value", "value_base64", "payload")
+# A row with so many of the six parts of an exported record is probably an edited export.
+TYPICAL_PARTS = 4
 # A timestamp in this range is in 1970 as milliseconds, and between 2001 and 2286 as seconds.
 SECONDS = range(10**9, 10**10)
 
@@ -50,7 +53,7 @@ class RecordToSend(NamedTuple):
     warnings: tuple[str, ...] = ()
 
 
-def parse_record(line: str, where: str) -> RecordToSend:
+def parse_record(line: str, where: object) -> RecordToSend:
     """Parses a record to produce. `topic`, `offset` and `timestamp_type` are ignored. Raises UsageError that begins
     with `where`."""
     with naming_errors(where):
@@ -82,7 +85,7 @@ def record_to_send(row: object) -> RecordToSend:
 
 
 def has_record_fields(names: Collection[str]) -> bool:
-    has_value = any(name in names for name in ("value", "value_base64", "payload"))
+    has_value = any(name in names for name in VALUE_FIELDS)
     return has_value and all(name in ALL_FIELDS or name in KCAT_FIELDS for name in names)
 
 
@@ -93,8 +96,14 @@ def is_export(row: Mapping[str, object]) -> bool:
     return all(str(row[name] or 0).strip().isdecimal() for name in ("partition", "offset"))
 
 
+def resembles_export(names: tuple[str, ...]) -> bool:
+    """True even if a column or two were added, renamed or removed."""
+    found = {name.strip().lower() for name in names}
+    return sum(not found.isdisjoint(part) for part in (*EXPORTED_FIELDS, VALUE_FIELDS, ("headers",))) >= TYPICAL_PARTS
+
+
 @contextmanager
-def naming_errors(where: str) -> Iterator[None]:
+def naming_errors(where: object) -> Iterator[None]:
     try:
         yield
     except UnicodeEncodeError as error:

@@ -2,9 +2,12 @@
 
 import io
 import re
-from collections.abc import Iterator
+import select
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING
 
+from kstore.cli.commands.produce.records import resembles_export
 from kstore.cli.terminal.progress import Progress
 from kstore.text_file import EncodingError, split_mark
 
@@ -13,26 +16,48 @@ if TYPE_CHECKING:
 
 GZIP_MAGIC = b"\x1f\x8b\x08"
 BUFFER_BYTES = 64 * 1024
+WAIT_S = 0.1
+# A line is read up to so much beyond its limit: a byte-order mark, CR LF, and one more to notice the excess.
+MARGIN = 6
 # The decoder puts surrogates in the place of invalid bytes.
 NO_TEXT = re.compile("[\udc80-\udcff]")
+# A name of a field of JSON, or a cell of a CSV header.
+NAME = re.compile(r'(?:^|(?<=[{,;\t])) ?"?(\w+)"?(?=[:,;\t\r]|$)')
 
 
-class _Counting(io.RawIOBase):
-    def __init__(self, file: io.BufferedIOBase, progress: Progress) -> None:
+class TooLongError(Exception):
+    """The row or document that begins in `line` is longer than any record that can be sent."""
+
+    def __init__(self, line: int, hint: str = "") -> None:
+        super().__init__(line)
+        self.line = line
+        self.hint = hint
+
+
+class _Watched(io.RawIOBase):
+    def __init__(self, file: io.RawIOBase, progress: Progress, on_waiting: Callable[[], None]) -> None:
         self._file = file
         self._progress = progress
+        self._on_waiting = on_waiting
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: "WriteableBuffer") -> int:
-        size = self._file.readinto1(buffer)
+        size = None
+        while size is None:  # Another process may have taken the data from an input that does not block.
+            self._on_waiting()
+            size = self._file.readinto(buffer) if self._is_ready() else None
         self._progress.done += size
         return size
 
+    def _is_ready(self) -> bool:
+        return not isinstance(self._file, io.FileIO) or bool(select.select([self._file], [], [], WAIT_S)[0])
 
-def counted(file: io.BufferedIOBase, progress: Progress) -> io.BufferedReader:
-    return io.BufferedReader(_Counting(file, progress), BUFFER_BYTES)
+
+def watched(file: io.RawIOBase, progress: Progress, on_waiting: Callable[[], None]) -> io.BufferedReader:
+    """Counts the bytes. It calls `on_waiting` before each read, and repeatedly while no input arrives."""
+    return io.BufferedReader(_Watched(file, progress, on_waiting), BUFFER_BYTES)
 
 
 def unpacked(file: io.BufferedReader) -> io.BufferedReader:
@@ -42,19 +67,23 @@ def unpacked(file: io.BufferedReader) -> io.BufferedReader:
     return io.BufferedReader(gzip.GzipFile(fileobj=file)) if file.peek().startswith(GZIP_MAGIC) else file
 
 
-def text_lines(file: io.BufferedReader) -> Iterator[str]:
-    """The lines with their ends, which may be LF, CR LF or CR. Raises EncodingError."""
+def text_lines(file: io.BufferedReader, longest: int) -> Iterator[str]:
+    """The lines with their ends, which may be LF, CR LF or CR. Raises EncodingError.
+
+    A line that is much longer than `longest` comes in several pieces, of which the first is too long as well.
+    """
     rest, marked = split_mark(head := file.peek())
     file.read(len(head) - len(rest))
     encoding, number = marked or "utf-8", 1
     try:
-        for line in io.TextIOWrapper(file, encoding, "surrogateescape", newline=""):
+        text = io.TextIOWrapper(file, encoding, "surrogateescape", newline="")
+        for line in iter(partial(text.readline, longest + MARGIN), ""):
             if "\0" in line:
                 raise EncodingError(f"line {number} has a NUL character; if the file is UTF-16, save it as UTF-8")
             if NO_TEXT.search(line):
                 raise UnicodeError
             yield line
-            number += 1
+            number += line[-1] in "\r\n"
     except UnicodeError:
         raise EncodingError(f"line {number} is not {encoding.upper()}; save the file as UTF-8") from None
 
@@ -73,6 +102,8 @@ def hint_for_lines(name: str, head: bytes) -> str | None:
         return "this looks like an export, but each line is sent as a value; --input-format json restores its records"
     if re.match(r"\[\s*\{|[\[{] *[\r\n]", text) or (name.endswith(".json") and text.startswith("[")):
         return "this looks like one JSON document, but each line is sent as it is; --input-format json reads it"
+    if resembles_export(tuple(NAME.findall(text.partition("\n")[0]))):
+        return "this looks like an export, but each line is sent as a value; --input-format csv or json reads it"
     if "\r" in text.rstrip() and "\n" not in text.rstrip():
         return "its lines end in CR, so all are sent as one record; --input-format lines splits them"
     return None

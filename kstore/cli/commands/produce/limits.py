@@ -1,0 +1,88 @@
+"""What a topic accepts. `kstore produce` fits its batches to it, and stops before a record that it would refuse.
+
+A broker refuses a whole batch because of one record, so a check here spares the neighbours of that record.
+"""
+
+from contextlib import suppress
+from typing import NamedTuple
+
+from kstore.cli.clients.librdkafka import ClientConfig, Connection
+from kstore.cli.terminal.errors import CommandError
+
+# The defaults of batch.size. A topic that works with Java's producers accepts batches of their size.
+LIBRDKAFKA_BATCH_BYTES, JAVA_BATCH_BYTES = 1_000_000, 16_384
+# A batch can grow if the broker compresses it again.
+BATCH_SHARE = 0.9
+# The largest record if its size in the log is unknown. It fits into the default of socket.request.max.bytes.
+UNKNOWN_LIMIT_BYTES = 100_000_000
+# The values that librdkafka allows for its message.max.bytes.
+LOWEST_LIMIT_BYTES, HIGHEST_LIMIT_BYTES = 1000, 1_000_000_000
+SETTINGS_TIMEOUT_S = 3
+
+
+class Limits(NamedTuple):
+    """`origin` tells the user where `record_bytes` comes from."""
+
+    record_bytes: int = UNKNOWN_LIMIT_BYTES
+    origin: str = "the default; -X message.max.bytes=N raises it"
+    batch_bytes: int = JAVA_BATCH_BYTES
+    needs_key: bool = False
+
+    @property
+    def text_bytes(self) -> int:
+        """The longest row or document. Escapes and indentation can make it several times longer than its record."""
+        return self.record_bytes + min(7 * self.record_bytes, UNKNOWN_LIMIT_BYTES) + LIBRDKAFKA_BATCH_BYTES
+
+    @property
+    def too_large_text(self) -> str:
+        return f"the record is too large for the limit of {self.record_bytes} bytes ({self.origin})"
+
+    def client_config(self) -> ClientConfig:
+        """librdkafka applies message.max.bytes to batches too."""
+        largest = min(max(self.record_bytes, self.batch_bytes, LOWEST_LIMIT_BYTES), HIGHEST_LIMIT_BYTES)
+        return {"message.max.bytes": largest, "batch.size": self.batch_bytes}
+
+
+def read_limits(connection: Connection, topic: str, compression: str) -> Limits:
+    """The defaults apply if the user may not read the settings. Raises CommandError if no broker responds."""
+    sizes, policy = _read_settings(connection, topic)
+    limits = Limits(needs_key="compact" in policy)
+    if sizes:
+        origin = min(sizes, key=sizes.__getitem__)
+        size = min(sizes[origin], HIGHEST_LIMIT_BYTES)
+        limits = limits._replace(batch_bytes=max(1, min(int(BATCH_SHARE * size), LIBRDKAFKA_BATCH_BYTES)))
+        # A broker measures a batch after its compression, so a compressed record may be far larger than the limit.
+        codec = connection.own_option("compression.type", "compression.codec") or compression
+        if codec == "none" or size > limits.record_bytes:
+            limits = limits._replace(record_bytes=size, origin=origin)
+    if (own := connection.own_option("batch.size")) is not None:
+        limits = limits._replace(batch_bytes=_number(own))
+    if (own := connection.own_option("message.max.bytes")) is not None:
+        return limits._replace(record_bytes=_number(own), origin="-X message.max.bytes")
+    return limits
+
+
+def _number(text: str) -> int:
+    """librdkafka has accepted the text, and reads it as C does."""
+    with suppress(ValueError):
+        return int(text, 0)
+    return HIGHEST_LIMIT_BYTES
+
+
+def _read_settings(connection: Connection, topic: str) -> tuple[dict[str, int], str]:
+    """The limits on a batch by their origin, and the cleanup policy. A missing topic will get a broker's defaults."""
+    kinds, admin = connection.kafka.admin, connection.admin()
+    metadata = connection.metadata(admin)
+    if topic in metadata.topics:
+        owner, name = "topic", topic
+        size_keys, policy_key = ("max.message.bytes", "segment.bytes"), "cleanup.policy"
+    else:
+        owner, name = "broker", str(min(metadata.brokers, default=0))
+        size_keys, policy_key = ("message.max.bytes", "log.segment.bytes"), "log.cleanup.policy"
+    resource = kinds.ConfigResource(owner, name)
+    values: dict[str, str] = {}
+    with suppress(CommandError), connection.errors():
+        future = admin.describe_configs([resource], request_timeout=min(SETTINGS_TIMEOUT_S, connection.timeout))
+        values = {key: entry.value for key, entry in future[resource].result().items() if entry.value}
+    sizes = {f"the {owner}'s {key}": int(values[key]) for key in size_keys if key in values}
+    return sizes, values.get(policy_key, "")

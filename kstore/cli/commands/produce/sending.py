@@ -1,0 +1,186 @@
+"""Sends records, and remembers the place in the input of each one that no broker has acknowledged.
+
+The first failure ends the reading. The records that are queued by then are still sent, so that few are left to repeat.
+"""
+
+import argparse
+import sys
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.options import key_values
+from kstore.cli.commands.offline import OfflinePartitions, offline_text
+from kstore.cli.commands.produce.limits import Limits
+from kstore.cli.commands.produce.places import Place, places_text
+from kstore.cli.commands.produce.records import RecordToSend
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.held_signals import HeldSignals
+from kstore.cli.terminal.output import count_text, print_json, warn
+from kstore.cli.terminal.places import Key
+from kstore.cli.terminal.progress import Progress
+
+if TYPE_CHECKING:
+    from confluent_kafka import KafkaError, Message, Producer
+    from confluent_kafka.admin import ClusterMetadata
+
+RECORDS_PER_POLL = 32
+# A broker refuses a whole batch because of one record, and confluent-kafka does not tell which one it is.
+BAD_BATCH = frozenset(("INVALID_MSG", "INVALID_RECORD", "INVALID_TIMESTAMP", "_INVALID_DIFFERENT_RECORD"))
+TOO_LARGE = frozenset(("MSG_SIZE_TOO_LARGE", "RECORD_LIST_TOO_LARGE"))
+# After these errors it is certain that the record is not in the log.
+REFUSALS = BAD_BATCH | TOO_LARGE | {"TOPIC_AUTHORIZATION_FAILED", "_UNKNOWN_PARTITION", "_UNKNOWN_TOPIC"}
+
+
+class RecordFailedError(Exception):
+    """Ends the reading, because a record that was sent earlier has failed."""
+
+
+class Sending:
+    """`failure` names the first record that has failed, and the reason."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        producer: "Producer",
+        options: argparse.Namespace,
+        limits: Limits,
+        signals: HeldSignals,
+        progress: Progress,
+    ) -> None:
+        self._connection = connection
+        self._producer = producer
+        self._limits = limits
+        self._signals = signals
+        self._progress = progress
+        self._topic: str = options.topic
+        self._partition: int | None = options.partition
+        self._keeps_partitions: bool = options.keep_partitions
+        headers = key_values(options.header, "--header")
+        for text in headers:
+            text.encode()  # refuse invalid UTF-8 here, because it crashes the client library
+        self._headers = [(key, value.encode()) for key, value in headers.items()]
+        self._prints_results: bool = options.json
+        self._key = None if options.key is None else options.key.encode()
+        self._warned: set[str] = set()
+        self.sent = 0
+        self.last_sent: Place | None = None
+        # The records that wait for a response or have failed, by their number in the order of sending.
+        self._unacknowledged: dict[int, Place] = {}
+        self._refused = 0
+        self.failure = ""
+        self._offline = OfflinePartitions(connection, producer, "records for an offline partition wait for its leader")
+        self._keys: list[Key] = []
+
+    def watch_leaders(self, metadata: "ClusterMetadata") -> None:
+        numbers = metadata.topics[self._topic].partitions if self._topic in metadata.topics else ()
+        self._keys = [(self._topic, each) for each in numbers if self._partition in (None, each)]
+        self._offline.note(metadata, self._keys)
+
+    def send(self, record: RecordToSend, place: Place) -> None:
+        """Raises CommandError if this record cannot be sent, and RecordFailedError for an earlier one."""
+        for warning in record.warnings:
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self._progress.clear()
+                warn(f"{place}: {warning}")
+        key = record.key if self._key is None else self._key
+        if key is None and self._limits.needs_key:
+            raise CommandError(f"{place}: {self._topic}: the topic is compacted, so each record needs a key")
+        partition = record.partition if self._keeps_partitions else self._partition
+        arguments: dict[str, int] = {} if partition is None else {"partition": partition}
+        if record.timestamp is not None:
+            arguments["timestamp"] = record.timestamp
+        headers, delivered = [*record.headers, *self._headers], partial(self._delivered, self.sent)
+        while True:
+            try:
+                self._producer.produce(
+                    self._topic, record.value, key, on_delivery=delivered, headers=headers, **arguments
+                )
+                break
+            except BufferError:
+                self._signals.raise_held()
+                self.poll(0.1)
+                self._offline.check(self._keys)
+            except self._connection.kafka.KafkaException as error:
+                is_too_large = error.args[0].name() in TOO_LARGE
+                reason = self._limits.too_large_text if is_too_large else self._connection.topic_error(error.args[0])
+                raise CommandError(f"{place}: {self._topic}: {reason}") from None
+        self._unacknowledged[self.sent] = self.last_sent = place
+        self.sent += 1
+        if not self.sent % RECORDS_PER_POLL:
+            self.poll(0)
+
+    def on_waiting_for_input(self) -> None:
+        """Raises RecordFailedError, KeyboardInterrupt."""
+        with self._signals.holding():
+            self.poll(0)
+            sys.stdout.flush()
+
+    def poll(self, timeout_s: float) -> None:
+        """Takes the responses that have arrived. Raises RecordFailedError."""
+        self._take_responses(self._producer.poll, timeout_s)
+        self._progress.advance(0, f"{self.sent:,} records")
+        if self.failure:
+            raise RecordFailedError
+
+    def _take_responses(self, take: Callable[[float], int], timeout_s: float) -> None:
+        try:
+            take(timeout_s)
+        except (self._connection.kafka.KafkaException, SystemError) as error:
+            # The producer has given up for good. If that ends a flush, confluent-kafka may lose the exception.
+            self.failure = self.failure or f"{self._topic}: the producer has failed: {error}"
+
+    def _delivered(self, number: int, error: "KafkaError | None", message: "Message") -> None:
+        if error is not None:
+            self._on_failure(self._unacknowledged[number], error, message)
+            return
+        del self._unacknowledged[number]
+        if self._prints_results:
+            print_json({"topic": message.topic(), "partition": message.partition(), "offset": message.offset()})
+
+    def _on_failure(self, place: Place, error: "KafkaError", message: "Message") -> None:
+        self._refused += error.name() in REFUSALS
+        if not self.failure:
+            self.failure = f"{place}: {self._topic}: {self._reason(error, (self._topic, message.partition()))}"
+
+    def _reason(self, error: "KafkaError", key: Key) -> str:
+        if key in self._offline.since_s:
+            return offline_text([key])
+        if error.name() == "_MSG_TIMED_OUT":
+            detail = f" ({self._connection.last_error})" if self._connection.last_error else ""
+            return f"timed out, because no broker has acknowledged the record{detail}"
+        if error.name() in TOO_LARGE:
+            return "the batch that begins here is too large for the topic (-X batch.size=N makes batches smaller)"
+        if error.name() in BAD_BATCH:
+            return f"{error.str()}, in the batch that begins here (-X batch.num.messages=1 finds the record)"
+        return self._connection.topic_error(error)
+
+    def finish(self) -> None:
+        """Waits until each record was acknowledged or has failed, at most for `message.timeout.ms`.
+
+        After a signal, it waits at most for `--timeout`.
+        """
+        deadline, has_warned = float("inf"), False
+        while time.monotonic() < deadline:
+            self._take_responses(self._producer.flush, 1)
+            if not (waiting := len(self._producer)):
+                break
+            if self._signals.is_asked:
+                deadline = min(deadline, time.monotonic() + self._connection.timeout)
+            if self.failure and not has_warned:
+                has_warned = True
+                self._progress.clear()
+                warn(f"{self.failure}; reading has stopped, but other records still wait for a response")
+            self._offline.check(self._keys)
+            self._progress.advance(0, f"{waiting} records wait for a response")
+        self._progress.clear()
+
+    def missing_text(self) -> str:
+        """Names the records to repeat. Empty if all were acknowledged."""
+        if not (count := len(self._unacknowledged)):
+            return ""
+        state = "not written" if count == self._refused else "not written or not acknowledged"
+        return f"{count_text(count, 'record')} of {self.sent} {state}: repeat {places_text(self._unacknowledged)}"

@@ -1,0 +1,252 @@
+"""`kstore produce` sends what the topic accepts, and names each line that has not arrived."""
+
+import gzip
+import json
+import os
+import re
+import subprocess
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from kstore.cli.commands.produce.inputs import read_records
+from kstore.cli.commands.produce.limits import Limits
+from kstore.cli.commands.produce.places import Place, places_text
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.progress import Progress
+from tests.cli.run import cached_parser
+
+PRODUCE = [sys.executable, "-m", "kstore.cli.main", "produce"]
+SMALL = Limits(record_bytes=1000, origin="a test")
+
+
+@pytest.fixture(autouse=True)
+def _in_own_directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def produce(kstore, bootstrap, topic):
+    def run(content, *arguments, configs=()):
+        if configs:
+            assert kstore("topics", "create", topic, *(f"-c{each}" for each in configs), "-b", bootstrap).status == 0
+        Path("input").write_bytes(content)
+        return kstore("produce", topic, "-f", "input", *arguments, "-b", bootstrap)
+
+    return run
+
+
+@pytest.fixture
+def stored(kstore, bootstrap, topic):
+    return lambda form="%s": kstore("consume", topic, "-e", "-f", f"{form}\\n", "-b", bootstrap).out.split()
+
+
+def lines_to_repeat(message, count):
+    """The lines that a user who follows the message sends again."""
+    lines = set()
+    for first, last in re.findall(r"(\d+)(?:-(\d+))?", re.search(r"repeat input, lines? ([-\d, ]+)", message)[1]):
+        lines.update(range(int(first), int(last or first) + 1))
+    if rest := re.search(r"continue after input, line (\d+)", message):
+        lines.update(range(int(rest[1]) + 1, count + 1))
+    return lines
+
+
+# --- sizes ---
+
+
+@pytest.mark.parametrize(("size", "configs"), [(1_048_500, ()), (3_000_000, ["max.message.bytes=3000100"])])
+def test_record_may_be_as_large_as_the_topic_allows(produce, stored, size, configs):
+    assert produce(os.urandom(size), "--whole", configs=configs).status == 0
+    assert stored("%S") == [str(size)]
+
+
+@pytest.mark.parametrize("codec", ["producer", "gzip"])
+def test_batches_fit_a_small_limit(produce, stored, codec):
+    lines = [os.urandom(100).hex() for _ in range(500)]
+    ran = produce("\n".join(lines).encode(), configs=["max.message.bytes=2000", f"compression.type={codec}"])
+    assert (ran.status, stored()) == (0, lines)
+
+
+@pytest.mark.parametrize("option", ["-z zstd", "-X compression.codec=gzip"])
+def test_limit_applies_after_the_compression(produce, stored, option):
+    assert produce(b"x" * 2_000_000, *option.split(), configs=["max.message.bytes=60000"]).status == 0
+    assert stored("%S") == ["2000000"]
+
+
+def test_explicit_batch_size_wins(produce):
+    ran = produce(b"line\n" * 999, "-X", "batch.size=9999", "-X", "linger.ms=500", configs=["max.message.bytes=2000"])
+    assert (ran.status, "-X batch.size" in ran.err) == (1, True)
+
+
+def test_user_who_may_not_read_the_settings_can_produce(kstore, kstore_broker):
+    kstore_broker.create_topic("small", max_message_bytes=20_000)
+    kstore_broker.create_topic("large", max_message_bytes=3_000_000)
+    kstore_broker.faults.error("TOPIC_AUTHORIZATION_FAILED", api="DescribeConfigs", times=2)
+    for name, lines in (("small", [b"x" * 100] * 2000), ("large", [b"x" * 2_000_000])):
+        Path("input").write_bytes(b"\n".join(lines))
+        ran = kstore("produce", name, "-f", "input", "-b", kstore_broker.bootstrap_servers)
+        assert (ran.status, ran.err.count("\n"), len(kstore_broker.read(name))) == (0, 1, len(lines))
+    kstore_broker.faults.verify()
+
+
+def read(content, arguments):
+    Path("input").write_bytes(content)
+    options = cached_parser(None, None).parse_args(["produce", "t", "-f", "input", *arguments.split()])
+    yield (progress := Progress("", 0))
+    yield list(read_records(options, progress, SMALL))
+
+
+ENDLESS = 8 * SMALL.text_bytes
+
+
+@pytest.mark.parametrize(
+    ("arguments", "beginning", "rest", "encoding", "place"),
+    [
+        ("--whole", "", "x", "utf-8", "input"),
+        ("", "a\n", "x", "utf-8", "input, line 2"),
+        ("", "", "x", "utf-8-sig", "input, line 1"),
+        ("", "a\n", "\u0a0a", "utf-16", "input, line 2"),
+        ("-K :", "a:b\n", " ", "utf-8", "input, line 2"),
+        ("-i lines", "a\r", "x", "utf-8", "input, line 2"),
+        ("--json", '{"value": "', "x", "utf-8", "input, line 1"),
+        ("-i csv", "a,b\n1,", "x", "utf-8", "input, line 2"),
+        ("-i csv", 'a,b\n1,"open\n', "2," + "b" * 99 + "\n", "utf-8", "input, line 2"),
+        ("-i json", '{}\n{"a": "', "x", "utf-8", "input, line 2"),
+        ("-i json", '{"a": [\n', '"' + "b" * 999 + '",\n', "utf-8", "input, line 1"),
+    ],
+)
+def test_oversized_record_is_refused_before_its_end(arguments, beginning, rest, encoding, place):
+    content = (beginning + rest * (ENDLESS // len(rest))).encode(encoding)
+    progress = next(reading := read(content, arguments))
+    with pytest.raises(CommandError, match=f"^{place}: t: the record is too large for the limit of 1000") as refused:
+        next(reading)
+    assert (refused.value.status, progress.done <= 0.6 * len(content)) == (1, True)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("arguments", ["", "-i lines"])
+def test_line_at_the_limit_stays_whole(arguments, encoding):
+    lines = ["x" * 1000, "y" * 999, "z" * 1000]
+    _, records = read("\r\n".join(lines).encode(encoding), arguments)
+    assert [each.record.value.decode() for each in records] == lines
+
+
+@pytest.mark.parametrize(("start", "separator", "end"), [("[", ",", "]\n"), ("", "", ""), ("", " ", "\r\n")])
+def test_long_line_of_small_json_documents_is_not_too_large(start, separator, end):
+    values = [f'{{"n":{number},"text":"{"é" * 400}"}}' for number in range(3 * SMALL.text_bytes // 400)]
+    _, records = read((start + separator.join(values) + end).encode(), "-i json")
+    assert [each.record.value.decode() for each in records] == values
+
+
+# --- failures ---
+
+
+def test_record_without_a_key_costs_no_neighbour_in_a_compacted_topic(produce, stored, topic):
+    rows = [{"key": None if number == 50 else "k", "value": str(number)} for number in range(1, 100)]
+    ran = produce("\n".join(map(json.dumps, rows)).encode(), "--json", configs=["cleanup.policy=compact"])
+    reason = f"input, line 50: {topic}: the topic is compacted, so each record needs a key"
+    assert (ran.status, ran.err) == (1, f"kstore: {reason}; written before it: 49 records; continue from there\n")
+    assert stored() == [str(number) for number in range(1, 50)]
+
+
+def test_refused_batch_is_named_line_by_line(kstore, produce, stored, bootstrap, topic):
+    count, now_ms = 3000, int(time.time() * 1000)
+    kstore("topics", "create", topic, "-p", 3, "-c", "message.timestamp.before.max.ms=1d", "-b", bootstrap)
+    rows = [{"key": str(n), "value": str(n), "timestamp": 1 if n == 700 else now_ms} for n in range(1, count + 1)]
+    ran = produce("\n".join(map(json.dumps, rows)).encode(), "--json", "-X", "batch.num.messages=20")
+    assert (ran.status, "in the batch that begins here" in ran.err) == (1, True), ran.err
+    assert " not written: repeat " in ran.err
+    assert lines_to_repeat(ran.err, count) == set(range(1, count + 1)) - set(map(int, stored()))
+
+
+def test_failure_is_reported_while_the_input_stays_open(kstore_broker):
+    kstore_broker.create_topic("logs")
+    command = [*PRODUCE, "logs", "--json", "-X", "message.timeout.ms=5000", "-b", kstore_broker.bootstrap_servers]
+    with subprocess.Popen(command, stdin=-1, stdout=-1, stderr=-1, bufsize=0) as process:
+        process.stdin.write(b'{"value": "before"}\n')
+        assert json.loads(process.stdout.readline())["offset"] == 0
+        kstore_broker.faults.error("MESSAGE_TOO_LARGE", api="Produce")
+        process.stdin.write(b'\n{"value": "refused"}\n')
+        assert process.wait(60) == 1
+        message = process.stderr.read().decode()
+    assert message.startswith("kstore: standard input, line 3: logs: ")
+    assert message.endswith("repeat standard input, line 3; then continue after standard input, line 3\n")
+
+
+def test_fatal_error_of_the_producer_names_the_lines(kstore, kstore_broker):
+    kstore_broker.create_topic("t")
+    kstore_broker.faults.error("OUT_OF_ORDER_SEQUENCE_NUMBER", api="Produce")
+    Path("input").write_text("a\nb\n")
+    ran = kstore("produce", "t", "-f", "input", "-Xlinger.ms=500", "-b", kstore_broker.bootstrap_servers)
+    assert (ran.status, lines_to_repeat(ran.err, 2)) == (1, {1, 2})
+
+
+def test_input_that_breaks_off_names_its_last_whole_line():
+    content = gzip.compress(b"".join(b"%d\n" % number for number in range(1, 100_000)))
+    options, records = cached_parser(None, None).parse_args(["produce", "t", "-f", "input", "-i", "lines"]), []
+    Path("input").write_bytes(content[: len(content) // 2])
+    with pytest.raises(UsageError) as refused:
+        records.extend(read_records(options, Progress("", 0)))
+    assert str(refused.value).startswith(f"input, after line {records[-1].record.value.decode()}: the gzip data")
+
+
+def test_input_that_does_not_block_is_read_to_its_end(kstore_broker):
+    kstore_broker.create_topic("t")
+    reader, writer = os.pipe()
+    os.set_blocking(reader, False)
+    with subprocess.Popen([*PRODUCE, "t", "-b", kstore_broker.bootstrap_servers], stdin=reader) as process:
+        os.close(reader)
+        with suppress(BrokenPipeError), open(writer, "wb", buffering=0) as pipe:
+            pipe.write(b"first\n")
+            kstore_broker.assert_topic("t", ["first"], timeout_s=60)
+            pipe.write(b"second\n")
+    assert (process.returncode, len(kstore_broker.read("t"))) == (0, 2)
+
+
+@pytest.mark.parametrize(
+    ("places", "text"),
+    [
+        ({0: Place("a", 1)}, "a, line 1"),
+        ({0: Place("a", 1), 1: Place("a", 3), 2: Place("a", 4), 4: Place("a", 9)}, "a, lines 1-4, 9"),
+        ({0: Place("a", 7), 1: Place("b", 1), 2: Place("c")}, "a, line 7 and b, line 1 and c"),
+        ({3: Place("a", 1, 4), 4: Place("a", 1, 5)}, "a, elements 4-5 of the array in line 1"),
+    ],
+)
+def test_neighbours_are_named_as_ranges(places, text):
+    assert places_text(places) == text
+
+
+# --- edited exports ---
+
+HEADER = "partition,offset,timestamp,key,value,headers,key_base64,value_base64"
+ROW = {"partition": 0, "offset": 0, "timestamp": 1, "key": "k", "value": "v", "headers": []}
+
+
+@pytest.mark.parametrize(
+    ("kind", "content", "named"),
+    [
+        ("csv", f"{HEADER},note\n0,0,1,k,v,,,,checked\n", "no field 'note'"),
+        ("csv", f"{HEADER.title()}\n0,0,1,k,v,,,\n", "no field 'Partition'"),
+        ("csv", f"{HEADER.replace('offset', 'position')}\n0,0,1,k,v,,,\n".replace(",", ";"), "no field 'position'"),
+        ("json", json.dumps({"note": 1} | ROW), "no field 'note'"),
+        ("json", json.dumps(ROW).replace("value", "body"), "no field 'body'"),
+    ],
+)
+def test_edited_export_gets_a_warning(capsys, kind, content, named):
+    _, (first,) = read(content.encode(), f"-i {kind}")
+    assert f"looks like an export, but an export has {named}" in first.record.warnings[0]
+    list(read(content.encode(), ""))
+    assert "--input-format" in capsys.readouterr().err
+
+
+def test_ordinary_table_with_a_timestamp_and_a_value_gets_no_warning():
+    _, (first,) = read(b"sensor,timestamp,offset,value\na,1,0.5,21\n", "-i csv")
+    assert first.record.warnings == ()
+
+
+def test_export_without_its_column_for_bytes_warns_of_tombstones():
+    _, (first,) = read(b"partition,offset,timestamp,key,value\n0,0,1,k,\n", "-i csv")
+    assert "tombstone" in first.record.warnings[0]
