@@ -126,7 +126,7 @@ def test_nothing_is_aborted_while_a_partition_has_no_leader(run, broker, clock, 
     refused = run("hanging", "orders", "--abort")
     assert (refused.status, f"Missing: a leader of {topic}-1" in refused.err) == (1, True)
     shown = run("hanging", "orders", "--json")
-    assert (len(shown.rows), "the list may be wrong" in shown.err) == (1, True)
+    assert (shown.status, len(shown.rows), "the list may be wrong" in shown.err) == (1, 1, True)
 
 
 ENOUGH = ["Alter Cluster kafka-cluster", "DescribeConfigs Cluster kafka-cluster", "Read Topic *"]

@@ -25,6 +25,7 @@ from kstore.cli.terminal.places import (
     require_first_offsets,
     resolve,
 )
+from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
@@ -195,6 +196,9 @@ def run_list(options: argparse.Namespace) -> int:
     print_table(
         LIST_COLUMNS, sorted([*rows, *shared.values()], key=lambda row: str(row["group"])), as_json=options.json
     )
+    offsets_topic = connection.metadata(admin).topics.get(GROUPS_TOPIC)
+    if offsets_topic is not None and any(each.leader is None for each in partitions_of(offsets_topic)):
+        raise CommandError("the list is incomplete until all groups have a coordinator; see `kstore cluster status`")
     return 0
 
 

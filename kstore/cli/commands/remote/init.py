@@ -30,16 +30,20 @@ def init(store: Store, survey: Survey, *, is_forced: bool, topics: Sequence[str]
     if not (is_known or is_forced):
         _require_no_tiered_topics(store, survey)
     lost = _choose_lost(survey, topics) if is_forced and (topics or not is_known) else []
+    left_out: list[str] = []
 
     def give_up() -> None:
         """It precedes the mark, without which no leader begins an archive at its tail."""
         for name in lost:
-            _give_up_missing(ArchivedTopic(store, survey.cluster_id, name, survey.topic_ids[name]), survey)
+            topic = ArchivedTopic(store, survey.cluster_id, name, survey.topic_ids[name])
+            left_out.extend(_give_up_missing(topic, survey))
 
     initialize(store, survey.cluster_id, give_up)
     print(f"{store.address} {'was already' if is_known else 'is now'} initialized for cluster {survey.cluster_id}")
     if mismatch := find_other_store(store, survey):
         warn(mismatch)
+    if left_out:
+        raise CommandError(f"nothing was given up in {some_of(left_out)}, for the reasons above")
 
 
 def _choose_lost(survey: Survey, wanted: Sequence[str]) -> Sequence[str]:
@@ -51,8 +55,9 @@ def _choose_lost(survey: Survey, wanted: Sequence[str]) -> Sequence[str]:
     return wanted or names
 
 
-def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> None:
-    """Ends the wait of the leaders whose archives are missing (rule keep-note)."""
+def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> list[str]:
+    """Ends the wait of the leaders whose archives are missing (rule keep-note). Returns the partitions left out."""
+    left_out = []
     starts, partitions = replica_offsets(survey, topic.name, EARLIEST_TIMESTAMP), survey.topics[topic.name]
     for partition in partitions:
         name, files = f"{topic.name}-{partition.number}", topic.files(partition.number)
@@ -62,15 +67,18 @@ def _give_up_missing(topic: ArchivedTopic, survey: Survey) -> None:
             closed, version = stored or (Manifest(topic.name, len(partitions)), None)
         except (DamagedArchiveError, NotInitializedError):
             warn(f"{name} has files, but no usable manifest; see `kstore remote rebuild`")
+            left_out.append(name)
             continue
         if closed.is_open:
             continue
         if (partition.leader, partition.number) not in starts:
             warn(f"{name} has no leader that responds; later, repeat the command with --topic {topic.name}")
+            left_out.append(name)
         elif local_start := max(starts.get((broker, partition.number), 0) for broker in partition.replicas):
             with suppress(SwapConflictError):  # The leader has begun an archive, or the folder has returned.
                 files.swap(with_new_write_id(given_up(closed, local_start)), version)
                 print(f"{name}: it has no archive, so the offsets below {local_start} were given up")
+    return left_out
 
 
 def find_other_store(store: Store, survey: Survey) -> str | None:

@@ -338,7 +338,8 @@ def run_alter(options: argparse.Namespace) -> int:
         try:
             alter_configs(connection, admin, options.topic, configs, options.delete_config)
         except CommandError as error:
-            raise CommandError(with_topic_key_hint(str(error), [*configs, *options.delete_config])) from None
+            done = "" if options.partitions is None else "; the partitions were added, so repeat without --partitions"
+            raise CommandError(with_topic_key_hint(str(error), [*configs, *options.delete_config]) + done) from None
     if options.json:
         print_json({"topic": options.topic, "result": "altered"})
     else:

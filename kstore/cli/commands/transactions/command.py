@@ -8,8 +8,9 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.completers import add_topic
 from kstore.cli.commands.transactions.requests import ask_coordinator, describe, listed, time_text
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.errors import FAILED, CommandError
 from kstore.cli.terminal.output import Column, one_line, print_json, print_table
+from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 
 if TYPE_CHECKING:
     from kstore.cli.clients.cluster_client import ClusterClient
@@ -104,9 +105,17 @@ def connect(options: argparse.Namespace) -> "ClusterClient":
 
 
 def run_list(options: argparse.Namespace) -> int:
+    from kstore.cli.clients.survey import Survey
+
     with connect(options) as client:
         rows = sorted(listed(client, options.state), key=lambda row: str(row["transactional_id"]))
+        has_coordinators = all(each.leader is not None for each in Survey(client).topics.get(TRANSACTIONS_TOPIC, ()))
     print_table(LIST_COLUMNS, rows, as_json=options.json)
+    if not has_coordinators:
+        raise CommandError(
+            f"transactions may be missing, because a partition of {TRANSACTIONS_TOPIC} has no leader; see `kstore"
+            " cluster status`"
+        )
     return 0
 
 
@@ -170,4 +179,4 @@ def run_hanging(options: argparse.Namespace) -> int:
         for each in search.hanging
     ]
     print_table(HANGING_COLUMNS, rows, as_json=options.json)
-    return 0
+    return FAILED if missing else 0
