@@ -178,7 +178,7 @@ def run_list(options: argparse.Namespace) -> int:
     with connection.errors():
         found = admin.list_consumer_groups(request_timeout=connection.timeout).result()
     if found.errors:
-        raise CommandError(connection.explain(found.errors[0].args[0]))
+        raise CommandError(f"the groups of a broker cannot be listed: {connection.explain(found.errors[0])}")
     figures: dict[str, JsonObject] = {}
     with optional_survey(options, "members and lags") as survey:
         if survey is not None:

@@ -407,8 +407,11 @@ def run_dump(options: argparse.Namespace) -> int:
         if options.only not in (None, ("log",)):
             raise UsageError(f"--only {','.join(options.only)}: an archive has only the kind log")
         archive_dump = ArchiveDump(sys.stdout, shown)
-        with reporting("standard output", UsageError), suppress(BrokenPipeError):
-            archive_dump.archives(archives)
+        try:
+            with suppress(BrokenPipeError):
+                archive_dump.archives(archives)
+        except (KstoreError, ValueError) as error:
+            raise UsageError(str(error)) from None
         return FAILED if archive_dump.damaged else 0
     dump = Dump(sys.stdout, shown)
     try:
@@ -434,7 +437,7 @@ def run_verify(options: argparse.Namespace) -> int:
         else:
             from kstore.cli.logs.archive_verify import verify_archives
 
-            with reporting("standard output", UsageError):
+            with reporting("reading", UsageError):
                 findings = verify_archives(archives, as_json=options.json, quiet=options.quiet)
     except OSError as error:
         raise UsageError(f"{error.filename or 'reading'}: {error.strerror or error}") from error

@@ -113,6 +113,7 @@ def add_commands(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.consume.group_offsets import GroupOffsets
     from kstore.cli.commands.consume.printers import printer
     from kstore.cli.commands.consume.reading import Reading, selector
 
@@ -135,8 +136,10 @@ def run(options: argparse.Namespace) -> int:
     config = READER_CONFIG | ({"group.id": options.group, "enable.auto.commit": True} if options.group else {})
     if not options.exit_at_end and options.until is None:
         config["fetch.wait.max.ms"] = FOLLOWING_WAIT_MS
-    with closing(connection.consumer(config)) as consumer:
-        reading = Reading(connection, consumer, options, print_record, is_wanted)
+    consumer = connection.consumer(config)
+    offsets = GroupOffsets(connection, consumer, options.group) if options.group else None
+    with closing(consumer) if offsets is None else offsets.membership():
+        reading = Reading(connection, consumer, options, print_record, is_wanted, offsets)
         if options.group:
             reading.join()
         else:

@@ -4,12 +4,14 @@ librdkafka commits each offset that is stored, in the background and when the co
 stored only after the records before it have left this process.
 """
 
-from collections.abc import Collection
-from contextlib import suppress
+import threading
+from collections.abc import Collection, Iterator
+from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.places import Key
 
 if TYPE_CHECKING:
@@ -73,18 +75,42 @@ class GroupOffsets:
                     raise
         self._stored[key] = place
 
-    def commit(self) -> None:
-        """Raises CommandError. Closing the consumer would commit too, but would hide a failure."""
-        if (self._connection.own_option("enable.auto.commit") or "").lower() in ("false", "f", "0"):
-            return
+    @contextmanager
+    def membership(self) -> Iterator[None]:
+        """Commits and closes the consumer afterwards. Closing alone would commit too, but would hide a failure."""
         try:
-            self._connection.at_coordinator(self._group, self._commit_once)
-        except CommandError as error:
-            raise CommandError(
-                f"{error}; the last offsets are not committed, so the next run prints some records again"
-            ) from None
+            yield
+        except BaseException:
+            if failure := self._leave(self._connection.timeout):
+                warn(failure)
+            raise
+        if failure := self._leave(self._connection.failover_timeout):
+            raise CommandError(failure)
 
-    def _commit_once(self) -> None:
+    def _leave(self, timeout_s: float) -> str | None:
+        """Returns the message if the commit has failed.
+
+        A thread makes the calls, because without a coordinator they take minutes and ignore signals.
+        """
+        failure: str | None = f"{self._group}: its coordinator did not respond within {timeout_s:g} s"
+
+        def commit_and_close() -> None:
+            nonlocal failure
+            with suppress(self._connection.kafka.KafkaException), closing(self._consumer):
+                try:
+                    self._connection.at_coordinator(self._group, self._commit)
+                    failure = None
+                except CommandError as error:
+                    failure = str(error)
+
+        (thread := threading.Thread(target=commit_and_close, daemon=True)).start()
+        thread.join(timeout_s)
+        return failure and f"{failure}; the last offsets are not committed, so the next run prints some records again"
+
+    def _commit(self) -> None:
+        is_turned_off = (self._connection.own_option("enable.auto.commit") or "").lower() in ("false", "f", "0")
+        if is_turned_off or not self._stored:
+            return
         kafka = self._connection.kafka
         try:
             results = self._consumer.commit(asynchronous=False)

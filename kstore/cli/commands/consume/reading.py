@@ -59,6 +59,7 @@ class Reading:
         options: argparse.Namespace,
         print_record: "Callable[[Message], None]",
         is_wanted: "Callable[[Message], bool] | None",
+        offsets: GroupOffsets | None,
     ) -> None:
         self._connection = connection
         self._consumer = consumer
@@ -74,7 +75,7 @@ class Reading:
         self._partitions: set[Key] = set()
         self._at_end: set[Key] = set()
         self._finished: set[Key] = set()
-        self._offsets = GroupOffsets(connection, consumer, options.group) if options.group else None
+        self._offsets = offsets
         self._offline = OfflinePartitions(connection, consumer, "the other partitions are read meanwhile")
         self._offline.note(connection.metadata(consumer), self._chosen)
         # The partitions that were offline at the start, so that their offsets are still unknown.
@@ -157,8 +158,6 @@ class Reading:
         with HeldSignals() as signals:
             for messages in signals.read(self._batches()):
                 self._print_batch(messages)
-        if self._offsets is not None:
-            self._offsets.commit()
         if self._left != 0 and (hidden := self._still_hidden()):
             warn_of_hidden(self._options, hidden)
 

@@ -11,6 +11,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.refusals import DENIALS
 from kstore.cli.commands.share_groups import read_share_group
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import warn
@@ -91,10 +92,13 @@ def print_next(connection: Connection, consumer: "ShareConsumer", print_record: 
 
 
 def commit_acknowledgements(connection: Connection, consumer: "ShareConsumer") -> bool:
-    """False if printed records were not accepted."""
+    """False if printed records were not accepted. Raises CommandError if later ones would be refused too."""
     errors = {place: error for place, error in consumer.commit_sync(connection.timeout).items() if error is not None}
     for place, error in errors.items():
-        warn(f"{place.topic}-{place.partition}: records may be delivered again: {connection.explain(error.args[0])}")
+        text = f"{place.topic}-{place.partition}: records may be delivered again: {connection.explain(error.args[0])}"
+        if error.args[0].code() in DENIALS:
+            raise CommandError(text)
+        warn(text)
     return not errors
 
 
