@@ -104,6 +104,10 @@ class Manifest(NamedTuple):
     def with_hole(self, end_offset: int) -> "Manifest":
         return self.with_rows([Row(self.end_offset, end_offset, HOLE)], (), BatchId(), b"")
 
+    def with_given_up_tail(self, end_offset: int) -> "Manifest":
+        """Raises the end. Readers pass the added offsets, and their objects are not deleted if they return."""
+        return self.with_rows([Row(self.end_offset, end_offset, GIVEN_UP)], (), BatchId(), b"")
+
     def with_start(self, start_offset: int, last_batch: BatchId) -> "Manifest":
         """Deletes the records below the offset. `last_batch` counts if the end has to rise too."""
         if start_offset <= self.start_offset:

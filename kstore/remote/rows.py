@@ -15,7 +15,7 @@ from kstore.model import LONG_MAX
 from kstore.remote.envelope import require
 from kstore.remote.names import ObjectName
 
-# The claim numbers of rows without an object. A read of a hole fails. Readers pass the records that a person gave up.
+# The claim numbers of rows without an object. A read of a hole fails. Readers pass the records that were given up.
 HOLE = -1
 GIVEN_UP = -2
 

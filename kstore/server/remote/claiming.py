@@ -16,8 +16,7 @@ from kstore.remote.claims import Fit, Tail, Verdict, compare, fitted, is_probabl
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.expiry import total_limits
 from kstore.remote.manifest import Manifest
-from kstore.remote.names import ObjectName
-from kstore.remote.objects import BatchId
+from kstore.remote.names import RESTORED, ObjectName
 from kstore.remote.producers import ProducerTable
 from kstore.remote.rebuilding import FoundObject, extended, later_objects
 from kstore.server.metadata.tiered import is_tiered
@@ -75,7 +74,7 @@ async def _compare_and_claim(archive: Archive, manifest: Manifest, version: str 
     # Objects that have returned may be of higher claims, which this leader could otherwise never delete.
     claimed = claimed._replace(claim=archive.claim.next_number(max(manifest.claim, manifest.rows.max_claim)))
     try:
-        _on_claimed(archive, await archive.swap(claimed, version), producers)
+        _on_claimed(archive, await archive.swap(claimed, version), producers, is_first=version is None)
     except StoreError as error:
         if manifest.is_open and fit is not Fit.DIVERGED and not isinstance(error, SwapConflictError):
             archive.serve_continued(claimed)
@@ -117,31 +116,37 @@ async def _pass_deleted(archive: Archive, manifest: Manifest) -> Manifest:
     """Moves the end to the local start if it lies within records that this log deleted before tiering was turned on.
 
     For example, the last leader began the archive at 100, when retention had already moved this replica to 120. But a
-    follower that hears of tiering late takes a release for a deletion. So the records are kept if the store has them.
+    follower that hears of tiering late takes a release for a deletion, so the note is only a guess. The records are
+    kept if the store has them. Otherwise they are given up, which deletes no object (rule never-guess).
     """
     local_start, note = archive.log.log_start_offset, archive.log.tiered_note or TieredNote()
     if not manifest.end_offset < local_start <= note.deleted_offset:
         return manifest
     sizes = await archive.files.run(ArchiveFiles.object_sizes)
-    is_uploaded = any(name.end_offset >= local_start and name.claim >= manifest.claim for name in sizes)
-    line = "%s: the archive ends within deleted records, end_offset=%d local_start_offset=%d is_uploaded=%s"
-    logger.info(line, archive.topic_partition, manifest.end_offset, local_start, is_uploaded)
-    if not is_uploaded:
-        return manifest.with_start(local_start, BatchId())
+    if not any(name.end_offset >= local_start and name.claim >= manifest.claim for name in sizes):
+        logger.warning(
+            "%s: consumers skip the offsets %d to %d, which this replica seems to have deleted before tiering was"
+            " turned on. If the store has their objects, `kstore remote rebuild` brings them back",
+            archive.topic_partition,
+            manifest.end_offset,
+            local_start - 1,
+        )
+        return manifest.with_given_up_tail(local_start)
     longer = await _take_over_objects(archive, manifest, sizes)
     # The rest is uploaded again from this log, which then needs no comparison with those objects.
     return longer.cut(min(longer.end_offset, local_start))
 
 
 async def _take_over_objects(archive: Archive, manifest: Manifest, sizes: dict[ObjectName, int]) -> Manifest:
-    """Adds the rows of the later objects. It adds none if one is missing or damaged, so the claim leaves a hole."""
+    """Adds the rows of the later objects. If they do not simply continue the manifest, the claim leaves a hole."""
     now_ms = archive.context.clock.now_ms()
 
     def inspect_later(files: ArchiveFiles) -> dict[ObjectName, FoundObject]:
         return {name: inspect_object(files, name, sizes[name], now_ms) for name in later_objects(manifest, sizes)}
 
     try:
-        if (later := await archive.files.run(inspect_later)) and (longer := extended(manifest, later)):
+        later = await archive.files.run(inspect_later)
+        if later and (longer := extended(manifest, later)) and longer.start_offset == manifest.start_offset:
             return longer
     except DamagedArchiveError as error:
         logger.warning("%s: %s", archive.topic_partition, error)
@@ -205,7 +210,7 @@ async def learn_producers(archive: Archive, manifest: Manifest) -> None:
 
 async def _make_fit(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) -> Manifest:
     if fit is Fit.BEHIND:
-        await _restart_log(archive, manifest.end_offset)
+        await _restart_log(archive, manifest.end_offset, is_expected=manifest.claim == RESTORED)
     elif fit is Fit.HOLE:
         logger.error("%s: %s", archive.topic_partition, describe_hole(range(manifest.end_offset, tail.start_offset)))
     elif fit is Fit.DIVERGED:
@@ -215,13 +220,15 @@ async def _make_fit(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) 
         archive.raise_alarm(Alarm.CUT, message)
     # If a person has put an older manifest back, the records that this leader has deleted since must not return.
     result = fitted(manifest, fit, tail.start_offset)
-    return result.with_start(min(archive.start_offset, tail.start_offset), result.last_batch)
+    return result.with_start(min(archive.deleted_offset, tail.start_offset), result.last_batch)
 
 
-async def _restart_log(archive: Archive, offset: int) -> None:
+async def _restart_log(archive: Archive, offset: int, *, is_expected: bool) -> None:
+    """`is_expected` after a restore, which creates an empty log for the archive."""
     context, partition = archive.context, archive.partition
     end_offset = archive.log.log_end_offset
-    logger.warning("%s: the log is behind the archive, log_end=%d end=%d", archive.topic_partition, end_offset, offset)
+    line = "%s: the log is behind the archive, log_end=%d end=%d"
+    logger.log(logging.INFO if is_expected else logging.WARNING, line, archive.topic_partition, end_offset, offset)
     archive.update_admission(awaits_producers=True)
     while archive.log.log_end_offset == end_offset:
         try:
@@ -236,7 +243,7 @@ async def _restart_log(archive: Archive, offset: int) -> None:
     raise KafkaStorageError(f"{archive.topic_partition} got records before its log was restarted")
 
 
-def _on_claimed(archive: Archive, manifest: Manifest, producers: ProducerTable) -> None:
+def _on_claimed(archive: Archive, manifest: Manifest, producers: ProducerTable, *, is_first: bool) -> None:
     if archive.may_lack_producers:
         producers.copy_missing_to(archive.log.producer_state)
     else:
@@ -247,7 +254,8 @@ def _on_claimed(archive: Archive, manifest: Manifest, producers: ProducerTable) 
     archive.update_admission(awaits_producers=False, awaits_adoption=False)
     archive.forget_cached()
     archive.adopt(manifest)
-    archive.has_objects_to_delete = manifest.start_offset > 0
+    # A manifest that replaces none has nothing to delete. Objects below its start can only be those of a late copy.
+    archive.has_objects_to_delete = manifest.start_offset > 0 and not is_first
     archive.end_hold()
     line = "%s: archive claimed, claim=%d start_offset=%d end_offset=%d"
     logger.info(line, archive.topic_partition, manifest.claim, manifest.start_offset, manifest.end_offset)

@@ -29,7 +29,8 @@ async def move_start(archive: Archive, offset: int, is_allowed: Callable[[], boo
         return manifest.with_start(offset, last_batch) if is_allowed() else manifest
 
     try:
-        await archive.change(decide)
+        if (await archive.change(decide)).start_offset >= offset and is_allowed():
+            archive.deleted_offset = max(archive.deleted_offset, offset)
     finally:
         archive.log.note_change()  # The next round deletes the objects, or finds out what became of the swap.
 

@@ -1,8 +1,12 @@
+import shutil
+
 import pytest
 
 from kstore import LogStore
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.errors import CorruptRecordError
+from kstore.log.file_table import TIERED_FILE
+from kstore.log.storage.tiered_note import TieredNote
 from kstore.remote import objects
 from tests.embedded.archives.histories import flip_byte, make_hole, manifest_file
 from tests.judge.java import wait_until
@@ -72,3 +76,42 @@ def test_deletion_during_the_rebuild_is_kept(tiered, remote, monkeypatch):
     monkeypatch.setattr(ArchiveFiles, "save", lambda *_: tiered.delete_records(7))
     remote("rebuild", "t")
     assert archived(tiered) == list(range(7, 20))
+
+
+def test_unfinished_copy_under_a_late_note_costs_a_skip_that_rebuild_undoes(tiered, remote, caplog):
+    """The manifest is older, the last object has not arrived, and the log takes its releases for deletions."""
+    older = manifest_file(tiered.create().fill(6).settle()).read_bytes()
+    *arrived, late = tiered.fill(17).settle().objects
+    tiered.broker.stop()
+    content = late.read_bytes()
+    late.unlink()
+    manifest_file(tiered).write_bytes(older)
+    (tiered.directory / "t-0" / TIERED_FILE).write_bytes(TieredNote(20, saw_switch=True).encode())
+    assert (tiered.start().settle().fetch(5).error_code, tiered.read(20)) == (0, [20, 21, 22])
+    assert (tiered.manifest.start_offset, tiered.objects) == (0, arrived)
+    assert "consumers skip the offsets 5 to 19" in caplog.text
+    late.write_bytes(content)
+    assert "was rebuilt" in remote("rebuild", "t").out
+    assert_leader_continues(tiered)
+    assert tiered.read() == list(range(28))
+
+
+def test_copy_that_overwrites_a_new_manifest_keeps_its_objects(tiered, tmp_path):
+    """The leader has begun a new archive at its local start, because the folder was missing."""
+    objects = tiered.create().fill(23).settle().objects
+    tiered.broker.stop()
+    folder = manifest_file(tiered).parent
+    folder.rename(tmp_path / "away")
+    (tiered.directory / "t-0" / TIERED_FILE).write_bytes(TieredNote(20, saw_switch=True).encode())
+    assert tiered.start().settle().manifest.start_offset == 20
+    shutil.copytree(tmp_path / "away", folder, dirs_exist_ok=True)
+    assert_leader_continues(tiered)
+    assert (tiered.objects[: len(objects)], tiered.read()) == (objects, list(range(28)))
+
+
+def test_older_manifest_brings_back_nothing_that_this_leader_has_deleted(tiered):
+    older = manifest_file(tiered.create().fill(23).settle()).read_bytes()
+    tiered.delete_records(7)
+    manifest_file(tiered.settle()).write_bytes(older)
+    assert_leader_continues(tiered)
+    assert tiered.manifest.start_offset == 7

@@ -211,6 +211,22 @@ TIERED_MUTANTS = (
         DELETIONS,
     ),
     Mutant(
+        "never-guess/1",
+        "a claim deletes what the leader's note calls deleted",
+        "server.remote.claiming:_pass_deleted",
+        "manifest.with_given_up_tail(local_start)",
+        "manifest.with_start(local_start, BatchId())",
+        NOTES,
+    ),
+    Mutant(
+        "never-guess/2",
+        "a claim takes the beginning of a new archive for a deletion",
+        "server.remote.claiming:_make_fit",
+        "archive.deleted_offset",
+        "archive.start_offset",
+        ("tests/cli/remote/test_rebuild.py",),
+    ),
+    Mutant(
         "read-unclaimed/1",
         "a leader serves no archive without its claim",
         "server.remote.claiming:_compare_and_claim",

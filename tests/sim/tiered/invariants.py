@@ -7,7 +7,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST, MARKS, parse_object_name
-from kstore.remote.rows import Row
+from kstore.remote.rows import GIVEN_UP, Row
 from kstore.server.metadata.tiered import is_turned_off
 from tests.sim.invariants import Violation
 from tests.sim.tiered.archives import StoredArchive
@@ -96,6 +96,8 @@ class ArchiveJudge:
         history, offset = self._world.judge.history_of(*archive.key), row.first_offset
         if row.end_offset > history.end:
             raise Violation(f"{archive.key} is archived up to {row.end_offset}, and committed up to {history.end}")
+        if row.claim == GIVEN_UP and row.end_offset <= self._world.deletions.bound(archive.key):
+            return
         for batch in archive.batches_of(row):
             history.take(f"the archive of {archive.key}", batch)
             if batch.base <= offset:

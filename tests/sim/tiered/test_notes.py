@@ -6,6 +6,7 @@ from kstore.errors import CorruptRecordError, KafkaStorageError, OffsetNotAvaila
 from kstore.log.file_table import TIERED_FILE
 from kstore.log.storage.tiered_note import TieredNote
 from kstore.model import EARLIEST_TIMESTAMP
+from kstore.remote.rows import GIVEN_UP, Row
 from kstore.server.remote.archive import Alarm
 from tests.sim.plan import Event
 from tests.sim.scripted import KEY, OLD
@@ -273,7 +274,7 @@ def test_leader_that_has_missed_off_and_on_begins_a_new_archive(cluster: TieredC
 
 
 @story
-def test_empty_archive_moves_to_the_start_of_a_leader_that_had_deleted_more(cluster: TieredCluster) -> None:
+def test_leader_that_had_deleted_more_gives_up_the_gap(cluster: TieredCluster) -> None:
     cluster.begin([2, 3], NOT_YET, OLD)
     cluster.fill(5)
     assert cluster.alter(ON) == 0
@@ -281,8 +282,9 @@ def test_empty_archive_moves_to_the_start_of_a_leader_that_had_deleted_more(clus
     cluster.log_on(3).maybe_increment_log_start_offset(3)
     cluster.log_on(3).set_tiered_note(TieredNote(3, saw_switch=True))
     cluster.elect(3)
-    assert_archived_from(cluster, 3)
-    assert cluster.leader.archive.alarms() == {}
+    cluster.settle()
+    assert list(cluster.manifest.rows) == [Row(0, 3, GIVEN_UP)]
+    assert (cluster.read(3), cluster.fetch(0).error_code, cluster.leader.archive.alarms()) == ([b"old"] * 2, 0, {})
 
 
 def put_empty_manifest_back_under_late_note(cluster: TieredCluster) -> None:
