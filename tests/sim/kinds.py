@@ -5,18 +5,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.sim.plan import Plan, plan_of
-from tests.sim.tiered.plan import tiered_plan_of
-from tests.sim.tiered.world import TieredWorld
+from tests.sim.tiered.mixed import any_plan_of, world_of
 from tests.sim.world import Outcome, World
 
 
 class Kind(NamedTuple):
     plan_of: Callable[[int], Plan]
-    world_type: type[World]
+    world_of: Callable[[Plan], World]
     state_path: Path
 
     def simulate(self, plan: Plan, *, shows_log: bool = False) -> Outcome:
-        return self.world_type(plan).run(shows_log=shows_log)
+        return self.world_of(plan).run(shows_log=shows_log)
 
     def failure_of(self, plan: Plan) -> Outcome | None:
         outcome = self.simulate(plan)
@@ -24,4 +23,4 @@ class Kind(NamedTuple):
 
 
 ORDINARY = Kind(plan_of, World, Path("build/sim/state.json"))
-TIERED = Kind(tiered_plan_of, TieredWorld, Path("build/sim/tiered/state.json"))
+TIERED = Kind(any_plan_of, world_of, Path("build/sim/tiered/state.json"))
