@@ -80,4 +80,4 @@ def edit(change):
 
 
 def saved_files():
-    return {each.name: each.read_bytes() for each in MAIN_FILE.parent.iterdir()}
+    return {each.name: each.read_bytes() for each in MAIN_FILE.parent.iterdir() if each.is_file()}

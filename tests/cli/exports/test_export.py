@@ -1,3 +1,4 @@
+import errno
 import os
 import shutil
 import tracemalloc
@@ -10,7 +11,7 @@ from kstore.cli.changes import empty
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading, session
 from kstore.cli.commands.exports.directory import ExportDirectory
-from tests.cli.exports.sites import EXPORT, MAIN_FILE, WITH_ACLS, numbered, saved, saved_files
+from tests.cli.exports.sites import EXPORT, MAIN_FILE, WITH_ACLS, edit, numbered, saved, saved_files
 from tests.judge.java import wait_until
 
 
@@ -105,7 +106,7 @@ def test_export_is_whole_at_each_rename_and_leaves_other_files(old, monkeypatch)
     copies = []
     monkeypatch.setattr(os, "replace", replace_and_copy)
     old.run(EXPORT, "--records=t")
-    assert [len(list(each.read_records(each.read().topics["t"].records))) for each in copies] == [1, 2]
+    assert [len(list(each.read_records(each.read().topics["t"].records))) for each in copies] == [1, 2, 2, 2]
     assert "records of t" in old.run(EXPORT).err
     assert saved_files().keys() == {"cluster.json", "records-notes.jsonl"}
 
@@ -136,6 +137,89 @@ def test_export_of_another_cluster_is_not_replaced(old, new):
     assert saved_files() == before
     MAIN_FILE.write_text("{}")
     assert "not replaced" in old.run(EXPORT, status=1).err
+
+
+@pytest.mark.parametrize(
+    ("saved_ends", "refusal"),
+    [([9, 8], "t has had 17 offsets, but now ends after 8"), ([4, 9], "t-1 has had 9 offsets"), ([8, 8], None)],
+)
+def test_export_is_not_replaced_after_the_loss_of_most_records(old, saved_ends, refusal):
+    def raise_ends(export):
+        for part in (export["topics"]["t"], export["topics"]["t"]["records"]):
+            part["end_offsets"] = saved_ends
+
+    old.create("t", 2)
+    for partition in range(2):
+        old.write("t", numbered(4), partition)
+    old.run(EXPORT, "--records=t")
+    edit(raise_ends)
+    before = saved_files()
+    error = old.run(EXPORT, "--records=t", status=1 if refusal else 0).err
+    if refusal:
+        assert all(text in error for text in (refusal, "export into a new directory"))
+        assert saved_files() == before
+
+
+def test_only_a_topic_without_saved_records_may_vanish(old):
+    for name in ("t", "unsaved", "stays"):
+        old.create(name)
+        old.write(name, numbered(1))
+    old.run(EXPORT, "--records=t")
+    old.run("topics delete unsaved")
+    old.run(EXPORT, "--records=t")
+    before = saved_files()
+    old.run("topics delete t")
+    for options in (["--records=t"], []):
+        assert "t was deleted" in old.run(EXPORT, *options, status=1).err
+    old.create("t")
+    old.write("t", numbered(5))
+    assert "t was recreated" in old.run(EXPORT, "--records=t", status=1).err
+    assert saved_files() == before
+
+
+def test_groups_may_be_deleted_but_not_lost(old):
+    group = {"is_share_group": False, "offsets": {"t": [{"partition": 0, "offset": 0, "metadata": ""}]}, "settings": {}}
+    old.create("t")
+    old.run(EXPORT)
+    edit(lambda export: export.update(groups={"g": group}))
+    assert "offsets of all groups are gone" in old.run(EXPORT, status=1).err
+    old.commit("g", "t", 0)
+    old.run("groups delete g")
+    assert "0 groups" in old.run(EXPORT).out
+
+
+@pytest.mark.parametrize("has_hard_links", [True, False])
+def test_previous_export_is_kept_and_files_keep_their_names(old, new, monkeypatch, has_hard_links):
+    def refuse(*_paths):
+        raise OSError(errno.EPERM, "no hard links")
+
+    if not has_hard_links:
+        monkeypatch.setattr(os, "link", refuse)
+    old.create("t")
+    names = []
+    for number in range(3):
+        old.write("t", numbered(1, number))
+        old.run(EXPORT, "--records=t")
+        names.append(set(saved_files()))
+    assert names == [set(os.listdir("saved/previous-export"))] * 3
+    new.run("cluster import saved/previous-export --execute")
+    assert new.read("t") == numbered(2)
+
+
+def test_export_without_its_records_does_not_become_the_previous_one(old):
+    old.create("t")
+    for _ in range(2):
+        old.run(EXPORT, "--records=t")
+    before = saved("saved/previous-export")
+    next(Path("saved").glob("*.jsonl")).unlink()
+    old.run(EXPORT, "--records=t")
+    assert saved("saved/previous-export") == before
+
+
+def test_header_name_that_is_not_text_is_named(old):
+    old.create("t")
+    old.write("t", [(1, None, b"", [(b"h\xff", b"1")])])
+    assert "t has header names with U+FFFD" in old.run(EXPORT, "--records=t").err
 
 
 @pytest.mark.parametrize("content", [None, b"", b"\xff", b'{"version": 2}'])

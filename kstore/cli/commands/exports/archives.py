@@ -116,7 +116,7 @@ def _read_archive(topic: ArchivedTopic, export: Export) -> Archive | Skip:
     is_turned_off = (saved := _saved_as(topic, export)) and tiered.is_turned_off(saved.settings)
     if not any(each.is_open for each in manifests) or (is_turned_off and any(each.is_closed for each in manifests)):
         return Skip.CLOSED
-    if saved and saved.records and saved.records.count and not any(each.end_offset for each in manifests):
+    if saved and saved.has_records and not any(each.end_offset for each in manifests):
         return Skip.EMPTY
     timestamps = (row.max_timestamp for each in manifests for row in each.rows)
     is_doubtful = saved is None and max(timestamps, default=NO_TIMESTAMP) < export.exported_ms

@@ -29,8 +29,8 @@ def add_export(group: Commands) -> None:
         run_export,
         summary="save topics, group offsets, ACLs and quotas, for an import into a new cluster",
         description="Saves the topics with their settings, the groups, ACLs, quotas and the names of users as JSON. It"
-        " replaces an\nearlier export of the same cluster. Run it as a super user, because brokers hide what a user may"
-        " not describe.",
+        " replaces an\nearlier export of the same cluster, unless the cluster has lost data since, and keeps that one in"
+        " DIR/previous-export.\nRun it as a super user, because brokers hide what a user may not describe.",
         examples=EXPORT_EXAMPLES,
     )
     parser.add_argument("directory", metavar="DIR", help="the directory of the export, which is created if necessary")

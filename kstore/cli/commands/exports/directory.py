@@ -1,15 +1,19 @@
 """The files of an export.
 
-    cluster.json                    everything but the records
-    records-TOPIC-CHECKSUM.jsonl    the records of a topic, ordered by partition, as `kstore produce --json` reads them
+    cluster.json                everything but the records
+    records-TOPIC-HASH.jsonl    the records of a topic, ordered by partition, as `kstore produce --json` reads them
+    previous-export/            the same files of the export that the last run has replaced
 
-Other records get another file name. So the previous export stays whole until one rename replaces `cluster.json`.
+`cluster.json` always names whole files. So new records first get the hash of their content in their name, and one rename
+replaces the export. Then they get the hash of their topic's name, because version control needs names that stay.
 """
 
 import fcntl
 import os
+import shutil
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 from typing import BinaryIO
@@ -24,6 +28,7 @@ from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.text_file import decode_text, read_lines
 
 MAIN_FILE = "cluster.json"
+PREVIOUS_DIRECTORY = "previous-export"
 TEMPORARY_FILE = ".kstore-export.tmp"
 MAX_TOPIC_LENGTH = 200
 NO_TIMESTAMP = -1
@@ -85,18 +90,31 @@ class ExportDirectory:
                 file.write(line)
                 checksum.update(line)
                 count += 1
-        name = f"records-{topic[:MAX_TOPIC_LENGTH]}-{checksum.hexdigest()[:16]}.jsonl"
-        self._install(name)
+        self._install(name := _records_file(topic, checksum.hexdigest()))
         return name, count, checksum.hexdigest()
 
     def write(self, export: Export) -> None:
-        try:
-            Export.decode((content := export.encode()).decode())
-        except ValueError as error:
-            raise CommandError(f"the cluster has a part that an import could not read: {error}") from None
-        with self._writing() as file:
-            file.write(content)
-        self._install(MAIN_FILE)
+        """Replaces the export. The records are those that `write_records` has written."""
+        self._write_main_file(export)
+        topics = dict(export.topics)
+        for name, topic in export.topics.items():
+            if topic.records:
+                self._add(
+                    self.path / topic.records.file, file := _records_file(name, sha256(name.encode()).hexdigest())
+                )
+                topics[name] = replace(topic, records=replace(topic.records, file=file))
+        if topics != export.topics:
+            self._write_main_file(replace(export, topics=topics))
+
+    def keep_as_previous(self, export: Export) -> None:
+        """`export` is the one in this directory. If it lacks a file, the one before it is worth more."""
+        if not all((self.path / name).exists() for name in _files_of(export)):
+            return
+        previous = ExportDirectory(str(self.path / PREVIOUS_DIRECTORY))
+        with previous.locked(is_writer=True), previous.removing_leftovers():
+            (previous.path / MAIN_FILE).unlink(missing_ok=True)
+            for name in (*_files_of(export), MAIN_FILE):
+                previous._add(self.path / name, name)
 
     @contextmanager
     def removing_leftovers(self) -> Iterator[None]:
@@ -109,10 +127,28 @@ class ExportDirectory:
             yield
         finally:
             if export := self.read():
-                kept = {each.records.file for each in export.topics.values() if each.records}
+                kept = _files_of(export)
             for name in set(os.listdir(self.path)) - kept:
                 if name == TEMPORARY_FILE or RECORDS_FILE.fullmatch(name):
                     (self.path / name).unlink()
+
+    def _write_main_file(self, export: Export) -> None:
+        try:
+            Export.decode((content := export.encode()).decode())
+        except ValueError as error:
+            raise CommandError(f"the cluster has a part that an import could not read: {error}") from None
+        with self._writing() as file:
+            file.write(content)
+        self._install(MAIN_FILE)
+
+    def _add(self, source: Path, name: str) -> None:
+        """Gives a file a second name, or copies it where the file system has no hard links."""
+        try:
+            os.link(source, self.path / TEMPORARY_FILE)
+        except OSError:
+            with open(source, "rb") as original, self._writing() as file:
+                shutil.copyfileobj(original, file)
+        self._install(name)
 
     @contextmanager
     def _reading(self, name: str) -> Iterator[BinaryIO]:
@@ -136,3 +172,11 @@ class ExportDirectory:
     def _install(self, name: str) -> None:
         os.replace(self.path / TEMPORARY_FILE, self.path / name)
         fsync_directory(str(self.path))
+
+
+def _records_file(topic: str, digest: str) -> str:
+    return f"records-{topic[:MAX_TOPIC_LENGTH]}-{digest[:16]}.jsonl"
+
+
+def _files_of(export: Export) -> set[str]:
+    return {each.records.file for each in export.topics.values() if each.records}

@@ -5,10 +5,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
 from kstore._native.batches.record import Record
-from kstore.cli.clients.pool import METADATA_VERSIONS
-from kstore.cli.clients.refusals import DENIALS
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports import reading
+from kstore.cli.commands.exports import reading, replacing
 from kstore.cli.commands.exports.directory import ExportDirectory
 from kstore.cli.commands.exports.journal import read_journal
 from kstore.cli.commands.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
@@ -21,24 +19,29 @@ from kstore.cli.terminal.output import count_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import uuid_to_text
-from kstore.protocol.messages.metadata import MetadataRequest
 
 # Compaction may remove an unread record in favour of a later one. So further passes read what has been added meanwhile.
 COMPACTED_PASSES = 5
+REPLACEMENT_CHARACTER = "\ufffd"
 
 
 def export_cluster(session: Session, directory: ExportDirectory, with_records: Collection[str]) -> None:
     if internal := UNSAVED_TOPICS.intersection(with_records):
         raise UsageError(f"--records: {min(internal)} is an internal topic, which an export leaves out")
     with directory.locked(is_writer=True):
-        if previous := _check_replaceable(directory, session.survey):
-            _check_omissions(previous, session.survey, with_records)
+        if previous := replacing.read_previous(directory):
+            replacing.check_ids(directory, previous, session.survey)
         session.client.metadata(list(with_records))  # It names a topic that is missing or hidden.
         with directory.removing_leftovers():
             export = _read_cluster(session)
             for name in sorted(with_records):
                 export.topics[name] = _with_records(session, directory, export, name)
-            _check_replaceable(directory, session.survey)  # A retry may have reached a new cluster at this address.
+            if previous:
+                # A retry may have reached a new cluster at this address.
+                replacing.check_ids(directory, previous, session.survey)
+                replacing.check_offsets(session, directory, previous, export)
+                _warn_of_omissions(previous, with_records)
+                directory.keep_as_previous(previous)
             directory.write(export)
     counts = {
         "topic": len(export.topics),
@@ -51,30 +54,7 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
     print(f"exported {', '.join(count_text(count, noun) for noun, count in counts.items())} to {directory.path}")
 
 
-def _check_replaceable(directory: ExportDirectory, survey: Survey) -> Export | None:
-    """Returns the previous export."""
-    advice = "It was not replaced; export into a new directory"
-    try:
-        if (previous := directory.read()) is None:
-            return None
-    except CommandError as error:
-        raise CommandError(f"{error}. {advice}") from None
-    saved_ids = {each.id for each in previous.topics.values()}
-    if previous.cluster_id != survey.cluster_id:
-        evidence = f"its cluster id is {previous.cluster_id}, not {survey.cluster_id}"
-    elif saved_ids and saved_ids.isdisjoint(map(uuid_to_text, survey.topic_ids.values())):
-        evidence = "this cluster has none of its topic ids"
-    else:
-        return previous
-    raise CommandError(f"{directory.path} contains the export of another cluster: {evidence}. {advice}")
-
-
-def _check_omissions(previous: Export, survey: Survey, with_records: Collection[str]) -> None:
-    """A broker admits that it hides a topic only if a request names it."""
-    missing = [MetadataRequest.MetadataRequestTopic(name=name) for name in previous.topics if name not in survey.topics]
-    response = survey.pool.ask_any(MetadataRequest(topics=missing, allow_auto_topic_creation=False), METADATA_VERSIONS)
-    if hidden := [each.name or "" for each in response.topics if each.error_code in DENIALS]:
-        raise CommandError(f"this user may not describe {some_of(hidden)}; run the export as a super user")
+def _warn_of_omissions(previous: Export, with_records: Collection[str]) -> None:
     if dropped := [name for name, each in previous.topics.items() if each.records and name not in with_records]:
         warn(f"the previous export has the records of {some_of(dropped)}, but this one leaves them out; see --records")
 
@@ -160,6 +140,7 @@ def _with_records(session: Session, directory: ExportDirectory, export: Export, 
 
     is_compacted = "compact" in (topic.inherited | topic.settings).get("cleanup.policy", "")
     ends: list[int] = []
+    odd_headers: set[str] = set()
 
     def read() -> Iterator[tuple[int, Record]]:
         for number, offset in enumerate(topic.first_offsets):
@@ -168,6 +149,8 @@ def _with_records(session: Session, directory: ExportDirectory, export: Export, 
                     break
                 for record in reading.read_records(session, (name, number), offset, end_offset):
                     yield number, record
+                    if record.headers:
+                        odd_headers.update(key for key, _ in record.headers if REPLACEMENT_CHARACTER in key)
                     progress.advance(1)
                 offset = end_offset
             ends.append(offset)
@@ -177,5 +160,10 @@ def _with_records(session: Session, directory: ExportDirectory, export: Export, 
     for number, (stable, end) in enumerate(zip(ends, topic.end_offsets, strict=True)):
         if stable < end:
             warn(f"{name}-{number} has an open transaction, so its records from offset {stable} on are not saved")
+    if odd_headers:
+        warn(
+            f"{name} has header names with U+FFFD, such as {min(odd_headers)!r}. The export has this character in place"
+            " of bytes that are not UTF-8, so an import does not bring those back"
+        )
     _check_ids(export, Survey(session.client, [name]))
     return replace(topic, records=records)

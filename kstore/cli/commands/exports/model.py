@@ -49,6 +49,10 @@ class SavedTopic:
     def is_tiered(self) -> bool:
         return tiered.is_true(self.settings, tiered.KEY)
 
+    @property
+    def has_records(self) -> bool:
+        return self.records is not None and self.records.count > 0
+
 
 @dataclass(frozen=True, slots=True)
 class Commit:
@@ -146,6 +150,11 @@ class Export:
             # Kafka can have ACLs with this operation, and with any text as their host.
             if acl.operation is not Operation.TWO_PHASE_COMMIT:
                 acl._replace(host=WILDCARD).check()
+
+
+def has_shrunk(saved_end: int, end_offset: int) -> bool:
+    """True if a log has lost more than an unclean election usually does."""
+    return 2 * end_offset < saved_end
 
 
 def _check_topic(name: str, topic: SavedTopic) -> None:

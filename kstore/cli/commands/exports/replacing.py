@@ -1,0 +1,90 @@
+"""Refuses to replace an export with a worse one. All functions raise CommandError.
+
+Cron does not stop for a disaster. Brokers that have lost their disks still have their cluster id and their topic ids if
+ZooKeeper or the controllers have survived, so only the offsets show the loss.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from kstore.cli.clients.pool import METADATA_VERSIONS
+from kstore.cli.clients.refusals import DENIALS
+from kstore.cli.clients.survey import Survey
+from kstore.cli.commands.exports.directory import ExportDirectory
+from kstore.cli.commands.exports.model import Export, has_shrunk
+from kstore.cli.commands.exports.reading import read_offsets
+from kstore.cli.commands.exports.session import Session
+from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import some_of
+from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.model import uuid_to_text
+from kstore.protocol.messages.metadata import MetadataRequest
+
+ADVICE = "It was not replaced; export into a new directory"
+
+
+def read_previous(directory: ExportDirectory) -> Export | None:
+    try:
+        return directory.read()
+    except CommandError as error:
+        raise CommandError(f"{error}. {ADVICE}") from None
+
+
+def check_ids(directory: ExportDirectory, previous: Export, survey: Survey) -> None:
+    """Refuses another cluster, and one that no longer shows a topic whose records are saved."""
+    ids = {name: uuid_to_text(survey.topic_ids[name]) for name in survey.topics}
+    title = f"{directory.path} contains the export of another cluster"
+    if previous.cluster_id != survey.cluster_id:
+        raise CommandError(f"{title}: its cluster id is {previous.cluster_id}, not {survey.cluster_id}. {ADVICE}")
+    if previous.topics and {each.id for each in previous.topics.values()}.isdisjoint(ids.values()):
+        raise CommandError(f"{title}: this cluster has none of its topic ids. {ADVICE}")
+    if hidden := _hidden_topics(survey, previous.topics.keys() - ids):
+        raise CommandError(f"this user may not describe {some_of(hidden)}; run the export as a super user")
+    gone = (name for name, each in previous.topics.items() if each.has_records and each.id != ids.get(name))
+    _refuse(directory, (f"{name} was {'recreated' if name in ids else 'deleted'}" for name in gone))
+
+
+def check_offsets(session: Session, directory: ExportDirectory, previous: Export, export: Export) -> None:
+    """Refuses a cluster that has lost much of what the previous export has seen."""
+    losses = list(_shrunk_topics(previous, export))
+    has_offsets = any(any(each.offsets.values()) and not each.is_share_group for each in previous.groups.values())
+    # Groups that were deleted or have expired leave tombstones.
+    if has_offsets and not session.retry(_has_had_commits):
+        losses.append(f"the offsets of all groups are gone, because {GROUPS_TOPIC} is empty")
+    _refuse(directory, losses)
+
+
+def _hidden_topics(survey: Survey, names: Iterable[str]) -> list[str]:
+    """A broker admits that it hides a topic only if a request names it."""
+    missing = [MetadataRequest.MetadataRequestTopic(name=name) for name in sorted(names)]
+    response = survey.pool.ask_any(MetadataRequest(topics=missing, allow_auto_topic_creation=False), METADATA_VERSIONS)
+    return [each.name or "" for each in response.topics if each.error_code in DENIALS]
+
+
+def _shrunk_topics(previous: Export, export: Export) -> Iterator[str]:
+    """Each partition with saved records counts by itself, because the export may be their last copy."""
+    for name, before in previous.topics.items():
+        if (now := export.topics.get(name)) is None or now.id != before.id:
+            continue
+        if has_shrunk(saved_end := sum(before.end_offsets), end := sum(now.end_offsets)):
+            yield f"{name} has had {saved_end} offsets, but now ends after {end}"
+        elif before.records:
+            ends = zip(before.records.end_offsets, (now.records or now).end_offsets, strict=False)
+            for number, (saved_end, end) in enumerate(ends):
+                if has_shrunk(saved_end, end):
+                    yield f"{name}-{number} has had {saved_end} offsets, but now ends after {end}"
+
+
+def _has_had_commits(survey: Survey) -> bool:
+    """Also true if this user cannot find that out."""
+    if GROUPS_TOPIC not in survey.topics:
+        return bool(_hidden_topics(survey, [GROUPS_TOPIC]))
+    return any(each.end_offset for each in read_offsets(survey, [GROUPS_TOPIC])[GROUPS_TOPIC])
+
+
+def _refuse(directory: ExportDirectory, losses: Iterable[str]) -> None:
+    if found := list(losses):
+        raise CommandError(
+            f"the cluster has lost data since the export in {directory.path}: {some_of(found)}. The export was not"
+            " replaced. To get the data back, stop the regular exports and see `kstore cluster import`"
+            " (docs/failures/disaster.md). If you accept the loss, rename the directory, or export into a new directory"
+        )
