@@ -3,7 +3,7 @@ from contextlib import ExitStack
 import pytest
 
 from kstore.testing import EphemeralBroker, EphemeralCluster
-from tests.cli.exports.sites import WITH_ACLS, Site
+from tests.cli.exports.sites import EXPORT, WITH_ACLS, Site, numbered
 
 
 @pytest.fixture
@@ -41,3 +41,13 @@ def old(start):
 @pytest.fixture
 def new(start):
     return start()
+
+
+@pytest.fixture
+def exported(old):
+    old.create("t", 2, retention_ms=-1, max_message_bytes=500)
+    for first in range(0, 9, 3):
+        old.write("t", numbered(3, first))
+    old.commit("g", "t", 5)
+    old.run("acls add --user alice --operation Read --topic t --cluster")
+    old.run(EXPORT, "--records=t")

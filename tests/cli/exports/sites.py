@@ -1,6 +1,7 @@
 """Clusters between which tests move an export."""
 
 import json
+import shutil
 from pathlib import Path
 
 from kstore._native.batches.builder import BatchBuilder
@@ -77,6 +78,14 @@ def saved(directory="saved"):
 def edit(change):
     change(document := saved())
     MAIN_FILE.write_text(json.dumps(document | {"checksum": None}))
+
+
+def import_edited(site, change, *options):
+    """Imports an edited copy of the export."""
+    shutil.copytree("saved", "edited", dirs_exist_ok=True)
+    change(document := saved())
+    Path("edited", MAIN_FILE.name).write_text(json.dumps(document | {"checksum": None}))
+    return site.run("cluster import edited --execute", *options)
 
 
 def saved_files():

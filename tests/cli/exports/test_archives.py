@@ -16,7 +16,7 @@ from kstore.client.stores.directory import DirectoryStore
 from kstore.protocol.messages.offset_fetch import OffsetFetchRequest
 from kstore.remote.restore_notes import RestoreNote
 from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID
-from tests.cli.exports.sites import EXPORT, IMPORT, PLAN, WITH_ACLS, edit, numbered, saved
+from tests.cli.exports.sites import EXPORT, IMPORT, PLAN, WITH_ACLS, edit, import_edited, numbered, saved
 from tests.fix_tiered import NEVER_ROLLS_BY_AGE, TIERED
 from tests.judge.java import wait_until
 
@@ -77,7 +77,9 @@ def test_groups_get_offsets_within_the_archive(old, new):
     old.run("topics alter t --partitions 2")
     fill(old, "t", numbered(6), 1)
     output = new.run(IMPORT, new.store).out
-    assert all(text in output for text in ("t-0 from 12 to 10", "t: 3 offsets lost (t-0 10..12)", "not replayed"))
+    assert all(text in output for text in ("t-0 from 12 to 10", "t: 3 offsets lost (t-0 10..12)"))
+    assert "saved records that it lacks are not replayed (t-0 10..12 in records-t-" in output
+    assert "group within: continues t; starts t-1 at the first offset" in output
     assert (new.read("t"), new.read("t", 1)) == (numbered(10), numbered(5))
     assert [new.offsets(group, "t") for group in ("ahead", "workers", "within")] == [[10, 0], [10, 0], [7, 0]]
     commit = new.client.send(OffsetFetchRequest(group_id="within", topics=None), 7).topics[0].partitions[0]
@@ -188,7 +190,8 @@ def test_archive_with_newer_records_displaces_the_saved_ones(old, new):
     old.run("topics delete t")
     create_tiered(old, "t", 0)
     fill(old, "t", records := numbered(6, round(1000 * time.time())))
-    assert "earlier cluster" not in new.run(IMPORT, new.store).out
+    output = new.run(IMPORT, new.store).out
+    assert ("earlier cluster" in output, "its 2 saved records" in output) == (False, True)
     assert new.read("t") == records[:5]
 
 
@@ -288,9 +291,48 @@ def test_tiered_topic_becomes_ordinary_without_the_store(old, new):
     old.run(EXPORT, "--records=t")
     assert "becomes an ordinary topic" in new.run(IMPORT).out
     assert new.read("t") == numbered(13)
-    assert len(list(Path("data-1/t-0").glob("*.log"))) > 1
+    assert new.settings("t")["segment.bytes"] == TIERED["segment_bytes"]
     assert not [key for key in new.settings("t") if key.startswith(("remote.", "local."))]
     assert "without --store" in new.run(IMPORT, new.store, status=1).err
+
+
+def test_repeated_import_with_the_store_fills_a_topic_that_is_still_empty(old, new):
+    create_tiered(old, "t")
+    old.commit("g", "t", 7)
+    old.run(EXPORT)
+    new.run(IMPORT)
+    new.run(IMPORT, new.store)
+    assert (new.read("t"), new.offsets("g", "t")) == (numbered(10), [7])
+
+
+def test_repeated_import_needs_the_store_only_for_what_is_missing(old, new, store):
+    create_tiered(old, "t")
+    old.create("table")
+    old.run(EXPORT)
+    old.broker.stop()
+    folder = Path("store", find_topic(store, "t").folder)
+    import_edited(new, lambda export: export["topics"].pop("table"), new.store)
+    next(folder.rglob("0000*")).unlink()
+    assert "begun with --store" in new.run(IMPORT, status=1).err
+    new.run(IMPORT, new.store)
+    assert "table" in new.topics
+    assert "nothing was changed" in new.run(IMPORT).out
+
+
+@pytest.mark.parametrize("has_store", [True, False])
+def test_exported_cluster_keeps_its_tiered_topics(old, has_store):
+    create_tiered(old, "t")
+    create_tiered(old, "empty", 0)
+    old.create("table")
+    old.write("table", numbered(3))
+    old.commit("g", "t", 7)
+    old.run(EXPORT, "--records=t,table")
+    old.run("topics delete table")
+    old.run("groups delete g")
+    before = [old.settings(name) for name in ("t", "empty")]
+    old.run(IMPORT, *([old.store] if has_store else []))
+    assert (old.read("t"), old.read("table"), old.offsets("g", "t")) == (numbered(13), numbered(3), [7])
+    assert [old.settings(name) for name in ("t", "empty")] == before
 
 
 def test_damaged_manifest_and_wrong_store_are_refused_before_any_change(old, new):

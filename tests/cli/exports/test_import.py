@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Consumer
 
 from kstore.cli.changes import append_batch
-from kstore.cli.commands.exports import importing, replay
+from kstore.cli.commands.exports import batches, importing, replay
 from tests.cli.exports.sites import EXPORT, IMPORT, MAIN_FILE, PLAN, WITH_ACLS, edit, numbered, saved
 from tests.judge.java import wait_until
 
@@ -17,16 +17,6 @@ ODD_RECORDS = [
     (2**50, b"gone", None, []),
 ]
 ODD_GROUP = '../a "b"\n\x1b\u00e9'
-
-
-@pytest.fixture
-def exported(old):
-    old.create("t", 2, retention_ms=-1, max_message_bytes=500)
-    for first in range(0, 9, 3):
-        old.write("t", numbered(3, first))
-    old.commit("g", "t", 5)
-    old.run("acls add --user alice --operation Read --topic t --cluster")
-    old.run(EXPORT, "--records=t")
 
 
 def test_plan_changes_nothing_and_import_brings_all_parts(old, new):
@@ -50,7 +40,7 @@ def test_plan_changes_nothing_and_import_brings_all_parts(old, new):
     assert [text in output for text in ("alice needs a password", "admin", "\x1b")] == [True, False, False]
     assert "export into a new directory" in output.splitlines()[-1]
     assert (new.read("t"), new.read("t", 1)) == ([], ODD_RECORDS)
-    assert (new.offsets(ODD_GROUP, "t"), new.offsets("workers", "unsaved")) == ([0, 0], [0])
+    assert (new.offsets(ODD_GROUP, "t"), new.offsets("workers", "unsaved")) == ([0, 2], [0])
     new.run("cluster export again")
     before, after = saved(), saved("again")
     assert (after["acls"], after["quotas"]) == (before["acls"], before["quotas"])
@@ -172,6 +162,34 @@ def test_damaged_export_is_refused_before_any_change(exported, new):
     assert not new.topics
 
 
+def test_check_finds_damage_without_a_cluster(exported, kstore):
+    check = [*PLAN.split(), "--check"]
+    assert "is intact: 1 topic, 9 records" in kstore(*check).out
+    assert kstore(*check, "--execute").status == 2
+    next(Path("saved").glob("*.jsonl")).unlink()
+    assert ((ran := kstore(*check)).status, "is missing" in ran.err) == (1, True)
+
+
+@pytest.mark.parametrize("key", ["offsets.topic", "share.coordinator.state.topic"])
+def test_internal_topic_that_needs_more_brokers_is_refused_before_any_change(exported, old, start, key):
+    old.commit("workers", "t", 0, is_shared=True)
+    old.run(EXPORT, "--records=t")
+    new = start({f"{key}.replication.factor": 2})
+    assert f"{key}.replication.factor=2" in new.run(IMPORT, status=1).err
+    assert not new.topics
+
+
+def test_processed_records_of_a_repartition_topic_are_no_loss(old, new):
+    for name in ("shop-count-repartition", "orders"):
+        old.create(name, 2)
+        for partition in range(2):
+            old.write(name, numbered(4), partition)
+        old.commit("shop", name, 4, 3)
+    old.run(EXPORT)
+    output = new.run(PLAN).out
+    assert all(text in output for text in ("1 offset lost (shop-count-repartition-1 3..3)", "orders: 8 offsets lost"))
+
+
 def test_reformatted_export_goes_into_two_clusters(exported, start):
     MAIN_FILE.write_text(json.dumps(saved(), indent=8, sort_keys=True))
     for path in Path("saved").iterdir():
@@ -179,16 +197,6 @@ def test_reformatted_export_goes_into_two_clusters(exported, start):
     for new in (start(), start()):
         new.run(IMPORT)
         assert new.read("t") == numbered(9)
-
-
-def test_finished_import_changes_nothing_after_the_application_has_run(exported, new):
-    new.run(IMPORT)
-    new.run("acls delete --user alice --execute")
-    new.run("topics delete t")
-    shutil.copytree("saved", "copy")
-    assert "nothing was changed" in new.run("cluster import copy --execute").out
-    assert "t" not in new.topics
-    assert not new.run("acls list --json").rows
 
 
 def interrupt_second_batch(site):
@@ -216,7 +224,7 @@ def test_late_batch_of_a_killed_run_and_lost_responses_double_nothing(exported, 
 
 
 def test_lost_response_doubles_nothing_if_the_leader_has_forgotten_the_producer(exported, new, monkeypatch):
-    monkeypatch.setattr(replay, "BatchBuilder", lambda kind=replay.BatchBuilder, **_producer: kind())
+    monkeypatch.setattr(batches, "BatchBuilder", lambda kind=batches.BatchBuilder, **_producer: kind())
     new.brokers.faults.disconnect(api="Produce", topic="t", after_work=True)
     new.run(IMPORT)
     assert new.read("t") == numbered(9)
@@ -253,5 +261,5 @@ def test_acls_that_lock_the_user_out_come_last(exported, old, start):
     old.run(EXPORT, "--records=t")
     new = start(WITH_ACLS | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": True})
     assert "as a super user" in new.run(IMPORT).err
-    assert new.brokers.committed_offsets("g") == {("t", 0): 0, ("t", 1): 0}
+    assert new.brokers.committed_offsets("g") == {("t", 0): 5, ("t", 1): 0}
     assert "not authorized" in new.run(IMPORT, status=1).err

@@ -49,7 +49,7 @@ def test_kafka_and_kstore_import_each_others_export(start_kafka, site_at, old, n
 
     for site, name in ((new, "theirs"), (kafka, "ours")):
         assert site.read(name, 1) == RECORDS
-        assert site.offsets(name, name) == site.offsets(f"{name}-workers", name) == [0, 0]
+        assert site.offsets(name, name) == site.offsets(f"{name}-workers", name) == [0, 3]
         assert site.settings(name)["cleanup.policy"] == "compact"
     assert has_all_of(new, "saved")
     wait_until(lambda: has_all_of(kafka, "ours"), timeout=30, what="the ACLs, quotas and groups")

@@ -4,5 +4,5 @@ An import first reads the export, the store and the cluster. `plan` decides from
 makes the changes.
 
 In dependency order: typed_json, model, directory, session, reading, writing, journal, settings, replacing,
-exporting, archives, target, plan, replay, checks, report, execution, importing, command.
+exporting, archives, batches, target, plan, replay, checks, report, execution, importing, command.
 """

@@ -38,6 +38,8 @@ class Extent(NamedTuple):
     lacks_archive: bool = False
     # The size of a batch with the largest saved record.
     largest_batch: int = 0
+    # True if the partition has kept its topic id, but has lost its records and begun again at offset 0.
+    was_emptied: bool = False
 
 
 class Skip(Enum):
@@ -73,17 +75,18 @@ class Archives:
     skipped: dict[str, Skip] = field(default_factory=dict)
 
 
-def find_archives(store: Store, export: Export, live_ids: Collection[bytes]) -> Archives:
+def find_archives(store: Store, export: Export, live_ids: Collection[bytes], settled: Collection[str]) -> Archives:
     """Raises CommandError and KstoreError.
 
     The new cluster may have the saved cluster's id. So its topics, `live_ids`, may have archives in the same folder.
+    The topics with the names in `settled` need no archive any more.
     """
     topics = [each for each in topics_of(store, export.cluster_id) if each.id not in live_ids]
     saved_ids = {each.id for each in export.topics.values()}
     ancestors = _sources_of(saved_ids, topics)
     namesakes: defaultdict[str, list[Archive]] = defaultdict(list)
     skipped = {}
-    for topic in topics:
+    for topic in (each for each in topics if each.name not in settled):
         if isinstance(found := _reason_to_skip(topic, export, ancestors) or _read_archive(topic, export), Skip):
             skipped[topic.full_name] = found
         else:
@@ -130,7 +133,7 @@ def _read_manifest(topic: ArchivedTopic, partition: int) -> Manifest:
     # The retention of a running source may just have deleted them.
     if missing and missing[-1].end_offset > topic.manifest(partition).start_offset:
         raise CommandError(
-            f"{files.key_of(missing[-1].name)} is missing in the store. Put it back, or run"
+            f"{files.key_of(missing[-1].name)} is missing in the store. Put it back. If it is lost for good, run"
             f" `kstore remote rebuild {topic.store.address} {topic.full_name} --partition {partition} --give-up`"
         )
     return manifest

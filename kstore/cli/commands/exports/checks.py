@@ -6,32 +6,46 @@ from kstore.cli.changes import NewTopic, create_topics
 from kstore.cli.clients.pool import NoResponseError
 from kstore.cli.clients.refusals import reason
 from kstore.cli.commands.exports.directory import MAIN_FILE, ExportDirectory
+from kstore.cli.commands.exports.journal import part
 from kstore.cli.commands.exports.model import EDIT_HINT
-from kstore.cli.commands.exports.plan import Plan, TopicPlan
-from kstore.cli.commands.exports.replay import check_replayed
+from kstore.cli.commands.exports.plan import Left, Plan, TopicPlan
+from kstore.cli.commands.exports.replay import DELETION_ADVICE, check_replayed, has_other_records
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.commands.exports.target import PROBE, ExistingTopic
 from kstore.cli.commands.exports.writing import configure_groups, set_quotas
+from kstore.cli.figures.configs import DEFAULT, read_broker_config
 from kstore.cli.figures.groups import SHARE, Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, one_line, some_of
+from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from kstore.errors import TopicAlreadyExistsError
 from kstore.server.metadata import tiered
+
+FACTOR_KEYS = {
+    GROUPS_TOPIC: "offsets.topic.replication.factor",
+    SHARE_GROUPS_TOPIC: "share.coordinator.state.topic.replication.factor",
+}
+# A standalone broker has none of these.
+CLUSTER_KEYS = ("zookeeper.connect", "controller.quorum.voters", "controller.quorum.bootstrap.servers")
 
 
 def check_plan(session: Session, directory: ExportDirectory, plan: Plan) -> None:
     """Raises CommandError."""
     facts, target = plan.facts, plan.facts.target
+    if facts.journal.has_store and facts.archives is None and (plan.open_topics or not facts.journal.has_ever_finished):
+        raise CommandError("this import has begun with --store, and needs it to continue")
     refuse([*topic_conflicts(plan, target.topics), *group_conflicts(plan, target.groups)])
-    new = [each for each in plan.topics.values() if each.name not in target.topics]
+    refuse(_refilled_topics(session, directory, plan))
+    new = [each for each in plan.open_topics if each.name not in target.topics]
     if names := [each.name for each in new if each.replicas > target.brokers]:
         raise CommandError(
             f"the cluster has only {count_text(target.brokers, 'live broker')}, too few for the replicas of"
             f" {some_of(names)}; start the others, or pass --replicas {target.brokers}"
         )
-    for topic in plan.topics.values():
+    _check_internal_topics(session, plan)
+    for topic in plan.open_topics:
         if topic.records and facts.claim_of(topic.name):
-            check_replayed(session, directory, topic.name, topic.records)
+            check_replayed(session, directory, topic)
     if refusals := [*_refused_topics(session, plan), *_refused_groups_and_quotas(session, plan)]:
         raise CommandError(_listed("the cluster refuses a part of the export", refusals, "Change the cluster"))
 
@@ -40,7 +54,7 @@ def refuse(conflicts: Iterable[str]) -> None:
     """Raises CommandError if there are any."""
     if found := list(conflicts):
         title = "the cluster has topics or groups that the import must not change"
-        raise CommandError(_listed(title, found, "Stop their clients and delete them"))
+        raise CommandError(_listed(title, found, f"{DELETION_ADVICE}. Otherwise import into a new cluster"))
 
 
 def _listed(title: str, lines: list[str], remedy: str) -> str:
@@ -55,10 +69,18 @@ def topic_conflicts(plan: Plan, existing: Mapping[str, ExistingTopic]) -> Iterat
 
 
 def _topic_conflict(plan: Plan, topic: TopicPlan, existing: ExistingTopic) -> str | None:
+    if topic.left:
+        is_smaller = topic.saved and topic.partitions and len(topic.partitions) < len(topic.saved.end_offsets)
+        return "has fewer partitions than the export" if is_smaller and topic.keeps_offsets else None
     if claim := plan.facts.claim_of(topic.name):
         if claim.archive_id != topic.archive_id:
             return f"is partly imported from another source ({claim.archive_id or 'the export'})"
         return "is partly imported with fewer partitions" if len(existing.end_offsets) < len(topic.partitions) else None
+    earlier = plan.facts.journal.topics.get(topic.name)
+    if earlier and earlier.topic_id == existing.id and (any(existing.end_offsets) or existing.may_have_archive):
+        if topic.archive:
+            return "was imported without its archive, for example without --store; `kstore remote restore --as` gets it"
+        return "was imported without these saved records; `kstore produce --json` can add them"
     if any(existing.end_offsets):
         return "already has records, or has had some"
     if len(existing.end_offsets) > len(topic.partitions):
@@ -68,13 +90,44 @@ def _topic_conflict(plan: Plan, topic: TopicPlan, existing: ExistingTopic) -> st
     return None
 
 
+def _refilled_topics(session: Session, directory: ExportDirectory, plan: Plan) -> Iterator[str]:
+    """A topic of the exported cluster may have lost its records, and got others since."""
+    for name, topic in plan.topics.items():
+        if topic.left is not Left.KEPT or part("topic", name) not in plan.parts:
+            continue
+        if not (topic.saved and topic.saved.has_records) or plan.facts.target.topics[name].may_have_archive:
+            continue
+        if any(each.was_emptied for each in topic.partitions) or has_other_records(session, directory, topic):
+            yield f"topic {name} has lost saved records, but also has records that a replay would have to replace"
+
+
+def _check_internal_topics(session: Session, plan: Plan) -> None:
+    """The first commit creates them, which is too late to find that they need more brokers."""
+    groups, brokers = [each for each in plan.groups.values() if each.offsets], plan.facts.target.brokers
+    needed = {GROUPS_TOPIC: bool(groups), SHARE_GROUPS_TOPIC: any(each.is_share_group for each in groups)}
+    if not (missing := [name for name in FACTOR_KEYS if needed[name] and name not in session.survey.topics]):
+        return
+    rows = {row["key"]: row for row in read_broker_config(session.survey, min(session.survey.brokers)) or ()}
+    is_standalone = brokers == 1 and not any(rows[key]["value"] for key in CLUSTER_KEYS if key in rows)
+    for name in missing:
+        row = rows.get(key := FACTOR_KEYS[name])
+        # A standalone broker lowers the default by itself.
+        if row and int(row["value"]) > brokers and not (is_standalone and row["source"] == DEFAULT):
+            raise CommandError(
+                f"the cluster has only {count_text(brokers, 'live broker')}, too few to create {name} with"
+                f" {key}={row['value']}; start the others, or lower that setting on the brokers"
+            )
+
+
 def group_conflicts(plan: Plan, existing: Mapping[str, Group]) -> Iterator[str]:
-    claimed = set(plan.facts.journal.groups)
+    claimed, is_in_use = set(plan.facts.journal.groups), plan.facts.is_in_use
     for name in sorted(plan.groups.keys() & existing):
         group, wanted = existing[name], plan.groups[name]
+        if is_in_use and not wanted.offsets:
+            continue
         if group.members or (group.members is None and group.state != "Empty"):
             yield f"group {name} has members"
-        elif group.committed and name not in claimed:
+        elif group.committed and name not in claimed and not is_in_use:
             yield f"group {name} already has offsets"
         elif wanted.offsets and wanted.is_share_group != (group.type == SHARE):
             yield f"group {name} exists with another type"
@@ -83,7 +136,7 @@ def group_conflicts(plan: Plan, existing: Mapping[str, Group]) -> Iterator[str]:
 def _refused_topics(session: Session, plan: Plan) -> Iterator[str]:
     """The settings of an existing topic are tried under another name."""
     existing, brokers = plan.facts.target.topics, plan.facts.target.brokers
-    for chunk in chunks(plan.topics.values()):
+    for chunk in chunks(plan.open_topics):
         tried = {f"{PROBE}{index}" if each.name in existing else each.name: each for index, each in enumerate(chunk)}
         topics = [NewTopic(name, 1, min(each.replicas, brokers), each.settings) for name, each in tried.items()]
         for result in create_topics(session.client, topics, validate_only=True):
@@ -94,7 +147,7 @@ def _refused_topics(session: Session, plan: Plan) -> Iterator[str]:
 def _refused_groups_and_quotas(session: Session, plan: Plan) -> Iterator[str]:
     try:
         configure_groups(session.client, plan.groups, validate_only=True)
-        set_quotas(session.client, plan.facts.export.quotas, validate_only=True)
+        set_quotas(session.client, plan.quotas, validate_only=True)
     except NoResponseError:
         raise
     except CommandError as error:

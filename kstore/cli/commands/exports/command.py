@@ -8,7 +8,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.remote.command import store_of, suggesting_rebuild
 from kstore.cli.logs.command import reporting
 from kstore.cli.terminal.arguments import Commands, add_command, integer
-from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
 
 EXPORT_EXAMPLES = """
@@ -19,6 +19,7 @@ IMPORT_EXAMPLES = """
 kstore cluster import saved/ --store s3://bucket/kstore             shows the plan
 kstore cluster import saved/ --store s3://bucket/kstore --execute
 kstore cluster import saved/ --replicas 1 --execute                 a staging broker, without the archives
+kstore cluster import saved/ --check                                finds damage, without a cluster
 """
 
 
@@ -29,8 +30,8 @@ def add_export(group: Commands) -> None:
         run_export,
         summary="save topics, group offsets, ACLs and quotas, for an import into a new cluster",
         description="Saves the topics with their settings, the groups, ACLs, quotas and the names of users as JSON. It"
-        " replaces an\nearlier export of the same cluster, unless the cluster has lost data since, and keeps that one in"
-        " DIR/previous-export.\nRun it as a super user, because brokers hide what a user may not describe.",
+        " replaces an\nearlier export of the same cluster, unless the cluster has lost data since, and keeps that one"
+        " in DIR/previous-export.\nRun it as a super user, because brokers hide what a user may not describe.",
         examples=EXPORT_EXAMPLES,
     )
     parser.add_argument("directory", metavar="DIR", help="the directory of the export, which is created if necessary")
@@ -52,8 +53,8 @@ def add_import(group: Commands) -> None:
         run_import,
         summary="bring an export and its archives back on a new cluster",
         description="Restores the archives, creates the other topics, replays the saved records, and sets offsets,"
-        " quotas and ACLs.\nRun it as a super user, and keep all clients stopped until it ends. If it is interrupted,"
-        " repeat it.",
+        " quotas and ACLs.\nRun it as a super user, and keep all clients stopped until it ends. A repeated import"
+        " adds what is missing.",
         examples=IMPORT_EXAMPLES,
     )
     parser.add_argument("directory", metavar="DIR", help="the directory of the export, which stays unchanged")
@@ -71,6 +72,7 @@ def add_import(group: Commands) -> None:
         help="the number of replicas of all topics, which also caps min.insync.replicas (default: as saved)",
     )
     parser.add_argument("--execute", action="store_true", help="make the changes; without this option they are shown")
+    parser.add_argument("--check", action="store_true", help="only check that the export is intact, without a cluster")
     add_store_options(parser)
     add_connection(parser, client_options=False, outlasts_failover=True)
 
@@ -88,11 +90,17 @@ def run_export(options: argparse.Namespace) -> int:
 
 def run_import(options: argparse.Namespace) -> int:
     from kstore.cli.commands.exports.directory import ExportDirectory
-    from kstore.cli.commands.exports.importing import import_cluster
+    from kstore.cli.commands.exports.importing import check_export, import_cluster
     from kstore.cli.commands.exports.session import Session
 
     refuse_unused_store_options(options, options.url or "")
     directory = ExportDirectory(options.directory)
+    if options.check:
+        if options.execute or options.replicas or options.url is not None:
+            raise UsageError("--check reads only the export, so it cannot have --execute, --replicas or --store")
+        with reporting(options.directory), directory.locked(is_writer=False):
+            check_export(directory)
+        return 0
     with (
         reporting(options.directory),
         directory.locked(is_writer=False),

@@ -4,8 +4,8 @@
     records-TOPIC-HASH.jsonl    the records of a topic, ordered by partition, as `kstore produce --json` reads them
     previous-export/            the same files of the export that the last run has replaced
 
-`cluster.json` always names whole files. So new records first get the hash of their content in their name, and one rename
-replaces the export. Then they get the hash of their topic's name, because version control needs names that stay.
+`cluster.json` always names whole files. So new records first get the hash of their content in their name, and one
+rename replaces the export. Then they get the hash of their topic's name, because version control needs names that stay.
 """
 
 import fcntl
@@ -21,10 +21,11 @@ from typing import BinaryIO
 from kstore._native.batches.record import Record
 from kstore._native.system import calls
 from kstore.cli.commands.exports.model import EDIT_HINT, RECORDS_FILE, Export, SavedRecords
-from kstore.cli.commands.produce.records import parse_record
+from kstore.cli.commands.produce.records import DECODER, naming_errors, record_to_send
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.values.json_lines import export_line
 from kstore.log.storage.checkpoint_file import fsync_directory
+from kstore.model import LONG_MAX
 from kstore.text_file import decode_text, read_lines
 
 MAIN_FILE = "cluster.json"
@@ -32,6 +33,8 @@ PREVIOUS_DIRECTORY = "previous-export"
 TEMPORARY_FILE = ".kstore-export.tmp"
 MAX_TOPIC_LENGTH = 200
 NO_TIMESTAMP = -1
+# The offset of a line that an edit has added without one. No group has read it.
+UNREAD = LONG_MAX
 
 
 class ExportDirectory:
@@ -61,21 +64,22 @@ class ExportDirectory:
         return None
 
     def read_records(self, saved: SavedRecords) -> Iterator[tuple[int, Record]]:
-        """Each record with its partition, and with the offset that a replay gives it. The checksum is checked last."""
-        checksum, partition, offset = sha256(), 0, 0
+        """Each record with its partition and its old offset. The checksum is checked last."""
+        checksum, partition = sha256(), 0
         with suppress(FileNotFoundError), self._reading(saved.file) as file:
             for number, line in enumerate(read_lines(file), 1):
                 if not line:
                     continue
                 checksum.update(line + b"\n")
-                row = parse_record(line.decode(), f"line {number}")
+                with naming_errors(f"line {number}"):
+                    row = record_to_send(fields := DECODER.decode(line.decode()))
                 if row.partition is None or not partition <= row.partition < len(saved.end_offsets):
                     raise ValueError(f"line {number}: the partition is unknown or out of order")
-                if row.partition > partition:
-                    partition, offset = row.partition, 0
+                partition, offset = row.partition, fields.get("offset")
+                if type(offset) is not int or not 0 <= offset < UNREAD:
+                    offset = UNREAD
                 timestamp = NO_TIMESTAMP if row.timestamp is None else row.timestamp
                 yield partition, Record(offset, timestamp, row.key, row.value, row.headers)
-                offset += 1
             if saved.checksum not in (None, checksum.hexdigest()):
                 raise ValueError(f"the records do not match their checksum in {MAIN_FILE}; {EDIT_HINT}")
             return

@@ -1,6 +1,6 @@
 """Carries out the plan of an import. Each step can be repeated, so a run after an interruption takes them again."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from copy import deepcopy
 
@@ -43,7 +43,7 @@ class Execution:
 
     def run(self, foreign_archives: list[str]) -> list[str]:
         """Returns what did not come back."""
-        topics, facts = self._plan.topics.values(), self._facts
+        topics, facts = self._plan.open_topics, self._facts
         create_journal(self._session, min(facts.replicas or 3, facts.target.brokers))
         self._note(Entry(has_store=facts.archives is not None, foreign_archives=foreign_archives))
         self._create([each for each in topics if not facts.claim_of(each.name)])
@@ -51,10 +51,11 @@ class Execution:
         self._replay([each for each in topics if each.records])
         advanced = self._place_groups()
         losses = [*losses_of(self._plan), *(f"group {name}: offsets that a client has advanced" for name in advanced)]
-        self._note(Entry(losses=losses))  # This large entry precedes the quotas, which apply to the import too.
+        # This large entry precedes the quotas, which apply to the import too.
+        self._note(Entry(losses=losses), self._plan.parts)
         say("setting the group settings, quotas and ACLs")
         self._session.retry(lambda _: writing.configure_groups(self._session.client, self._plan.groups))
-        self._session.retry(lambda _: writing.set_quotas(self._session.client, facts.export.quotas))
+        self._session.retry(lambda _: writing.set_quotas(self._session.client, self._plan.quotas))
         refused = self._session.retry(lambda _: self._create_acls())
         try:
             self._note(Entry(is_finished=True, losses=losses + refused if refused else None))
@@ -62,9 +63,9 @@ class Execution:
             warn("the imported ACLs keep this user from noting the success; repeat the command as a super user")
         return losses + refused
 
-    def _note(self, entry: Entry) -> None:
-        append_entry(self._session, self._facts.export.identity, entry)
-        self._known.add(entry)
+    def _note(self, entry: Entry, parts: Collection[str] | None = None) -> None:
+        append_entry(self._session, self._facts.export.identity, entry, parts)
+        self._known.add(entry, parts)
 
     def _refuse(self, conflicts: Iterable[str]) -> None:
         if found := list(conflicts):
@@ -113,7 +114,7 @@ class Execution:
             self._note(Entry(producer_id=self._session.retry(writing.new_producer_id)))
         for index, topic in enumerate(topics, 1):
             say(f"replaying {topic.name} ({index} of {len(topics)})")
-            replay(self._session, self._directory, topic, producer_id)
+            replay(self._session, self._directory, topic, self._facts.records[topic.name].compression, producer_id)
         writing.replace_settings(self._session, {each.name: each.settings for each in topics})
 
     def _place_groups(self) -> list[str]:
@@ -136,7 +137,8 @@ class Execution:
 
     def _place_group(self, name: str, existing: Group | None, bounds: Mapping[str, list[Bounds]]) -> bool:
         """Sets the missing offsets. True if another one is ahead of the plan."""
-        group, present = self._plan.groups[name], (existing.committed if existing else None) or {}
+        group, committed = self._plan.groups[name], (existing.committed if existing else None) or {}
+        present = {key: offset for key, offset in committed.items() if not self._is_stale(key[0], offset)}
         commits = {(topic, each.partition): each for topic, own in group.offsets.items() for each in own}
         # Retention may already have raised a first offset.
         offsets = {key: bounds[key[0]][each.partition].within(each.offset) for key, each in commits.items()}
@@ -146,6 +148,11 @@ class Execution:
         elif missing:
             self._session.retry(commit_offsets, name, missing, {key: each.metadata for key, each in commits.items()})
         return any(present.get(key, 0) > offset for key, offset in offsets.items())
+
+    def _is_stale(self, name: str, offset: int) -> bool:
+        """True for an offset from the time when a topic that this run has filled was empty, or had its old records."""
+        topic = self._plan.topics.get(name)
+        return topic is not None and not topic.left and (offset == 0 or self._facts.target.is_source)
 
     def _create_acls(self) -> list[str]:
         """Denials come first. The cluster's own ACLs come last and at once, because they may lock this user out."""

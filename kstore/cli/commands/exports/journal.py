@@ -2,11 +2,16 @@
 
 A record has the identity of an export as its key, and an `Entry` in JSON as its value. An import claims a topic or a
 group here while that is still unused, and only then fills it. So it knows its own work after a kill at any point.
+
+Each run also lists the parts of the export that it sets up, such as a topic or an ACL. When it has finished, they
+belong to the application, and no later run touches them. The list is in a header, because 0.7 refuses unknown fields.
 """
 
 import json
 from collections import defaultdict
+from collections.abc import Collection
 from dataclasses import asdict, dataclass, field
+from hashlib import sha256
 
 from kstore.cli.changes import NewTopic, produce
 from kstore.cli.commands.exports.model import JOURNAL_TOPIC
@@ -16,6 +21,7 @@ from kstore.cli.commands.exports.typed_json import from_json
 from kstore.cli.commands.exports.writing import create_missing
 from kstore.cli.terminal.errors import CommandError
 
+PARTS_HEADER = "parts"
 SETTINGS = {
     "cleanup.policy": "delete",
     "retention.ms": "-1",
@@ -36,7 +42,7 @@ class Claim:
 
 @dataclass
 class Entry:
-    """One step of an import, or the sum of its steps."""
+    """One step of an import."""
 
     topics: dict[str, Claim] = field(default_factory=dict)
     groups: list[str] = field(default_factory=list)
@@ -48,28 +54,55 @@ class Entry:
     has_store: bool = False
     is_finished: bool = False
 
-    def add(self, later: "Entry") -> None:
+
+@dataclass
+class Journal(Entry):
+    """The sum of the steps. `is_finished` is that of the latest run."""
+
+    has_ever_finished: bool = False
+    # The parts of the latest run, and those of all runs that have finished.
+    begun: Collection[str] | None = None
+    done: set[str] = field(default_factory=set)
+    # The claims and losses of a finished run of release 0.7, which did not list its parts.
+    unlisted: Entry | None = None
+
+    def add(self, later: Entry, parts: Collection[str] | None = None) -> None:
         self.topics |= later.topics
         self.groups += later.groups
         self.producer_id = later.producer_id if self.producer_id is None else self.producer_id
         self.foreign_archives += later.foreign_archives
         self.losses = self.losses if later.losses is None else later.losses
         self.has_store |= later.has_store
-        self.is_finished |= later.is_finished
+        self.is_finished = later.is_finished
+        self.begun = self.begun if parts is None else parts
+        self.done -= {part("topic", name) for name in later.topics}
+        if later.is_finished:
+            self.has_ever_finished = True
+            if self.begun is None:
+                self.unlisted = Entry(dict(self.topics), list(self.groups), losses=self.losses)
+            self.done.update((part("topic", name) for name in self.topics) if self.begun is None else self.begun)
 
 
-def read_journal(session: Session) -> defaultdict[str, Entry]:
-    """The sum of the entries for each export. Raises CommandError."""
-    imports: defaultdict[str, Entry] = defaultdict(Entry)
+def part(*description: object) -> str:
+    """The short name under which the journal lists a part of an export."""
+    return sha256(json.dumps(description, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def read_journal(session: Session) -> defaultdict[str, Journal]:
+    """By the identity of the export. Raises CommandError."""
+    imports: defaultdict[str, Journal] = defaultdict(Journal)
     if JOURNAL_TOPIC not in session.survey.topics:
         return imports
     bounds = session.retry(read_offsets, [JOURNAL_TOPIC])[JOURNAL_TOPIC][0]
     for record in read_records(session, (JOURNAL_TOPIC, 0), bounds.first_offset, bounds.end_offset):
         try:
-            imports[(record.key or b"").decode()].add(from_json(Entry, record.json()))
+            listed = dict(record.headers).get(PARTS_HEADER)
+            parts = None if listed is None else listed.decode().split()
+            imports[(record.key or b"").decode()].add(from_json(Entry, record.json()), parts)
         except ValueError as error:
             raise CommandError(
-                f"offset {record.offset} of {JOURNAL_TOPIC} is not the note of an import ({error}); delete that topic"
+                f"offset {record.offset} of {JOURNAL_TOPIC} is not the note of an import ({error}). If a newer kstore"
+                " has written it, use that one. Otherwise delete that topic, and repeat no earlier import afterwards"
             ) from None
     return imports
 
@@ -78,6 +111,7 @@ def create_journal(session: Session, replicas: int) -> None:
     session.retry(create_missing, [NewTopic(JOURNAL_TOPIC, 1, replicas, SETTINGS)])
 
 
-def append_entry(session: Session, identity: str, entry: Entry) -> None:
+def append_entry(session: Session, identity: str, entry: Entry, parts: Collection[str] | None = None) -> None:
     """A retry may write it twice, which does no harm."""
-    session.retry(produce, JOURNAL_TOPIC, 0, identity.encode(), json.dumps(asdict(entry)).encode(), ())
+    headers = [] if parts is None else [(PARTS_HEADER, " ".join(sorted(parts)).encode())]
+    session.retry(produce, JOURNAL_TOPIC, 0, identity.encode(), json.dumps(asdict(entry)).encode(), headers)

@@ -1,28 +1,44 @@
 """Decides what a cluster has after an import. Nothing here sends a request or reads a file."""
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import astuple, dataclass, replace
+from enum import Enum
 from statistics import median_high
 
 from kstore.cli.changes import NewTopic
 from kstore.cli.commands.exports import settings
 from kstore.cli.commands.exports.archives import Archive, Archives, Extent, Skip
-from kstore.cli.commands.exports.journal import Claim, Entry
-from kstore.cli.commands.exports.model import Commit, Export, SavedAcl, SavedGroup, SavedRecords, SavedTopic, Settings
+from kstore.cli.commands.exports.batches import Measured
+from kstore.cli.commands.exports.journal import Claim, Journal, part
+from kstore.cli.commands.exports.model import (
+    Commit,
+    Export,
+    SavedAcl,
+    SavedGroup,
+    SavedQuota,
+    SavedRecords,
+    SavedTopic,
+    Settings,
+    has_shrunk,
+)
 from kstore.cli.commands.exports.target import Target
 from kstore.cli.commands.remote.restore import CLOSED_TO_PRODUCERS
+from kstore.cluster.quotas.entity import Entity
+
+# Release 0.7 wrote these words into the losses in its journal.
+NO_AUTHORIZER = "because this cluster has no authorizer"
 
 
 @dataclass(frozen=True)
 class Facts:
     export: Export
     # The saved records by topic.
-    records: Mapping[str, list[Extent]]
+    records: Mapping[str, Measured]
     # None without --store.
     archives: Archives | None
     target: Target
     # The work of earlier runs.
-    journal: Entry
+    journal: Journal
     # The option --replicas.
     replicas: int | None
 
@@ -32,9 +48,23 @@ class Facts:
         return self.archives.skipped.get(f"{topic}.{saved.id}") if saved and self.archives else None
 
     def claim_of(self, topic: str) -> Claim | None:
-        """A claim ends with the deletion of its topic."""
+        """A claim ends with the deletion of its topic, or when a run has finished it."""
         claim, existing = self.journal.topics.get(topic), self.target.topics.get(topic)
-        return claim if claim and existing and claim.topic_id == existing.id else None
+        is_open = part("topic", topic) not in self.journal.done
+        return claim if is_open and claim and existing and claim.topic_id == existing.id else None
+
+    @property
+    def is_in_use(self) -> bool:
+        """True if the application may have changed the cluster since the export. The import then only adds to it."""
+        return self.target.is_source or self.journal.has_ever_finished
+
+
+class Left(Enum):
+    """Why an import does not change a topic."""
+
+    KEPT = "keep as it is"
+    IMPORTED = "already imported"
+    DELETED = "already imported, and deleted since"
 
 
 @dataclass(frozen=True)
@@ -51,6 +81,9 @@ class TopicPlan:
     initial_settings: Settings
     settings: Settings
     unknown_keys: list[str]
+    # True if a saved offset still means the same record.
+    keeps_offsets: bool
+    left: Left | None = None
 
     @property
     def new_topic(self) -> NewTopic:
@@ -60,37 +93,71 @@ class TopicPlan:
     def archive_id(self) -> str | None:
         return self.archive.id if self.archive else None
 
-    @property
-    def keeps_offsets(self) -> bool:
-        """True if a saved offset still means the same record."""
-        return self.saved is not None and self.saved.id == self.archive_id
-
 
 @dataclass(frozen=True)
 class Plan:
     facts: Facts
     topics: dict[str, TopicPlan]
+    # What this run sets.
     groups: dict[str, SavedGroup]
+    quotas: list[SavedQuota]
     acls: list[SavedAcl]
+    # The parts that no earlier run has finished, for the journal.
+    parts: set[str]
+
+    @property
+    def open_topics(self) -> list[TopicPlan]:
+        return [each for each in self.topics.values() if not each.left]
+
+    @property
+    def is_done(self) -> bool:
+        return self.facts.journal.is_finished and not self.parts
+
+
+class _Parts:
+    """Collects the parts that no earlier run has finished."""
+
+    def __init__(self, journal: Journal) -> None:
+        self._done = journal.done
+        self.open: set[str] = set()
+
+    def take(self, *description: object, is_unlisted: bool = False) -> bool:
+        """False if the part is done. `is_unlisted` says that a run of release 0.7 has done it."""
+        if is_unlisted or (name := part(*description)) in self._done:
+            return False
+        self.open.add(name)
+        return True
 
 
 def make_plan(facts: Facts) -> Plan:
-    export, target = facts.export, facts.target
+    export, target, parts = facts.export, facts.target, _Parts(facts.journal)
     names = sorted({*export.topics, *(facts.archives.chosen if facts.archives else ())})
     usual_replicas = median_high([each.replicas for each in export.topics.values()] or [min(3, target.brokers)])
     topics = {name: _plan_topic(facts, name, usual_replicas) for name in names}
+    for name, topic in topics.items():
+        if parts.take("topic", name) or not topic.left:
+            parts.open |= {part("topic", name), _records_part(facts, name)}
     groups = {
-        name: _plan_group(group, topics, target)
+        name: _plan_group(facts, name, topics, parts)
         for name, group in export.groups.items()
         if target.has_share_groups or not group.is_share_group
     }
-    return Plan(facts, topics, groups, export.acls if target.has_authorizer else [])
+    if facts.is_in_use:
+        groups = {name: each for name, each in groups.items() if each.offsets or each.settings}
+    return Plan(facts, topics, groups, list(_plan_quotas(facts, parts)), _plan_acls(facts, parts), parts.open)
+
+
+def _records_part(facts: Facts, name: str) -> str:
+    measured = facts.records.get(name)
+    return part("records", name, measured and [each.end_offset for each in measured.partitions])
 
 
 def _plan_topic(facts: Facts, name: str, usual_replicas: int) -> TopicPlan:
     saved, defaults = facts.export.topics.get(name), facts.target.topic_defaults
     archive = facts.archives.chosen.get(name) if facts.archives else None
     records = saved.records if saved and not archive and facts.skip_of(name) is not Skip.DELETED else None
+    if left := _reason_to_leave(facts, name, archive, records):
+        return _left(facts, name, left, records)
     existing = facts.target.topics.get(name)
     replicas = existing.replicas if existing else facts.replicas or (saved.replicas if saved else usual_replicas)
     if archive:
@@ -101,9 +168,57 @@ def _plan_topic(facts: Facts, name: str, usual_replicas: int) -> TopicPlan:
     initial = CLOSED_TO_PRODUCERS if archive else final
     if records:
         initial = settings.for_replay(final, defaults, max(each.largest_batch for each in partitions))
-    return TopicPlan(
-        name, saved, archive, records, partitions, replicas, initial, final, sorted(wanted.keys() - defaults)
-    )
+    keeps_offsets = saved is not None and archive is not None and saved.id == archive.id
+    unknown_keys = sorted(wanted.keys() - defaults)
+    return TopicPlan(name, saved, archive, records, partitions, replicas, initial, final, unknown_keys, keeps_offsets)
+
+
+def _reason_to_leave(facts: Facts, name: str, archive: Archive | None, records: SavedRecords | None) -> Left | None:
+    claim, existing = facts.journal.topics.get(name), facts.target.topics.get(name)
+    has_records = records is not None and any(each.end_offset for each in facts.records[name].partitions)
+    if part("topic", name) in facts.journal.done:
+        if claim and claim.archive_id is None and (archive or (has_records and not _was_replayed(facts, name))):
+            return None
+        if existing is None or (claim and claim.topic_id != existing.id):
+            return Left.DELETED
+        if claim:
+            return Left.IMPORTED
+    saved = facts.export.topics.get(name)
+    if not (facts.target.is_source and saved and existing) or facts.claim_of(name):
+        return None
+    has_survived = existing.id == saved.id and (any(existing.end_offsets) or not has_records)
+    return Left.KEPT if has_survived or existing.may_have_archive else None
+
+
+def _was_replayed(facts: Facts, name: str) -> bool:
+    """False if the finished run had an edited export with other records, or none."""
+    if _records_part(facts, name) in facts.journal.done:
+        return True
+    unlisted, existing = facts.journal.unlisted, facts.target.topics.get(name)
+    count = sum(each.end_offset for each in facts.records[name].partitions)
+    if unlisted is None or (claim := unlisted.topics.get(name)) is None:
+        return False
+    return existing is None or existing.id != claim.topic_id or sum(existing.end_offsets) >= count
+
+
+def _left(facts: Facts, name: str, left: Left, records: SavedRecords | None) -> TopicPlan:
+    """Its partitions are those that the import has found or made, without the records that came later."""
+    saved, existing = facts.export.topics.get(name), facts.target.topics.get(name)
+    if saved is None or existing is None or left is Left.DELETED:
+        return TopicPlan(name, saved, None, None, [], 0, {}, {}, [], keeps_offsets=False, left=left)
+    source_id, ends = existing.id, existing.end_offsets
+    if left is Left.IMPORTED:
+        source_id, ends = facts.journal.topics[name].archive_id or "", facts.journal.topics[name].archive_ends
+    if left is Left.KEPT or source_id:
+        records, saved_ends = None, dict(enumerate(saved.end_offsets))
+        is_local = left is Left.KEPT and not existing.may_have_archive
+        partitions = [
+            Extent(first, end, was_emptied=is_local and has_shrunk(saved_ends.get(number, 0), end))
+            for number, (first, end) in enumerate(zip(existing.first_offsets, ends, strict=False))
+        ]
+    else:
+        partitions, _ = _created(facts, name, records)
+    return TopicPlan(name, saved, None, records, partitions, existing.replicas, {}, {}, [], source_id == saved.id, left)
 
 
 def _restored(facts: Facts, name: str, archive: Archive) -> tuple[list[Extent], Settings]:
@@ -124,19 +239,61 @@ def _created(facts: Facts, name: str, records: SavedRecords | None) -> tuple[lis
     wanted = settings.of_export(saved, facts.target.topic_defaults)
     if facts.archives is None or facts.skip_of(name) is Skip.CLOSED:
         wanted = settings.without_tiering(wanted)
-    return facts.records[name] if records else [Extent()] * len(saved.end_offsets), wanted
+    return facts.records[name].partitions if records else [Extent()] * len(saved.end_offsets), wanted
 
 
-def _plan_group(saved: SavedGroup, topics: Mapping[str, TopicPlan], target: Target) -> SavedGroup:
-    offsets = {name: list(_place(commits, topics[name])) for name, commits in saved.offsets.items() if name in topics}
-    known = {key: text for key, text in saved.settings.items() if key in target.group_keys}
+def _plan_group(facts: Facts, name: str, topics: Mapping[str, TopicPlan], parts: _Parts) -> SavedGroup:
+    saved, unlisted = facts.export.groups[name], facts.journal.unlisted
+    was_claimed = unlisted is not None and name in unlisted.groups
+    offsets = {}
+    for topic in (topics[each] for each in saved.offsets if each in topics and topics[each].left is not Left.DELETED):
+        is_unlisted = was_claimed and unlisted is not None and topic.name in unlisted.topics
+        is_open = parts.take("offsets", name, topic.name, is_unlisted=is_unlisted)
+        if not topic.left or (is_open and not facts.target.has_offsets(name, topic.name)):
+            offsets[topic.name] = list(_place(facts, saved.offsets[topic.name], topic))
+    present = facts.target.group_settings.get(name, {}) if facts.is_in_use else {}
+    known = {
+        key: text
+        for key, text in saved.settings.items()
+        if key in facts.target.group_keys
+        if parts.take("setting", name, key, is_unlisted=was_claimed) and key not in present
+    }
     return replace(saved, offsets=offsets, settings=known)
 
 
-def _place(commits: list[Commit], topic: TopicPlan) -> Iterator[Commit]:
+def _place(facts: Facts, commits: list[Commit], topic: TopicPlan) -> Iterator[Commit]:
     """Each partition gets an offset within its records, because a consumer without one may reset to the end."""
-    valid = {each.partition: each for each in commits} if topic.keeps_offsets else {}
+    saved = {each.partition: each for each in commits}
     for number, extent in enumerate(topic.partitions):
-        commit = valid.get(number) or Commit(number, extent.first_offset)
-        offset = max(extent.first_offset, min(commit.offset, extent.end_offset))
-        yield commit if offset == commit.offset else Commit(number, offset)
+        commit = saved.get(number)
+        if commit and topic.records:
+            offset = facts.records[topic.name].new_offsets[number][commit.offset]
+            is_same_place = commit.offset <= topic.records.end_offsets[number]
+        elif commit and topic.keeps_offsets and not extent.was_emptied:
+            offset = max(extent.first_offset, min(commit.offset, extent.end_offset))
+            is_same_place = offset == commit.offset
+        else:
+            offset, is_same_place = extent.first_offset, False
+        yield Commit(number, offset, commit.metadata if commit and is_same_place else "")
+
+
+def _plan_quotas(facts: Facts, parts: _Parts) -> Iterator[SavedQuota]:
+    present = {Entity.of(each.entity): each.limits for each in facts.target.quotas if facts.is_in_use}
+    for quota in facts.export.quotas:
+        limits = {
+            key: value
+            for key, value in quota.limits.items()
+            if parts.take("quota", quota.entity, key, is_unlisted=facts.journal.unlisted is not None)
+            if key not in present.get(Entity.of(quota.entity), ())
+        }
+        if limits:
+            yield replace(quota, limits=limits)
+
+
+def _plan_acls(facts: Facts, parts: _Parts) -> list[SavedAcl]:
+    if facts.target.acls is None:
+        return []
+    unlisted, present = facts.journal.unlisted, set(facts.target.acls if facts.is_in_use else ())
+    were_set = unlisted is not None and not any(NO_AUTHORIZER in each for each in unlisted.losses or ())
+    taken = [each for each in facts.export.acls if parts.take("acl", astuple(each), is_unlisted=were_set)]
+    return [each for each in taken if each not in present]

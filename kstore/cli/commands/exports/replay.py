@@ -5,18 +5,15 @@ the same producer id. So the end offsets show where to continue, and a leader re
 even from a run that was killed (KIP-98).
 """
 
-from collections.abc import Iterable, Iterator, Sequence
-from itertools import count, groupby
-from operator import attrgetter, itemgetter
+from collections.abc import Iterable, Iterator
+from itertools import count
+from operator import attrgetter
 
-from kstore._native.batches.batch import HEADER_SIZE
-from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore.cli.changes import append_batch
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports.archives import Extent
-from kstore.cli.commands.exports.directory import NO_TIMESTAMP, ExportDirectory
-from kstore.cli.commands.exports.model import SavedRecords
+from kstore.cli.commands.exports.batches import by_partition, cut, encode
+from kstore.cli.commands.exports.directory import ExportDirectory
 from kstore.cli.commands.exports.plan import TopicPlan
 from kstore.cli.commands.exports.reading import read_offsets, read_records, read_stable_end
 from kstore.cli.commands.exports.session import Session
@@ -25,97 +22,76 @@ from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
 from kstore.model import READ_COMMITTED
 
-BATCH_BYTES = 512 << 10
-# Upper bounds for the lengths and deltas in a record, and in each of its headers.
-RECORD_OVERHEAD, HEADER_OVERHEAD = 36, 10
-SEQUENCES = 2**31
+DELETION_ADVICE = (
+    "Stop the clients. Delete a topic only if you need none of its records, because that also deletes its archive"
+)
 
 _content_of = attrgetter("timestamp", "key", "value")
 
 
-def measure(directory: ExportDirectory, saved: SavedRecords) -> list[Extent]:
-    """Reads the whole file, and so finds any damage."""
-    extents = [Extent()] * len(saved.end_offsets)
-    with Progress(f"checking {saved.file}", saved.count, amount_text="{:,} records".format) as progress:
-        for number, records in _by_partition(directory, saved):
-            end_offset, size, largest, oldest_ms = 0, 0, 0, NO_TIMESTAMP
-            for record in records:
-                end_offset, size = record.offset + 1, size + (added := _size_of(record))
-                largest = max(largest, HEADER_SIZE + added)
-                if oldest_ms == NO_TIMESTAMP or NO_TIMESTAMP < record.timestamp < oldest_ms:
-                    oldest_ms = record.timestamp
-                progress.advance(1)
-            extents[number] = Extent(0, end_offset, size, oldest_ms, largest_batch=largest)
-    return extents
+def has_other_records(session: Session, directory: ExportDirectory, topic: TopicPlan) -> bool:
+    """True if a client's record has taken the place of a saved one."""
+    assert topic.saved is not None
+    assert topic.saved.records is not None
+    bounds = session.retry(read_offsets, [topic.name], READ_COMMITTED)[topic.name]
+    if not any(each.end_offset for each in bounds):
+        return False
+    for number, records in by_partition(directory, topic.saved.records):
+        places = ((each.offset, each) for each in records) if topic.keeps_offsets else enumerate(records)
+        found = read_records(session, (topic.name, number), bounds[number].first_offset, bounds[number].end_offset)
+        if _differ(places, found):
+            return True
+    return False
 
 
-def check_replayed(session: Session, directory: ExportDirectory, name: str, saved: SavedRecords) -> list[int]:
-    """Returns the end offsets. Refuses a topic in which a client's record has taken the place of a saved one."""
-    bounds = session.retry(read_offsets, [name], READ_COMMITTED)[name]
-    ends = [each.end_offset for each in bounds]
-    for number, records in _by_partition(directory, saved) if any(ends) else ():
-        for found in read_records(session, (name, number), bounds[number].first_offset, ends[number]):
-            if (record := next((each for each in records if each.offset == found.offset), None)) is None:
-                break
-            if _content_of(record) != _content_of(found):
-                raise _foreign_records(name)
-    return ends
+def _differ(saved: Iterator[tuple[int, Record]], found: Iterable[Record]) -> bool:
+    """Either side may lack offsets, because of compaction."""
+    place = next(saved, None)
+    for record in found:
+        while place and place[0] < record.offset:
+            place = next(saved, None)
+        if place is None:
+            break
+        if place[0] == record.offset and _content_of(place[1]) != _content_of(record):
+            return True
+    return False
 
 
-def replay(session: Session, directory: ExportDirectory, topic: TopicPlan, producer_id: int) -> None:
+def check_replayed(session: Session, directory: ExportDirectory, topic: TopicPlan) -> None:
+    if has_other_records(session, directory, topic):
+        raise _foreign_records(topic.name)
+
+
+def replay(session: Session, directory: ExportDirectory, topic: TopicPlan, compression: int, producer_id: int) -> None:
     assert topic.records is not None
-    ends = check_replayed(session, directory, topic.name, topic.records)
-    limits = [int((topic.initial_settings | topic.settings)[key]) for key in ("max.message.bytes", "segment.bytes")]
+    ends = [each.end_offset for each in session.retry(read_offsets, [topic.name], READ_COMMITTED)[topic.name]]
+    check_replayed(session, directory, topic)
     with Progress("replaying", topic.records.count, has_bar=True, amount_text="{:,} records".format) as progress:
-        for number, records in _by_partition(directory, topic.records):
-            for batch in _cut(records, min(BATCH_BYTES, *limits)):
-                if missing := batch[max(0, ends[number] - batch[0].offset) :]:
-                    _append(session, (topic.name, number), missing, producer_id)
+        for number, records in by_partition(directory, topic.records):
+            end_offset = 0
+            for batch in cut(records, topic.initial_settings | topic.settings):
+                offsets = range(max(end_offset, ends[number]), end_offset := end_offset + len(batch))
+                if offsets:
+                    content = encode(batch[-len(offsets) :], compression, producer_id, offsets.start)
+                    _append(session, (topic.name, number), content, offsets)
                 progress.advance(len(batch))
 
 
-def _append(session: Session, key: Key, records: Sequence[Record], producer_id: int) -> None:
+def _append(session: Session, key: Key, batch: bytes, offsets: range) -> None:
     """A producer expires by the timestamps of its records, which are old here. So a retry first looks at the end."""
-    batch, attempts = _encode(records, producer_id), count()
+    attempts = count()
 
     def send(survey: Survey) -> int:
-        if next(attempts) and read_stable_end(survey, key) == records[-1].offset + 1:
-            return records[0].offset
+        if next(attempts) and read_stable_end(survey, key) == offsets.stop:
+            return offsets.start
         return append_batch(survey, key, batch)
 
-    if session.retry(send) != records[0].offset:
+    if session.retry(send) != offsets.start:
         raise _foreign_records(key[0])
 
 
 def _foreign_records(topic: str) -> CommandError:
-    return CommandError(f"topic {topic} has records that the import did not write; stop its clients, and delete it")
-
-
-def _by_partition(directory: ExportDirectory, saved: SavedRecords) -> Iterator[tuple[int, Iterator[Record]]]:
-    for number, pairs in groupby(directory.read_records(saved), itemgetter(0)):
-        yield number, (record for _, record in pairs)
-
-
-def _size_of(record: Record) -> int:
-    headers = sum(HEADER_OVERHEAD + len(name.encode()) + len(value or b"") for name, value in record.headers)
-    return RECORD_OVERHEAD + len(record.key or b"") + len(record.value or b"") + headers
-
-
-def _cut(records: Iterable[Record], max_bytes: int) -> Iterator[list[Record]]:
-    """Only a batch with a single record exceeds the limit."""
-    batch: list[Record] = []
-    size = HEADER_SIZE
-    for record in records:
-        if size + (added := _size_of(record)) > max_bytes and batch:
-            yield batch
-            batch, size = [], HEADER_SIZE
-        batch.append(record)
-        size += added
-    yield batch
-
-
-def _encode(records: Sequence[Record], producer_id: int) -> bytes:
-    builder = BatchBuilder(producer_id=producer_id, producer_epoch=0, base_sequence=records[0].offset % SEQUENCES)
-    for each in records:
-        builder.append(each.timestamp, each.key, each.value, each.headers)
-    return bytes(builder.build())
+    return CommandError(
+        f"topic {topic} has records that the import did not write, so it can only begin again in a new topic."
+        f" {DELETION_ADVICE}"
+    )

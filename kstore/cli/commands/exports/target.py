@@ -9,9 +9,10 @@ from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.refusals import PermanentError, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading
-from kstore.cli.commands.exports.model import JOURNAL_TOPIC, SavedQuota, Settings
+from kstore.cli.commands.exports.model import JOURNAL_TOPIC, Export, SavedAcl, SavedQuota, Settings
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.figures.groups import SHARE_VERSIONS, Group
+from kstore.cli.terminal.places import require_first_offsets
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.model import uuid_to_text
@@ -25,6 +26,7 @@ PROBE = f"{JOURNAL_TOPIC}-probe"
 class ExistingTopic(NamedTuple):
     id: str
     replicas: int
+    first_offsets: list[int]
     end_offsets: list[int]
     may_have_archive: bool
 
@@ -34,28 +36,49 @@ class Target:
     brokers: int
     topics: dict[str, ExistingTopic]
     groups: dict[str, Group]
+    group_settings: dict[str, Settings]
     users: dict[str, list[str]]
+    # None without an authorizer.
+    acls: list[SavedAcl] | None
     quotas: list[SavedQuota]
     # All keys that a topic or a group can have there.
     topic_defaults: Settings
     group_keys: Collection[str]
-    has_authorizer: bool
     has_share_groups: bool
+    # True for the cluster from which the export was made.
+    is_source: bool
+
+    def has_offsets(self, group: str, topic: str) -> bool:
+        return group in self.groups and any(name == topic for name, _ in self.groups[group].committed or ())
 
 
-def read_target(session: Session, topics: Collection[str]) -> Target:
+def surviving_topics(survey: Survey, export: Export) -> set[str]:
+    """The topics that still have their saved ids. Containers share a cluster id, so that alone shows nothing."""
+    names = export.topics.keys() & survey.topics if survey.cluster_id == export.cluster_id else set()
+    return {name for name in names if export.topics[name].id == uuid_to_text(survey.topic_ids[name])}
+
+
+def read_target(session: Session, export: Export, topics: Collection[str]) -> Target:
+    configured = [name for name, each in export.groups.items() if each.settings]
+
     def read(survey: Survey) -> Target:
+        if survivors := surviving_topics(survey, export):
+            # A leader that has lost its disk does not know its offsets until it has read the archive.
+            for name, bounds in reading.read_offsets(survey, survivors).items():
+                require_first_offsets({(name, number): each for number, each in enumerate(bounds)})
         probed = reading.read_settings(survey, GROUP_RESOURCE, [PROBE])
         return Target(
             brokers=len(survey.brokers),
-            has_authorizer=reading.read_acls(session.client) is not None,
+            acls=reading.read_acls(session.client),
             topics=read_topics(survey, survey.topics.keys() & topics),
             groups=reading.read_all_groups(survey),
+            group_settings={each.name: each.own for each in reading.read_settings(survey, GROUP_RESOURCE, configured)},
             users=reading.read_users(session.client),
             quotas=reading.read_quotas(session.client),
             topic_defaults=_read_topic_defaults(survey),
             group_keys={key for each in probed for key in each.inherited},
             has_share_groups=_has_share_groups(survey),
+            is_source=bool(survivors),
         )
 
     return session.retry(read)
@@ -67,6 +90,7 @@ def read_topics(survey: Survey, names: Iterable[str]) -> dict[str, ExistingTopic
         name: ExistingTopic(
             uuid_to_text(survey.topic_ids[name]),
             len(survey.topics[name][0].replicas),
+            [each.first_offset for each in bounds[name]],
             [each.end_offset for each in bounds[name]],
             tiered.may_have_archive(own),
         )
