@@ -52,6 +52,13 @@ class ConfigEntry(NamedTuple):
     def is_default(self) -> bool:
         return self.source == DEFAULT_CONFIG
 
+    def with_default(self, value: str) -> "ConfigEntry":
+        """The entry if a built-in value takes the place of those in its synonyms."""
+        if value == self.value:
+            return self
+        synonyms = (Synonym(self.name, value, DEFAULT_CONFIG), *self.synonyms)
+        return self._replace(value=value, source=DEFAULT_CONFIG, synonyms=synonyms)
+
 
 def describe_topic(
     configs: Mapping[str, str], config: ServerConfig, names: Collection[str] | None = None

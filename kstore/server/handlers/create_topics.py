@@ -27,9 +27,9 @@ from kstore.model import METADATA_TOPIC, ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.protocol.schema import Message
 from kstore.server.access.actions import DESCRIBE_TOPIC_CONFIGS
-from kstore.server.config.describe_config import describe_topic
 from kstore.server.config.dynamic_config import check_topic
 from kstore.server.context import Context
+from kstore.server.metadata.catalog import describe_applied
 from kstore.server.responses.respond import respond_later
 
 CONFIGS_FROM = 5
@@ -109,7 +109,7 @@ class Told:
                     config_source=entry.source,
                     is_sensitive=entry.is_sensitive,
                 )
-                for entry in describe_topic(configs, self._config)
+                for entry in describe_applied(configs, self._config)
             ]
         return self._made[key]
 

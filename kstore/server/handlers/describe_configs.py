@@ -14,15 +14,11 @@ from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, De
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS, DESCRIBE_GROUP_CONFIGS, DESCRIBE_TOPIC_CONFIGS
 from kstore.server.config.broker_loggers import describe_loggers
 from kstore.server.config.config_keys import find_broker_key, reason_for
-from kstore.server.config.describe_config import (
-    ConfigEntry,
-    describe_broker,
-    describe_cluster_default,
-    describe_topic,
-)
+from kstore.server.config.describe_config import ConfigEntry, describe_broker, describe_cluster_default
 from kstore.server.config.dynamic_config import check_broker_name, find_topic_key
 from kstore.server.context import Context
 from kstore.server.groups.group_configs import describe_group
+from kstore.server.metadata.catalog import describe_applied
 from kstore.server.responses.respond import respond_in_slices, respond_later
 from kstore.server.time_slices import in_slices
 from kstore.steps import Steps
@@ -127,7 +123,7 @@ def entries(
         validate_topic_name(name)
         if name not in image.topics:
             raise UnknownTopicOrPartitionError(f"there is no topic {name!r}")
-        return describe_topic(image.topic_config(name), context.config, keys)
+        return describe_applied(image.topic_config(name), context.config, keys)
     if resource.resource_type == BROKER_RESOURCE:
         check_broker_name(name, context.node_id)
         return describe_broker(context.config, keys) if name else describe_cluster_default(context.config, keys)

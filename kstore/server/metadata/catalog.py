@@ -3,7 +3,7 @@
 import contextlib
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 
 from kstore._native.network.connection import Connection
@@ -25,6 +25,7 @@ from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import SettingsChanged
 from kstore.replica.manager import ReplicaManager
+from kstore.server.config.describe_config import ConfigEntry, describe_topic
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered
 from kstore.server.metadata.kept_descriptions import KeptDescriptions
@@ -54,6 +55,18 @@ def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
                     own[name] = TOPIC_KEYS[name].parse(KEEP_EVERYTHING[name])
     combined = config.default_log_config.with_values(own)
     return tiered.for_tail(combined, own) if combined.remote_storage_enable else combined
+
+
+def describe_applied(
+    configs: Mapping[str, str], config: ServerConfig, names: Collection[str] | None = None
+) -> list[ConfigEntry]:
+    """As `describe_topic`, but with the lower defaults for the segments of a tiered topic."""
+    entries = describe_topic(configs, config, names)
+    if not tiered.is_true(configs, tiered.KEY):
+        return entries
+    applied = log_config(config, configs)
+    values = {"segment.bytes": str(applied.segment_bytes), "segment.ms": str(applied.segment_ms)}
+    return [each.with_default(values[each.name]) if each.name in values else each for each in entries]
 
 
 def cleaner_config(config: ServerConfig) -> CleanerConfig:

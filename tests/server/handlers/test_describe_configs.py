@@ -37,6 +37,20 @@ def set_broker(client, name, **values):
     assert result.error_code == NONE, result.error_message
 
 
+def test_tiered_topic_has_the_segments_that_its_logs_have(tiered):
+    def segments(name):
+        found = entries(client, TOPIC, name, include_synonyms=True)
+        return [(int(found[key].value), found[key].config_source) for key in ("segment.bytes", "segment.ms")]
+
+    client = tiered.start().client
+    client.create_topic("usual", remote_storage_enable="true")
+    client.create_topic("own", remote_storage_enable="true", segment_bytes=str(1 << 30), segment_ms="7200000")
+    assert segments("usual") == [(64 << 20, BY_DEFAULT), (3_600_000, BY_DEFAULT)]
+    assert segments("own") == [(1 << 30, OF_TOPIC), (7_200_000, OF_TOPIC)]
+    set_broker(client, "", log_segment_bytes=str(1 << 29), log_roll_ms="60000")
+    assert segments("usual") == [(64 << 20, BY_DEFAULT), (60_000, OF_ALL_BROKERS)]
+
+
 @pytest.mark.parametrize("version", range(5))
 def test_a_topic_has_every_key_in_every_version(client, version):
     name = f"described.{version}"
