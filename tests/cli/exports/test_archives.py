@@ -335,6 +335,17 @@ def test_exported_cluster_keeps_its_tiered_topics(old, has_store):
     assert [old.settings(name) for name in ("t", "empty")] == before
 
 
+def test_exported_cluster_gets_a_deleted_tiered_topic_back(old, store):
+    create_tiered(old, "t")
+    old.create("other")
+    old.commit("g", "t", 7)
+    old.run(EXPORT)
+    delete(old, store, "t")
+    old.run(IMPORT, old.store)
+    assert (old.read("t"), old.offsets("g", "t")) == (numbered(10), [7])
+    assert "nothing was changed" in old.run(IMPORT, old.store).out
+
+
 def test_damaged_manifest_and_wrong_store_are_refused_before_any_change(old, new):
     create_tiered(old, "t")
     old.run(EXPORT)

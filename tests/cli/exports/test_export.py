@@ -141,7 +141,7 @@ def test_export_of_another_cluster_is_not_replaced(old, new):
 
 @pytest.mark.parametrize(
     ("saved_ends", "refusal"),
-    [([9, 8], "t has had 17 offsets, but now ends after 8"), ([4, 9], "t-1 has had 9 offsets"), ([8, 8], None)],
+    [([9, 8], "t has 8 offsets instead of 17"), ([4, 9], "t-1 ends at offset 4 instead of 9"), ([8, 8], None)],
 )
 def test_export_is_not_replaced_after_the_loss_of_most_records(old, saved_ends, refusal):
     def raise_ends(export):
@@ -177,13 +177,14 @@ def test_only_a_topic_without_saved_records_may_vanish(old):
     assert saved_files() == before
 
 
-def test_groups_may_be_deleted_but_not_lost(old):
-    group = {"is_share_group": False, "offsets": {"t": [{"partition": 0, "offset": 0, "metadata": ""}]}, "settings": {}}
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_groups_may_be_deleted_but_not_lost(old, is_shared):
+    offsets = {"t": [{"partition": 0, "offset": 0, "metadata": ""}]}
     old.create("t")
     old.run(EXPORT)
-    edit(lambda export: export.update(groups={"g": group}))
-    assert "offsets of all groups are gone" in old.run(EXPORT, status=1).err
-    old.commit("g", "t", 0)
+    edit(lambda export: export.update(groups={"g": {"is_share_group": is_shared, "offsets": offsets, "settings": {}}}))
+    assert "lost the offsets of all its groups" in old.run(EXPORT, status=1).err
+    old.commit("g", "t", 0, is_shared=is_shared)
     old.run("groups delete g")
     assert "0 groups" in old.run(EXPORT).out
 

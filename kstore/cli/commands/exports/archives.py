@@ -75,11 +75,14 @@ class Archives:
     skipped: dict[str, Skip] = field(default_factory=dict)
 
 
-def find_archives(store: Store, export: Export, live_ids: Collection[bytes], settled: Collection[str]) -> Archives:
+def find_archives(
+    store: Store, export: Export, live_ids: Collection[bytes], settled: Collection[str], *, is_source: bool
+) -> Archives:
     """Raises CommandError and KstoreError.
 
     The new cluster may have the saved cluster's id. So its topics, `live_ids`, may have archives in the same folder.
-    The topics with the names in `settled` need no archive any more.
+    The topics with the names in `settled` need no archive any more. An import into the exported cluster itself,
+    `is_source`, is how a user undoes a deletion, so it also takes a deleted archive that is still whole.
     """
     topics = [each for each in topics_of(store, export.cluster_id) if each.id not in live_ids]
     saved_ids = {each.id for each in export.topics.values()}
@@ -87,7 +90,10 @@ def find_archives(store: Store, export: Export, live_ids: Collection[bytes], set
     namesakes: defaultdict[str, list[Archive]] = defaultdict(list)
     skipped = {}
     for topic in (each for each in topics if each.name not in settled):
-        if isinstance(found := _reason_to_skip(topic, export, ancestors) or _read_archive(topic, export), Skip):
+        skip = _reason_to_skip(topic, export, ancestors)
+        if skip is Skip.DELETED and is_source and _saved_as(topic, export) and not topic.is_removed():
+            skip = None
+        if isinstance(found := skip or _read_archive(topic, export), Skip):
             skipped[topic.full_name] = found
         else:
             namesakes[topic.name].append(found)

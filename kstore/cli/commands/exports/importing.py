@@ -54,8 +54,8 @@ def import_cluster(
         if plan.is_done:
             say("This export was already imported, so nothing was changed.")
             show_departures(plan)
-            losses = dict.fromkeys([*(journal.losses or ()), *unsupported_parts(plan)])
-            _show_end(directory, export, list(losses), target.users)
+            losses = list(dict.fromkeys([*(journal.losses or ()), *unsupported_parts(plan)]))
+            _show_end(directory, export, losses, target.users)
             return
         check_plan(session, directory, plan)
     show_plan(plan, round(1000 * time.time()))
@@ -95,9 +95,10 @@ def _read_store(store: Store, survey: Survey, export: Export, journal: Journal) 
     """The user may have deleted the old archives since an earlier run has restored them."""
     check_cluster(store, survey)
     finished = {name: each for name, each in journal.topics.items() if part("topic", name) in journal.done}
-    settled = {name for name, each in finished.items() if each.archive_id} | surviving_topics(survey, export)
+    survivors = surviving_topics(survey, export)
+    settled = {name for name, each in finished.items() if each.archive_id} | survivors
     if is_initialized(store, export.cluster_id):
-        return find_archives(store, export, set(survey.topic_ids.values()), settled)
+        return find_archives(store, export, set(survey.topic_ids.values()), settled, is_source=bool(survivors))
     unneeded = settled | finished.keys() if journal.has_store else settled
     if any(each.is_tiered for name, each in export.topics.items() if name not in unneeded):
         raise CommandError(

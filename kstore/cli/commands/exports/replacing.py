@@ -15,7 +15,7 @@ from kstore.cli.commands.exports.reading import read_offsets
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from kstore.model import uuid_to_text
 from kstore.protocol.messages.metadata import MetadataRequest
 
@@ -46,10 +46,11 @@ def check_ids(directory: ExportDirectory, previous: Export, survey: Survey) -> N
 def check_offsets(session: Session, directory: ExportDirectory, previous: Export, export: Export) -> None:
     """Refuses a cluster that has lost much of what the previous export has seen."""
     losses = list(_shrunk_topics(previous, export))
-    has_offsets = any(any(each.offsets.values()) and not each.is_share_group for each in previous.groups.values())
-    # Groups that were deleted or have expired leave tombstones.
-    if has_offsets and not session.retry(_has_had_commits):
-        losses.append(f"the offsets of all groups are gone, because {GROUPS_TOPIC} is empty")
+    groups = [each for each in previous.groups.values() if any(each.offsets.values())]
+    # A group that was deleted or has expired leaves tombstones, so its topic still ends above 0.
+    for topic in sorted({SHARE_GROUPS_TOPIC if each.is_share_group else GROUPS_TOPIC for each in groups}):
+        if not session.retry(_has_had_records, topic):
+            losses.append(f"{topic} has lost the offsets of all its groups")
     _refuse(directory, losses)
 
 
@@ -66,19 +67,19 @@ def _shrunk_topics(previous: Export, export: Export) -> Iterator[str]:
         if (now := export.topics.get(name)) is None or now.id != before.id:
             continue
         if has_shrunk(saved_end := sum(before.end_offsets), end := sum(now.end_offsets)):
-            yield f"{name} has had {saved_end} offsets, but now ends after {end}"
+            yield f"{name} has {end} offsets instead of {saved_end}"
         elif before.records:
             ends = zip(before.records.end_offsets, (now.records or now).end_offsets, strict=False)
             for number, (saved_end, end) in enumerate(ends):
                 if has_shrunk(saved_end, end):
-                    yield f"{name}-{number} has had {saved_end} offsets, but now ends after {end}"
+                    yield f"{name}-{number} ends at offset {end} instead of {saved_end}"
 
 
-def _has_had_commits(survey: Survey) -> bool:
+def _has_had_records(survey: Survey, topic: str) -> bool:
     """Also true if this user cannot find that out."""
-    if GROUPS_TOPIC not in survey.topics:
-        return bool(_hidden_topics(survey, [GROUPS_TOPIC]))
-    return any(each.end_offset for each in read_offsets(survey, [GROUPS_TOPIC])[GROUPS_TOPIC])
+    if topic not in survey.topics:
+        return bool(_hidden_topics(survey, [topic]))
+    return any(each.end_offset for each in read_offsets(survey, [topic])[topic])
 
 
 def _refuse(directory: ExportDirectory, losses: Iterable[str]) -> None:

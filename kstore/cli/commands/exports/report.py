@@ -64,6 +64,7 @@ def show_departures(plan: Plan) -> None:
         names = [f"the ACL {_acl_text(each)}" for each in plan.facts.export.acls if each not in known]
     if names := [f"topic {name}" for name, each in plan.topics.items() if each.left is Left.DELETED] + names:
         say(f"An earlier run counts as having imported these, so they stay deleted: {some_of(names)}.")
+        say('To get one again, import an edited copy that has only this part, and a slightly later "exported_at".')
 
 
 def _acl_text(acl: SavedAcl) -> str:
