@@ -44,7 +44,10 @@ async def mark_restored(session: ZkSession, *, now_ms: int) -> int:
     names = await store.topic_names()
     topics = await store.topics(names)
     if damaged := sorted(set(names) - set(topics)):
-        raise CorruptMetadataError(f"the znodes of the topics {damaged} are damaged: repair or remove them first")
+        raise CorruptMetadataError(
+            f"the znodes of the topics {damaged} are damaged: repair them first, for example from another backup."
+            " Remove a topic's znode only if you need none of its records"
+        )
     await store.claim_producer_ids(NO_BROKER, now_ms=now_ms)
     states = {
         znodes.state(name, index): restored_state(partition, now_ms=now_ms)

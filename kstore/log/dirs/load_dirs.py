@@ -366,7 +366,9 @@ class LogDirLoader:
         if other is not directory:
             raise ConfigError(
                 f"{topic_partition} lies in two directories, {other.path} and {directory.path}. A disk may have failed"
-                " while the replica was moved. Move the older one of the two out of log.dirs."
+                " while the replica was moved. Each may have the last copy of some records, whatever its age, so delete"
+                " neither. Compare them with `kstore log dump`, and move the one that the broker must not serve to a"
+                " safe place outside log.dirs."
             )
 
 

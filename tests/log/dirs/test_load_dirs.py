@@ -121,7 +121,8 @@ def test_partition_in_two_directories_stops_the_start_and_both_are_named(tmp_pat
 def test_partition_in_two_directories_stops_the_start_although_one_cannot_be_loaded(tmp_path: Path) -> None:
     paths = [make(tmp_path / name) for name in "ab"]
     (paths[0] / "x.log").write_bytes(b"")
-    with pytest.raises(ConfigError, match="topic-0 lies in two directories"), loaded(tmp_path / "a", tmp_path / "b"):
+    refusal = pytest.raises(ConfigError, match=r"topic-0 lies in two directories.*delete neither")
+    with refusal, loaded(tmp_path / "a", tmp_path / "b"):
         pass
 
 

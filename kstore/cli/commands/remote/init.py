@@ -102,7 +102,8 @@ def _require_no_tiered_topics(store: Store, survey: Survey) -> None:
     if unread:
         raise CommandError(
             f"{some_of(unread)} may be tiered, but their settings cannot be read; that needs the permission"
-            " DescribeConfigs. Add --force to skip this check"
+            " DescribeConfigs. Repeat the command as a user who has it. --force skips this check, but also gives up"
+            " the archives that this store lacks"
         )
     if names:
         raise CommandError(

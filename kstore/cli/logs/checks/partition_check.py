@@ -109,7 +109,10 @@ class PartitionCheck:
     def _classify(self, file: LogFile) -> None:
         name = os.path.basename(file.path)
         if file.state == DAMAGED_SUFFIX:
-            text = "damaged bytes that were set aside; the log does not use them, and you may delete the file"
+            text = (
+                "damaged bytes that were set aside; the log does not use them, but they may include the last copy of"
+                " intact records, which `kstore log dump` shows"
+            )
             self.findings.note(file.label, "damaged-end", text)
             return
         if self.is_live and (file.state or name.endswith((".tmp", ".part"))):

@@ -157,7 +157,8 @@ class ConfigListener(ChangeListener[Resource]):
             resource,
             logging.WARNING,
             "topic %s: ZooKeeper has no configuration, so no record is deleted. Set its configuration again (with"
-            " remote.storage.enable if it was tiered), or remove its directories if the topic was deleted",
+            " remote.storage.enable if it was tiered), or move its directories out of log.dirs if the topic was"
+            " deleted",
             name,
         )
         return KEEP_EVERYTHING
