@@ -9,8 +9,11 @@ pytestmark = [pytest.mark.kafka, pytest.mark.extended]
 SHARE_STATE = {
     f"share.coordinator.state.topic.{key}": "1" for key in ("num.partitions", "replication.factor", "min.isr")
 }
-# Kafka 4 refuses a timestamp that is more than an hour ahead.
-RECORDS = [*numbered(5), (2**42, b"\xff", None, [("h", None), ("h", b"1")])]
+# Kafka 4 refuses a timestamp that is more than an hour ahead. The keys differ, so that compaction removes nothing.
+RECORDS = [
+    *((timestamp, value[-1:], value, headers) for timestamp, _, value, headers in numbered(5)),
+    (2**42, b"\xff", None, [("h", None), ("h", b"1")]),
+]
 
 
 def populate(site, name, **settings):
