@@ -8,7 +8,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.remote.command import store_of, suggesting_rebuild
 from kstore.cli.logs.command import reporting
 from kstore.cli.terminal.arguments import Commands, add_command, integer
-from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
 
 EXPORT_EXAMPLES = """
@@ -109,10 +109,5 @@ def run_import(options: argparse.Namespace) -> int:
         suggesting_rebuild(),
     ):
         session = Session(client, options.failover_timeout)
-        try:
-            import_cluster(session, directory, store, replicas=options.replicas, should_execute=options.execute)
-        except BrokenPipeError:
-            if options.execute:  # Other commands count a closed pipe as a success.
-                raise CommandError("standard output was closed; repeat the command to finish the import") from None
-            raise
+        import_cluster(session, directory, store, replicas=options.replicas, should_execute=options.execute)
     return 0
