@@ -40,6 +40,7 @@ BENCHMARKS = {
     "idle-broker": Benchmark("idle_broker", "the CPU time of brokers without clients (20 minutes)"),
     "console": Benchmark("console", "the console with 10,000 partitions, and with a million Avro records"),
     "export": Benchmark("export", "`cluster export` and `cluster import` with 200 and 2,000 topics and groups"),
+    "commands": Benchmark("commands", "`kstore produce` and `consume` beside an earlier release (3 minutes)"),
     "release": Benchmark("library_releases", "the library beside an earlier release"),
     "idle-workers": Benchmark("idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
     "fixtures": Benchmark("fixtures", "the start of the test fixtures"),
