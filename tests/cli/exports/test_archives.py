@@ -346,6 +346,28 @@ def test_exported_cluster_gets_a_deleted_tiered_topic_back(old, store):
     assert "nothing was changed" in old.run(IMPORT, old.store).out
 
 
+@pytest.mark.parametrize("count", [0, 2])
+def test_recreated_tiered_topic_does_not_hide_the_deleted_archive(old, store, count):
+    create_tiered(old, "t")
+    old.create("other")
+    old.run(EXPORT)
+    delete(old, store, "t")
+    create_tiered(old, "t", count)
+    if count:
+        assert "`kstore remote restore --as` can get it" in old.run(IMPORT, old.store).out
+    else:
+        assert "topic t already has an archive of its own" in old.run(IMPORT, old.store, status=1).err
+
+
+def test_saved_records_of_a_deleted_archive_do_not_count_as_replayed(old, new, store):
+    create_tiered(old, "t")
+    old.run(EXPORT, "--records=t")
+    delete(old, store, "t")
+    new.run(IMPORT, new.store)
+    assert "nothing was changed" in new.run(IMPORT, new.store).out
+    assert "needs it to continue" in new.run(IMPORT, status=1).err
+
+
 def test_damaged_manifest_and_wrong_store_are_refused_before_any_change(old, new):
     create_tiered(old, "t")
     old.run(EXPORT)

@@ -1,6 +1,7 @@
 """Imports into a cluster that is in use: after a finished import, and into the exported cluster itself."""
 
 import shutil
+import time
 from contextlib import closing
 
 import pytest
@@ -156,3 +157,32 @@ def test_emptied_topic_with_new_records_is_refused(emptied, old, count):
     edit(lambda export: export["topics"]["history"].update(records=None))
     old.run(IMPORT)
     assert old.read("history") == numbered(count, 50)
+
+
+def test_group_skips_no_record_that_has_got_a_lost_offset(emptied, old):
+    edit(lambda export: export["topics"]["history"].update(records=None))
+    old.write("history", [*numbered(1), *[(round(1000 * time.time()), b"k", b"new", [])] * 5])
+    assert "lowered in history-0 from 3 to 1" in old.run(IMPORT).out
+    assert old.offsets("g", "history") == [1]
+
+
+def test_group_that_the_export_lacks_is_named_if_its_topic_is_replayed(emptied, old):
+    old.commit("later", "history", 1000)
+    assert "group later: its place in history" in old.run(IMPORT).out.partition("did not come back")[2]
+
+
+def test_continued_import_into_the_exported_cluster_rewinds_no_group(emptied, old):
+    def interrupt(*_arguments):
+        raise KeyboardInterrupt
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(execution.Execution, "_create_acls", interrupt)
+        old.run(IMPORT, status=130)
+    old.commit("g", "history", 4)
+    assert "offsets that a client has advanced" in old.run(IMPORT).out
+    assert old.offsets("g", "history") == [4]
+
+
+def test_export_warns_if_all_saved_records_were_deleted(exported, old):
+    old.run("topics empty t")
+    assert "all records of t were deleted" in old.run(EXPORT, "--records=t").err

@@ -33,12 +33,12 @@ class Measured:
 
 
 def measure(directory: ExportDirectory, export: Export, name: str) -> Measured:
-    """Reads the whole file, and so finds any damage. The sizes are those after compression if the topic limits them."""
+    """Reads the whole file, and so finds any damage. The sizes are compressed ones if the topic needs that to fit."""
     topic = export.topics[name]
     limit = (topic.inherited | topic.settings).get("retention.bytes", "").strip()
-    if not limit.isdecimal():
-        return Measured(*_measure(directory, export, name, NONE), GZIP)
-    found: list[Measured] = []
+    found = [Measured(*_measure(directory, export, name, NONE), GZIP)]
+    if not limit.isdecimal() or _largest_size(found[0]) <= int(limit):
+        return found[0]
     for compression in (GZIP, ZSTD):
         found.append(Measured(*_measure(directory, export, name, compression), compression))
         if _largest_size(found[-1]) <= int(limit):

@@ -54,7 +54,8 @@ def refuse(conflicts: Iterable[str]) -> None:
     """Raises CommandError if there are any."""
     if found := list(conflicts):
         title = "the cluster has topics or groups that the import must not change"
-        raise CommandError(_listed(title, found, f"{DELETION_ADVICE}. Otherwise import into a new cluster"))
+        advice = DELETION_ADVICE if any(each.startswith("topic ") for each in found) else "Stop the clients"
+        raise CommandError(_listed(title, found, f"{advice}. Otherwise import into a new cluster"))
 
 
 def _listed(title: str, lines: list[str], remedy: str) -> str:

@@ -13,7 +13,7 @@ from kstore.cli.commands.exports import writing
 from kstore.cli.commands.exports.archives import IMPORT_MARK
 from kstore.cli.commands.exports.checks import group_conflicts, refuse, topic_conflicts
 from kstore.cli.commands.exports.directory import ExportDirectory
-from kstore.cli.commands.exports.journal import Claim, Entry, append_entry, create_journal, read_journal
+from kstore.cli.commands.exports.journal import Claim, Entry, append_entry, create_journal, part, read_journal
 from kstore.cli.commands.exports.model import SavedAcl
 from kstore.cli.commands.exports.plan import Plan, TopicPlan
 from kstore.cli.commands.exports.reading import UNSUPPORTED, read_all_groups, read_offsets
@@ -82,9 +82,9 @@ class Execution:
         say(f"creating {count_text(len(topics), 'topic')}")
         with Progress("creating", len(topics), has_bar=True, amount_text="{:,} topics".format) as progress:
             for chunk in chunks(topics):
-                for part in chunks(chunk, PARTITIONS_PER_REQUEST // max(len(each.partitions) for each in chunk) or 1):
-                    session.retry(writing.create_missing, [each.new_topic for each in part])
-                    progress.advance(len(part))
+                for some in chunks(chunk, PARTITIONS_PER_REQUEST // max(len(each.partitions) for each in chunk) or 1):
+                    session.retry(writing.create_missing, [each.new_topic for each in some])
+                    progress.advance(len(some))
         self._refuse(topic_conflicts(self._plan, session.retry(read_topics, names)))
         writing.replace_settings(session, {each.name: each.initial_settings for each in topics})
         # A client may have written before the settings took effect.
@@ -151,8 +151,10 @@ class Execution:
 
     def _is_stale(self, name: str, offset: int) -> bool:
         """True for an offset from the time when a topic that this run has filled was empty, or had its old records."""
-        topic = self._plan.topics.get(name)
-        return topic is not None and not topic.left and (offset == 0 or self._facts.target.is_source)
+        topic, facts = self._plan.topics.get(name), self._facts
+        # A run lists its parts after it has set the offsets. From then on, a client may have advanced them.
+        was_set = facts.claim_of(name) is not None and part("topic", name) in (facts.journal.begun or ())
+        return topic is not None and not topic.left and (offset == 0 or (facts.target.is_source and not was_set))
 
     def _create_acls(self) -> list[str]:
         """Denials come first. The cluster's own ACLs come last and at once, because they may lock this user out."""

@@ -40,7 +40,7 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
                 # A retry may have reached a new cluster at this address.
                 replacing.check_ids(directory, previous, session.survey)
                 replacing.check_offsets(session, directory, previous, export)
-                _warn_of_omissions(previous, with_records)
+                _warn_of_omissions(previous, export)
                 directory.keep_as_previous(previous)
             directory.write(export)
     counts = {
@@ -54,9 +54,13 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
     print(f"exported {', '.join(count_text(count, noun) for noun, count in counts.items())} to {directory.path}")
 
 
-def _warn_of_omissions(previous: Export, with_records: Collection[str]) -> None:
-    if dropped := [name for name, each in previous.topics.items() if each.records and name not in with_records]:
+def _warn_of_omissions(previous: Export, export: Export) -> None:
+    now = {name: each.records for name, each in export.topics.items() if each.records}
+    if dropped := [name for name, each in previous.topics.items() if each.records and name not in now]:
         warn(f"the previous export has the records of {some_of(dropped)}, but this one leaves them out; see --records")
+    empty = [name for name, records in now.items() if not records.count]
+    if gone := [name for name in empty if name in previous.topics and previous.topics[name].has_records]:
+        warn(f"all records of {some_of(gone)} were deleted; previous-export has them only until the next run")
 
 
 def _read_cluster(session: Session) -> Export:

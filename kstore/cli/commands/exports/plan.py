@@ -136,7 +136,7 @@ def make_plan(facts: Facts) -> Plan:
     topics = {name: _plan_topic(facts, name, usual_replicas) for name in names}
     for name, topic in topics.items():
         if parts.take("topic", name) or not topic.left:
-            parts.open |= {part("topic", name), _records_part(facts, name)}
+            parts.open |= {part("topic", name), *([_records_part(facts, name)] if topic.records else [])}
     groups = {
         name: _plan_group(facts, name, topics, parts)
         for name, group in export.groups.items()
@@ -186,8 +186,9 @@ def _reason_to_leave(facts: Facts, name: str, archive: Archive | None, records: 
     saved = facts.export.topics.get(name)
     if not (facts.target.is_source and saved and existing) or facts.claim_of(name):
         return None
-    has_survived = existing.id == saved.id and (any(existing.end_offsets) or not has_records)
-    return Left.KEPT if has_survived or existing.may_have_archive else None
+    if existing.id != saved.id:
+        return Left.KEPT if existing.may_have_archive and any(existing.end_offsets) else None
+    return Left.KEPT if existing.may_have_archive or any(existing.end_offsets) or not has_records else None
 
 
 def _was_replayed(facts: Facts, name: str) -> bool:
@@ -270,7 +271,9 @@ def _place(facts: Facts, commits: list[Commit], topic: TopicPlan) -> Iterator[Co
             offset = facts.records[topic.name].new_offsets[number][commit.offset]
             is_same_place = commit.offset <= topic.records.end_offsets[number]
         elif commit and topic.keeps_offsets and not extent.was_emptied:
-            offset = max(extent.first_offset, min(commit.offset, extent.end_offset))
+            # After a loss, new records may have got the offsets that the group had already passed.
+            later = facts.target.later_offsets.get((topic.name, number), extent.end_offset)
+            offset = max(extent.first_offset, min(commit.offset, extent.end_offset, later))
             is_same_place = offset == commit.offset
         else:
             offset, is_same_place = extent.first_offset, False

@@ -12,7 +12,8 @@ from kstore.cli.commands.exports import reading
 from kstore.cli.commands.exports.model import JOURNAL_TOPIC, Export, SavedAcl, SavedQuota, Settings
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.figures.groups import SHARE_VERSIONS, Group
-from kstore.cli.terminal.places import require_first_offsets
+from kstore.cli.figures.offsets import offsets_at
+from kstore.cli.terminal.places import Key, require, require_first_offsets
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.model import uuid_to_text
@@ -47,6 +48,8 @@ class Target:
     has_share_groups: bool
     # True for the cluster from which the export was made.
     is_source: bool
+    # In that cluster, the offset of the first record that is newer than the export, for the partitions of its groups.
+    later_offsets: dict[Key, int]
 
     def has_offsets(self, group: str, topic: str) -> bool:
         return group in self.groups and any(name == topic for name, _ in self.groups[group].committed or ())
@@ -79,9 +82,17 @@ def read_target(session: Session, export: Export, topics: Collection[str]) -> Ta
             group_keys={key for each in probed for key in each.inherited},
             has_share_groups=_has_share_groups(survey),
             is_source=bool(survivors),
+            later_offsets=_read_later_offsets(survey, export, survivors),
         )
 
     return session.retry(read)
+
+
+def _read_later_offsets(survey: Survey, export: Export, survivors: set[str]) -> dict[Key, int]:
+    topics = survivors.intersection(topic for each in export.groups.values() for topic in each.offsets)
+    keys = [key for name in topics for key in survey.chosen(name, [])]
+    require(keys, found := offsets_at(survey, keys, export.exported_ms))
+    return {key: offset for key, offset in found.items() if offset >= 0}
 
 
 def read_topics(survey: Survey, names: Iterable[str]) -> dict[str, ExistingTopic]:
