@@ -220,7 +220,11 @@ async def _make_fit(archive: Archive, manifest: Manifest, fit: Fit, tail: Tail) 
         archive.raise_alarm(Alarm.CUT, message)
     # If a person has put an older manifest back, the records that this leader has deleted since must not return.
     result = fitted(manifest, fit, tail.start_offset)
-    return result.with_start(min(archive.deleted_offset, tail.start_offset), result.last_batch)
+    result = result.with_start(min(archive.deleted_offset, tail.start_offset), result.last_batch)
+    if result.start_offset < min(archive.start_offset, tail.start_offset):
+        line = "%s: the manifest was replaced by one with a lower start, so deleted records may return, start=%d was=%d"
+        logger.warning(line, archive.topic_partition, result.start_offset, archive.start_offset)
+    return result
 
 
 async def _restart_log(archive: Archive, offset: int, *, is_expected: bool) -> None:
