@@ -20,7 +20,13 @@ from kstore.cli.terminal import habits
 from kstore.cli.terminal.arguments import Parser
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import one_line
-from kstore.cli.terminal.streams import discard_output, replace_closed_streams, tolerant_stderr, tolerant_stdout
+from kstore.cli.terminal.streams import (
+    CLOSED_OUTPUT,
+    discard_output,
+    replace_closed_streams,
+    tolerant_stderr,
+    tolerant_stdout,
+)
 
 GROUPS = (
     topics,
@@ -75,7 +81,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
                 signal.signal(number, on_signal)
     if sys.stdout is None:
         # Records would count as printed, and the first file that is opened would get the descriptor.
-        print("kstore: standard output is closed; to discard it, write >/dev/null", file=sys.stderr)
+        print(f"kstore: {CLOSED_OUTPUT}", file=sys.stderr)
         return FAILED
     replace_closed_streams()
     with tolerant_stderr():

@@ -15,7 +15,7 @@ from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.pool import NoResponseError, Pool
 from kstore.cli.container import topics_script
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
-from kstore.cli.terminal.streams import tolerant_stdout
+from kstore.cli.terminal.streams import CLOSED_OUTPUT, tolerant_stdout
 from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 
@@ -109,6 +109,8 @@ def main(name: str, arguments: Sequence[str]) -> int:
     script = name.removesuffix(".sh")
     try:
         options = parse(script, arguments)
+        if sys.stdout is None:
+            raise CommandError(CLOSED_OUTPUT)
         with tolerant_stdout() as output, Pool.from_options(options) as pool:
             wait_for_broker(pool)
             SCRIPTS[script](pool, options)

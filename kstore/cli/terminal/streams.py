@@ -13,6 +13,8 @@ from typing import TextIO, cast
 
 from kstore.cli.terminal.output import warn
 
+CLOSED_OUTPUT = "standard output is closed; to discard it, write >/dev/null"
+
 
 class TolerantStream:
     """Discards all text from the first error on. A reader that has left, as `head` does, is not a failure."""

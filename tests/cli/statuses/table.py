@@ -25,6 +25,8 @@ class Row(NamedTuple):
     request: str | None = None
     # Makes an input of the command break off.
     cut_input: Callable[[Scene], object] | None = None
+    # The records that a group will not get again. They must all have been printed.
+    consumed: Callable[[Scene], int] | None = None
     # The status after all the work is done. It is 1 for a check that finds damage.
     status: int = 0
     # The command runs until a signal stops it.
@@ -61,6 +63,15 @@ def halved(name):
 
 def has_all_lines(scene):
     return [each.value.decode() for each in scene.brokers.read("orders")] == 2 * LINES
+
+
+def committed(scene):
+    return sum(scene.brokers.committed_offsets("new").values())
+
+
+def accepted(scene):
+    (group,) = scene.run("groups describe new --json -b {broker}").rows
+    return sum(each["committed"] or 0 for each in group["offsets"])
 
 
 def has_moved(replicas):
@@ -106,8 +117,10 @@ RECORDS = [
         cut_input=halved("input"),
     ),
     asks("consume orders -e", "Fetch", prints=LINES[-1]),
-    asks("consume orders -e --group new", "OffsetCommit", prints=LINES[-1]),
-    asks("consume orders -e --share-group new --from-beginning", "ShareAcknowledge", prints=LINES[-1]),
+    asks("consume orders -e --group new", "OffsetCommit", prints=LINES[-1], consumed=committed),
+    asks(
+        "consume orders -e --share-group new --from-beginning", "ShareAcknowledge", prints=LINES[-1], consumed=accepted
+    ),
 ]
 TOPICS = [
     asks("topics list", "Metadata", prints="orders"),

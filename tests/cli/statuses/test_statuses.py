@@ -15,7 +15,7 @@ import pytest
 
 from kstore.cli.container.kafka_scripts import SCRIPTS
 from tests.cli.statuses.scene import Scene
-from tests.cli.statuses.table import TABLE, WITH_ZOOKEEPER
+from tests.cli.statuses.table import TABLE, WITH_ZOOKEEPER, Row
 from tests.cli.test_main import COMMANDS
 from tests.judge.java import wait_until
 
@@ -64,7 +64,7 @@ def scene(request, kstore, row, tmp_path, monkeypatch):
     with Scene(request, kstore) as scene:
         if row.prepare is not None:
             row.prepare(scene)
-        scene.words = row.line.format_map(scene).split()
+        scene.row, scene.words = row, row.line.format_map(scene).split()
         yield scene
 
 
@@ -88,7 +88,15 @@ def end_of(process):
 
 def run(scene, *options, **streams):
     with started(scene, *options, **streams) as process:
-        return end_of(process)
+        ended = end_of(process)
+    assert_nothing_skipped(scene, ended)
+    return ended
+
+
+def assert_nothing_skipped(scene, ended):
+    if scene.row.consumed is not None:
+        consumed, printed = scene.row.consumed(scene), ended.out.count("\n")
+        assert consumed == printed if ended.status == 0 else consumed <= printed
 
 
 @contextmanager
@@ -145,6 +153,14 @@ def test_reader_that_leaves_changes_neither_work_nor_status(scene, row):
     assert_changed(scene, row)
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("row", [each for each in TABLE if "create" in each.line], ids=Row.name.fget)
+def test_closed_output_is_refused_before_any_work(scene, row):
+    """All commands of a program share this check."""
+    ended = run(scene, stdout=None, preexec_fn=lambda: os.close(1))
+    assert (ended.status, "standard output is closed" in ended.err, row.changes(scene)) == (1, True, False), ended
+
+
 @rows(lambda row: row.cut_input)
 def test_input_that_breaks_off_is_a_failure(scene, row):
     row.cut_input(scene)
@@ -158,6 +174,8 @@ def test_refusal_is_a_failure(scene, row):
     else:
         scene.brokers.faults.error("CLUSTER_AUTHORIZATION_FAILED", api=row.request, times=None)
     assert_fails(run(scene, "--timeout", "5"))
+    scene.brokers.faults.clear()
+    assert row.changes is None or not row.changes(scene)
 
 
 @rows(lambda row: row.request)
@@ -186,4 +204,5 @@ def test_sigterm_is_never_a_success(scene, row):
         assert_changed(scene, row)
     else:
         assert ended.status in (128 + signal.SIGTERM, -signal.SIGTERM), ended
+    assert_nothing_skipped(scene, ended)
     assert not list(Path().rglob("*.tmp"))

@@ -153,7 +153,7 @@ class Sending:
             detail = f" ({self._connection.last_error})" if self._connection.last_error else ""
             return f"timed out, because no broker has acknowledged the record{detail}"
         if error.name() in TOO_LARGE:
-            return "the batch that begins here is too large for the topic (-X batch.size=N makes batches smaller)"
+            return "the record or its batch is too large for the topic (only for a batch, a lower -X batch.size helps)"
         if error.name() in BAD_BATCH:
             return f"{error.str()}, in the batch that begins here (-X batch.num.messages=1 finds the record)"
         return self._connection.topic_error(error)
