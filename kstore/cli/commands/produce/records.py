@@ -12,6 +12,7 @@ import json
 from base64 import b64decode
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from functools import lru_cache
 from typing import NamedTuple
 
 from kstore.cli.terminal.errors import UsageError
@@ -41,6 +42,7 @@ class Fraction(str):
 
 
 DECODER = json.JSONDecoder(parse_float=Fraction)
+_encode_scalar = json.JSONEncoder(ensure_ascii=False).encode
 
 
 class RecordToSend(NamedTuple):
@@ -91,9 +93,15 @@ def has_record_fields(names: Collection[str]) -> bool:
 
 def is_export(row: Mapping[str, object]) -> bool:
     """True for the fields of a record that kstore or kcat has written. A row that a user adds may have no place."""
-    if any(row.keys().isdisjoint(names) for names in EXPORTED_FIELDS) or not has_record_fields(row):
+    if not _has_exported_fields(tuple(row)):
         return False
     return all(str(row[name] or 0).strip().isdecimal() for name in ("partition", "offset"))
+
+
+@lru_cache(16)
+def _has_exported_fields(names: tuple[str, ...]) -> bool:
+    """Cached, because most rows of a file have the same fields."""
+    return all(any(name in names for name in part) for part in EXPORTED_FIELDS) and has_record_fields(names)
 
 
 def resembles_export(names: tuple[str, ...]) -> bool:
@@ -147,7 +155,7 @@ def json_text(value: object) -> str:
         return "{" + ",".join(f"{json_text(key)}:{json_text(each)}" for key, each in value.items()) + "}"
     if isinstance(value, list):
         return "[" + ",".join(map(json_text, value)) + "]"
-    return value if isinstance(value, Fraction) else json.dumps(value, ensure_ascii=False)
+    return value if isinstance(value, Fraction) else _encode_scalar(value)
 
 
 def parse_headers(headers: object) -> list[tuple[str, bytes | None]]:
