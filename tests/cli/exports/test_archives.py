@@ -32,9 +32,9 @@ def store(tmp_path):
 def start(site_at, start_broker, store, tmp_path):
     numbers = count()
 
-    def start_site():
+    def start_site(cluster_id=DEFAULT_CLUSTER_ID):
         (directory := tmp_path / f"data-{next(numbers)}").mkdir()
-        (directory / "meta.properties").write_text(f"version=1\nnode.id=1\ncluster.id={DEFAULT_CLUSTER_ID}\n")
+        (directory / "meta.properties").write_text(f"version=1\nnode.id=1\ncluster.id={cluster_id}\n")
         overrides = {"remote.log.storage.system.enable": "true", "rsm.config.url": store.address}
         broker = start_broker(directory, overrides=overrides | WITH_ACLS | {"offsets.topic.num.partitions": "1"})
         site = site_at(f"127.0.0.1:{broker.port}")
@@ -344,6 +344,14 @@ def test_exported_cluster_gets_a_deleted_tiered_topic_back(old, store):
     old.run(IMPORT, old.store)
     assert (old.read("t"), old.offsets("g", "t")) == (numbered(10), [7])
     assert "nothing was changed" in old.run(IMPORT, old.store).out
+
+
+def test_exported_cluster_gets_its_only_topic_back(start, store):
+    create_tiered(old := start(f"{'B' * 21}A"), "t")
+    old.run(EXPORT)
+    delete(old, store, "t")
+    old.run(IMPORT, old.store)
+    assert old.read("t") == numbered(10)
 
 
 @pytest.mark.parametrize("count", [0, 2])

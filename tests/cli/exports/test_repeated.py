@@ -166,9 +166,35 @@ def test_group_skips_no_record_that_has_got_a_lost_offset(emptied, old):
     assert old.offsets("g", "history") == [1]
 
 
-def test_group_that_the_export_lacks_is_named_if_its_topic_is_replayed(emptied, old):
-    old.commit("later", "history", 1000)
-    assert "group later: its place in history" in old.run(IMPORT).out.partition("did not come back")[2]
+@pytest.mark.parametrize(("group", "is_replayed"), [("later", True), ("g", False)])
+def test_group_beyond_the_end_of_an_emptied_topic_has_to_be_moved(emptied, old, group, is_replayed):
+    if not is_replayed:
+        edit(lambda export: export["topics"]["history"].update(records=None))
+    old.commit(group, "history", 1000)
+    assert f"group {group} has the offset 1000 in history-0" in old.run(IMPORT, status=1).err
+    old.run(f"groups reset-offsets {group} --topic history --to beginning --execute")
+    old.run(IMPORT)
+    assert old.offsets(group, "history") == [0]
+
+
+def test_export_keeps_what_an_unfinished_import_needs(emptied, old):
+    def interrupt(*_arguments):
+        raise KeyboardInterrupt
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(execution.Execution, "_place_groups", interrupt)
+        old.run(IMPORT, status=130)
+    assert "has not finished; repeat that import" in old.run(EXPORT, "--records=t,history", status=1).err
+    old.run(IMPORT)
+    old.run(EXPORT, "--records=t,history")
+
+
+def test_records_of_a_topic_that_was_emptied_by_hand_return_after_its_deletion(with_history, old):
+    old.run("topics empty history")
+    assert "history: its saved records" in old.run(IMPORT).out.partition("did not come back")[2]
+    old.run("topics delete history")
+    old.run(IMPORT)
+    assert old.read("history") == numbered(4)
 
 
 def test_continued_import_into_the_exported_cluster_rewinds_no_group(emptied, old):

@@ -76,16 +76,24 @@ class Archives:
 
 
 def find_archives(
-    store: Store, export: Export, live_ids: Collection[bytes], settled: Collection[str], *, is_source: bool
+    store: Store,
+    export: Export,
+    live_ids: Collection[bytes],
+    settled: Collection[str],
+    *,
+    is_source: bool,
+    has_same_id: bool,
 ) -> Archives:
     """Raises CommandError and KstoreError.
 
     The new cluster may have the saved cluster's id. So its topics, `live_ids`, may have archives in the same folder.
     The topics with the names in `settled` need no archive any more. An import into the exported cluster itself,
-    `is_source`, is how a user undoes a deletion, so it also takes a deleted archive that is still whole.
+    `is_source`, is how a user undoes a deletion, so it also takes a deleted archive that is still whole. If all saved
+    topics were deleted, only the cluster id can show that: `has_same_id`.
     """
     topics = [each for each in topics_of(store, export.cluster_id) if each.id not in live_ids]
     saved_ids = {each.id for each in export.topics.values()}
+    is_source |= has_same_id and all(each.deleted_ms is not None for each in topics if _saved_as(each, export))
     ancestors = _sources_of(saved_ids, topics)
     namesakes: defaultdict[str, list[Archive]] = defaultdict(list)
     skipped = {}

@@ -36,6 +36,9 @@ def check_plan(session: Session, directory: ExportDirectory, plan: Plan) -> None
         raise CommandError("this import has begun with --store, and needs it to continue")
     refuse([*topic_conflicts(plan, target.topics), *group_conflicts(plan, target.groups)])
     refuse(_refilled_topics(session, directory, plan))
+    if stranded := list(_stranded_groups(plan)):
+        title = "these groups would skip new records, because their offsets lie beyond a log that has lost records"
+        raise CommandError(_listed(title, stranded, "Move them with `kstore groups reset-offsets --to beginning`"))
     new = [each for each in plan.open_topics if each.name not in target.topics]
     if names := [each.name for each in new if each.replicas > target.brokers]:
         raise CommandError(
@@ -100,6 +103,20 @@ def _refilled_topics(session: Session, directory: ExportDirectory, plan: Plan) -
             continue
         if any(each.was_emptied for each in topic.partitions) or has_other_records(session, directory, topic):
             yield f"topic {name} has lost saved records, but also has records that a replay would have to replace"
+
+
+def _stranded_groups(plan: Plan) -> Iterator[str]:
+    """In the exported cluster, a group's offsets can outlast the records. The import replaces only some of them."""
+    target = plan.facts.target
+    for name, group in sorted(target.groups.items()) if target.is_source else ():
+        replaced = plan.groups[name].offsets if name in plan.groups else {}
+        for (topic, number), offset in sorted((group.committed or {}).items()):
+            saved, existing = plan.facts.export.topics.get(topic), target.topics.get(topic)
+            if saved is None or existing is None or topic in replaced or plan.topics[topic].left is Left.IMPORTED:
+                continue
+            end, saved_end = (dict(enumerate(each.end_offsets)).get(number, 0) for each in (existing, saved))
+            if end < min(offset, saved_end):
+                yield f"group {name} has the offset {offset} in {topic}-{number}, which ends at {end}"
 
 
 def _check_internal_topics(session: Session, plan: Plan) -> None:

@@ -39,6 +39,7 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
             if previous:
                 # A retry may have reached a new cluster at this address.
                 replacing.check_ids(directory, previous, session.survey)
+                replacing.check_imports(session, directory, previous)
                 replacing.check_offsets(session, directory, previous, export)
                 _warn_of_omissions(previous, export)
                 directory.keep_as_previous(previous)

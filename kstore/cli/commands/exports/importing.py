@@ -31,6 +31,7 @@ from kstore.client.stores.catalog import topics_of
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.store import Store, StoreError
 from kstore.model import uuid_to_text
+from kstore.server.config.environment.volume import DEFAULT_CLUSTER_ID
 
 
 def check_export(directory: ExportDirectory) -> None:
@@ -98,7 +99,9 @@ def _read_store(store: Store, survey: Survey, export: Export, journal: Journal) 
     survivors = surviving_topics(survey, export)
     settled = {name for name, each in finished.items() if each.archive_id} | survivors
     if is_initialized(store, export.cluster_id):
-        return find_archives(store, export, set(survey.topic_ids.values()), settled, is_source=bool(survivors))
+        has_same_id = survey.cluster_id == export.cluster_id != DEFAULT_CLUSTER_ID  # All containers have that one.
+        live_ids = set(survey.topic_ids.values())
+        return find_archives(store, export, live_ids, settled, is_source=bool(survivors), has_same_id=has_same_id)
     unneeded = settled | finished.keys() if journal.has_store else settled
     if any(each.is_tiered for name, each in export.topics.items() if name not in unneeded):
         raise CommandError(

@@ -90,6 +90,12 @@ class TopicPlan:
         return NewTopic(self.name, len(self.partitions), self.replicas, self.initial_settings)
 
     @property
+    def has_deleted_saved_records(self) -> bool:
+        """True for a kept topic that retention or `topics empty` has emptied. A replay needs one that begins at 0."""
+        is_empty = all(each.first_offset == each.end_offset for each in self.partitions)
+        return self.left is Left.KEPT and self.saved is not None and self.saved.has_records and is_empty
+
+    @property
     def archive_id(self) -> str | None:
         return self.archive.id if self.archive else None
 
@@ -135,7 +141,7 @@ def make_plan(facts: Facts) -> Plan:
     usual_replicas = median_high([each.replicas for each in export.topics.values()] or [min(3, target.brokers)])
     topics = {name: _plan_topic(facts, name, usual_replicas) for name in names}
     for name, topic in topics.items():
-        if parts.take("topic", name) or not topic.left:
+        if not topic.has_deleted_saved_records and (parts.take("topic", name) or not topic.left):
             parts.open |= {part("topic", name), *([_records_part(facts, name)] if topic.records else [])}
     groups = {
         name: _plan_group(facts, name, topics, parts)

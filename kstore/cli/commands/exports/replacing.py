@@ -9,7 +9,8 @@ from collections.abc import Iterable, Iterator
 from kstore.cli.clients.pool import METADATA_VERSIONS
 from kstore.cli.clients.refusals import DENIALS
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports.directory import ExportDirectory
+from kstore.cli.commands.exports.directory import PREVIOUS_DIRECTORY, ExportDirectory
+from kstore.cli.commands.exports.journal import read_journal
 from kstore.cli.commands.exports.model import Export, has_shrunk
 from kstore.cli.commands.exports.reading import read_offsets
 from kstore.cli.commands.exports.session import Session
@@ -36,11 +37,24 @@ def check_ids(directory: ExportDirectory, previous: Export, survey: Survey) -> N
     if previous.cluster_id != survey.cluster_id:
         raise CommandError(f"{title}: its cluster id is {previous.cluster_id}, not {survey.cluster_id}. {ADVICE}")
     if previous.topics and {each.id for each in previous.topics.values()}.isdisjoint(ids.values()):
-        raise CommandError(f"{title}: this cluster has none of its topic ids. {ADVICE}")
+        raise CommandError(f"{title}: this cluster has none of its topic ids, or has deleted them all. {ADVICE}")
     if hidden := _hidden_topics(survey, previous.topics.keys() - ids):
         raise CommandError(f"this user may not describe {some_of(hidden)}; run the export as a super user")
     gone = (name for name, each in previous.topics.items() if each.has_records and each.id != ids.get(name))
     _refuse(directory, (f"{name} was {'recreated' if name in ids else 'deleted'}" for name in gone))
+
+
+def check_imports(session: Session, directory: ExportDirectory, previous: Export) -> None:
+    """Refuses to drop an export that an unfinished import still needs. The cluster has only a part of its records."""
+    unfinished = {identity for identity, each in read_journal(session).items() if not each.is_finished}
+    if not unfinished:
+        return
+    for export in (previous, ExportDirectory(str(directory.path / PREVIOUS_DIRECTORY)).read()):
+        if export is not None and export.identity in unfinished:
+            raise CommandError(
+                f"the import of the export from {export.exported_at} in {directory.path} has not finished; repeat that"
+                f" import first. {ADVICE}"
+            )
 
 
 def check_offsets(session: Session, directory: ExportDirectory, previous: Export, export: Export) -> None:

@@ -184,10 +184,10 @@ def losses_of(plan: Plan) -> Iterator[str]:
             yield f"{name}: {count_text(count, 'offset')} lost ({_places_text(name, lost)})"
         if topic.left is Left.KEPT and plan.facts.archives and (archive := plan.facts.archives.chosen.get(name)):
             yield f"the archive {name}.{archive.id}: a new topic has its name; `kstore remote restore --as` can get it"
+        if topic.has_deleted_saved_records:
+            yield f"{name}: its saved records, which it has deleted; to replay them, delete the topic and repeat this"
         if topic.left:
             continue
-        for group in _unsaved_readers(plan, topic):
-            yield f"group {group}: its place in {name}, which the export lacks; set it with `groups reset-offsets`"
         if topic.records and any(0 <= _limits_of(topic).max_bytes < each.size for each in topic.partitions):
             yield f"{name}: possibly its oldest records, because it is larger than its retention.bytes"
         if topic.replicas < (wanted := plan.facts.replicas or (topic.saved or topic).replicas):
@@ -202,13 +202,6 @@ def losses_of(plan: Plan) -> Iterator[str]:
         if skip in POSSIBLE_LOSSES:
             yield f"the archive {name}: {skip.value}; `kstore remote restore` can get it"
     yield from unsupported_parts(plan)
-
-
-def _unsaved_readers(plan: Plan, topic: TopicPlan) -> list[str]:
-    """The groups of the exported cluster that have only newer offsets in a topic whose records get other offsets."""
-    target, saved = plan.facts.target, plan.facts.export.groups
-    readers = (name for name in sorted(target.groups) if target.is_source and target.has_offsets(name, topic.name))
-    return [name for name in readers if name not in saved or topic.name not in saved[name].offsets]
 
 
 def unsupported_parts(plan: Plan) -> Iterator[str]:

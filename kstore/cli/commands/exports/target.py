@@ -73,8 +73,9 @@ def read_target(session: Session, export: Export, topics: Collection[str]) -> Ta
         return Target(
             brokers=len(survey.brokers),
             acls=reading.read_acls(session.client),
-            topics=read_topics(survey, survey.topics.keys() & topics),
+            # The groups come first, so that no offset is beyond the end of a topic that is in use.
             groups=reading.read_all_groups(survey),
+            topics=read_topics(survey, survey.topics.keys() & topics),
             group_settings={each.name: each.own for each in reading.read_settings(survey, GROUP_RESOURCE, configured)},
             users=reading.read_users(session.client),
             quotas=reading.read_quotas(session.client),
