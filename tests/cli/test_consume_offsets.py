@@ -82,3 +82,25 @@ def test_refused_commit_is_a_failure(kstore, kstore_broker, command):
 def test_user_can_still_turn_commits_off(kstore, kstore_broker, command):
     ran = kstore(*command[3:], "-X", "enable.auto.commit=false")
     assert (ran.status, ran.out.split(), committed(kstore_broker)) == (0, LINES, 0)
+
+
+@pytest.mark.linux
+def test_group_advances_within_a_batch_behind_a_slow_reader(kstore_broker, command):
+    """The output has room for 20 of the 500 records in a batch."""
+
+    def has_advanced():
+        process.stdout.read(100)
+        return committed(kstore_broker)
+
+    options = ["-f", "%s" * 30, "-X", "auto.commit.interval.ms=100"]
+    with subprocess.Popen([*command, *options], stdout=-1, bufsize=0) as process:
+        wait_until(has_advanced, timeout=60, what="a commit", interval=0.02)
+        assert committed(kstore_broker) < 500
+        process.kill()
+
+
+def test_share_consumer_says_what_a_full_output_costs(command):
+    command[command.index("--group")] = "--share-group"
+    with open("/dev/full", "w") as full:
+        done = subprocess.run([*command, "--from-beginning"], stdout=full, stderr=-1, text=True, timeout=60)
+    assert (done.returncode, "count as failed deliveries" in done.stderr) == (1, True)

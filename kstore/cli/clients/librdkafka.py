@@ -5,9 +5,10 @@ The extra `cli` installs the library. `kstore log` does not need it.
 
 import argparse
 import re
+import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
@@ -159,6 +160,8 @@ class Connection:
             return self.unreachable()
         if error.code() == self.kafka.KafkaError._TIMED_OUT:
             return f"{self.bootstrap} did not respond within {self.timeout:g} s: try again, or use a longer --timeout"
+        if error.name() == "_MAX_POLL_EXCEEDED":
+            return f"{error.str()}, so records will repeat; for a slow reader, raise -X max.poll.interval.ms"
         if error.name() == "OFFSET_NOT_AVAILABLE":
             return f"a leader does not know the offsets yet{ARCHIVE_HINT}"
         return str(error.str())
@@ -202,6 +205,19 @@ class Connection:
             time.sleep(RETRY_S)
             if client is not None:
                 self._is_answered(client)  # renews the client's metadata
+
+    def run_at_most(self, timeout_s: float, last_calls: Callable[[], object]) -> None:
+        """For calls such as `close`, which take minutes without a broker and ignore signals. They run in a thread.
+
+        The client must not be used afterwards, because they may still be running.
+        """
+
+        def run() -> None:
+            with suppress(self.kafka.KafkaException):
+                last_calls()
+
+        (thread := threading.Thread(target=run, daemon=True)).start()
+        thread.join(timeout_s)
 
     def wait_for_broker(self, client: "Client") -> None:
         """Waits until a broker answers again, after all were down. Raises CommandError."""

@@ -4,7 +4,6 @@ librdkafka commits each offset that is stored, in the background and when the co
 stored only after the records before it have left this process.
 """
 
-import threading
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
@@ -88,23 +87,19 @@ class GroupOffsets:
             raise CommandError(failure)
 
     def _leave(self, timeout_s: float) -> str | None:
-        """Returns the message if the commit has failed.
-
-        A thread makes the calls, because without a coordinator they take minutes and ignore signals.
-        """
+        """Returns the message if the commit has failed."""
         failure: str | None = f"{self._group}: its coordinator did not respond within {timeout_s:g} s"
 
         def commit_and_close() -> None:
             nonlocal failure
-            with suppress(self._connection.kafka.KafkaException), closing(self._consumer):
+            with closing(self._consumer):
                 try:
                     self._connection.at_coordinator(self._group, self._commit)
                     failure = None
                 except CommandError as error:
                     failure = str(error)
 
-        (thread := threading.Thread(target=commit_and_close, daemon=True)).start()
-        thread.join(timeout_s)
+        self._connection.run_at_most(timeout_s, commit_and_close)
         return failure and f"{failure}; the last offsets are not committed, so the next run prints some records again"
 
     def _commit(self) -> None:

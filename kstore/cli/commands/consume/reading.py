@@ -28,6 +28,9 @@ from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, LONG_MAX
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, Message, TopicPartition
 
+# Behind a slow reader, the group may drop this member before a batch is printed. It has to advance all the same.
+FLUSH_INTERVAL_S = 0.5
+
 
 def selector(options: argparse.Namespace, decoding: Decoding) -> "Callable[[Message], bool] | None":
     """None selects all. --grep alone searches the bytes, and the text for a terminal. Raises UsageError."""
@@ -169,10 +172,14 @@ class Reading:
                 self._follow_leaders()
 
     def _print_batch(self, messages: "list[Message]") -> None:
-        """If a write fails, Python may drop what it had buffered. So no offset of the batch is stored then."""
+        """If a write fails, Python may drop what it had buffered. So no further offset is stored then."""
         try:
+            flushed_s = time.monotonic()
             for message in messages:
                 self._on_message(message)
+                if time.monotonic() - flushed_s > FLUSH_INTERVAL_S:
+                    self._flush()
+                    flushed_s = time.monotonic()
             self._flush()
         except CommandError:
             self._flush()

@@ -7,7 +7,7 @@ drop them after a few runs.
 import argparse
 import sys
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
@@ -44,7 +44,9 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
         "share.acknowledgement.mode": "explicit",
         "max.poll.records": records_at_once(options.count),
     }
-    with connection.errors(group), closing(connection.share_consumer(config)) as consumer:
+    with connection.errors(group), ExitStack() as at_exit:
+        consumer = connection.share_consumer(config)
+        at_exit.callback(connection.run_at_most, connection.timeout, consumer.close)
         consumer.subscribe(options.topics)
         status = 0
         while left > 0:
@@ -54,6 +56,12 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
                 warn(
                     "the pipe is closed: the records that were written to it are accepted, and those still held count"
                     " as failed deliveries. Use -n instead of head"
+                )
+                raise
+            except OSError:
+                warn(
+                    "the records that were not printed count as failed deliveries, and the group drops a record after a"
+                    " few of those. So repair the output before you repeat the command"
                 )
                 raise
             left -= count
