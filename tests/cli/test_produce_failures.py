@@ -212,11 +212,25 @@ def test_input_that_does_not_block_is_read_to_its_end(kstore_broker):
         ({0: Place("a", 1)}, "a, line 1"),
         ({0: Place("a", 1), 1: Place("a", 3), 2: Place("a", 4), 4: Place("a", 9)}, "a, lines 1-4, 9"),
         ({0: Place("a", 7), 1: Place("b", 1), 2: Place("c")}, "a, line 7 and b, line 1 and c"),
-        ({3: Place("a", 1, 4), 4: Place("a", 1, 5)}, "a, elements 4-5 of the array in line 1"),
+        ({3: Place("a", 1, 9, 4, True), 4: Place("a", 1, 9, 5, True)}, "a, elements 4-5 of the array in line 1"),
     ],
 )
 def test_neighbours_are_named_as_ranges(places, text):
     assert places_text(places) == text
+
+
+@pytest.mark.parametrize(
+    ("kind", "content", "ends", "text"),
+    [
+        ("csv", 'a,b\n1,"x\ny"\n2,"z\n\n"\n', ["line 3", "line 6"], "lines 2-6"),
+        ("json", '{\n"a": 1\n}\n\n{\n}\n', ["line 3", "line 6"], "lines 1-6"),
+        ("json", "{}{} \n", ["document 1 in line 1", "document 2 in line 1"], "documents 1-2 in line 1"),
+    ],
+)
+def test_places_cover_whole_rows_and_documents(kind, content, ends, text):
+    _, records = read(content.encode(), f"-i {kind}")
+    assert [each.place.end_text for each in records] == [f"input, {each}" for each in ends]
+    assert places_text(dict(enumerate(each.place for each in records))) == f"input, {text}"
 
 
 # --- edited exports ---

@@ -196,7 +196,7 @@ def send_all(sending: Sending, signals: HeldSignals, inputs: Iterable[Input]) ->
             sending.finish()
             signals.raise_held()
     except RecordFailedError:
-        raise CommandError(f"{failure_text(sending)}; then continue after {sending.last_sent}") from None
+        raise CommandError(f"{failure_text(sending)}; then continue after {sending.end_text}") from None
     except CommandError as error:
         if failure := failure_text(sending):
             raise type(error)(f"{failure}; then continue where the reading has stopped: {error}") from None
@@ -213,6 +213,6 @@ def failure_text(sending: Sending) -> str:
 def outcome_when_interrupted(sending: Sending) -> str:
     """What the next run has to repeat, and the last line that it can skip."""
     if failure := failure_text(sending):
-        return f"{failure}; then continue after {sending.last_sent}"
+        return f"{failure}; then continue after {sending.end_text}"
     written = f"written: {count_text(sending.sent, 'record')}"
-    return f"{written}; continue after {sending.last_sent}" if sending.sent else written
+    return f"{written}; continue after {sending.end_text}" if sending.sent else written

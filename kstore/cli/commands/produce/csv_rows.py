@@ -19,13 +19,14 @@ MAX_CELL_LENGTH = 2**31 - 1
 
 def read_rows(
     lines: Iterable[str], delimiter: str | None, columns: list[str] | None, warn: Callable[[str], None], longest: int
-) -> Iterator[tuple[int, dict[str, str | None]]]:
-    """Each row with the number of its first line. An empty cell without quotes is None. Raises ValueError.
+) -> Iterator[tuple[range, dict[str, str | None]]]:
+    """Each row with the numbers of its lines. An empty cell without quotes is None. Raises ValueError.
 
     With `columns` the file has no header. Raises TooLongError for a row with more than `longest` characters.
     """
     rows = _read_cells(lines, delimiter, warn, longest, has_header=not columns)
-    header_line, header = (0, columns) if columns else next(rows, (1, []))
+    header_lines, header = (range(0), columns) if columns else next(rows, (range(1, 2), []))
+    header_line = header_lines.start
     names = [(each or "").strip() for each in header]
     origin = "--columns" if columns else f"the header in line {header_line}"
     if not columns and (data := next((name for name in names if DATA.fullmatch(name[:100])), None)):
@@ -37,19 +38,20 @@ def read_rows(
         names.pop()  # spreadsheets save empty columns at the end
     if len(set(names)) < len(names):
         raise ValueError(f"line {header_line}: the header has a name twice: {names!r:.200}")
-    for number, cells in rows:
+    for numbers, cells in rows:
+        number = numbers.start
         if len(cells) < len(names) or any(cells[len(names) :]):
             hint = "; remove any title above the header" if len(names) == 1 and not columns else ""
             raise ValueError(f"line {number} has {len(cells)} cells, but {origin} has {len(names)}{hint}")
         if len(names) > 1 and cells[1:] == header[1:] and (cells[0] or "").lstrip("\ufeff") == header[0]:
             cure = "leave out --columns" if columns else "give each file its own -f"
             raise ValueError(f"line {number} repeats the header; {cure}")
-        yield number, dict(zip(names, cells, strict=False))
+        yield numbers, dict(zip(names, cells, strict=False))
 
 
 def _read_cells(
     lines: Iterable[str], delimiter: str | None, warn: Callable[[str], None], longest: int, *, has_header: bool
-) -> Iterator[tuple[int, list[str | None]]]:
+) -> Iterator[tuple[range, list[str | None]]]:
     numbered = dropwhile(lambda each: not each[1].strip(), enumerate(lines, 1))
     number, first = next(numbered, (1, ""))
     if first.lstrip("[ ").startswith('{"'):
@@ -80,7 +82,7 @@ def _read_cells(
     try:
         for cells in csv.reader(take(), delimiter=delimiter, strict=True, skipinitialspace=is_padded):
             if '"' in (text := "".join(taken)) or "".join(cells).strip():
-                yield number, list(_with_nulls(cells, text, is_padded))
+                yield range(number, number + len(taken)), list(_with_nulls(cells, text, is_padded))
             number += len(taken)
             taken.clear()
     except csv.Error as error:

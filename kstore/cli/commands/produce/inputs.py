@@ -75,7 +75,7 @@ def _raw_stdin() -> io.RawIOBase:
 
 
 def _after(last: Input | None, source: str) -> str:
-    return source if last is None else f"{source}, after {str(last.place).removeprefix(f'{source}, ')}"
+    return source if last is None else f"{source}, after {last.place.end_text.removeprefix(f'{source}, ')}"
 
 
 def _read_file(file: io.BufferedReader, source: str, options: argparse.Namespace, limits: Limits) -> Iterable[Input]:
@@ -130,8 +130,8 @@ def _split(line: bytes, separator: bytes, where: Place) -> RecordToSend:
 def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:
     was_export = False
     rows = read_rows(lines, options.delimiter, options.columns, lambda text: warn(f"{source}: {text}"), longest)
-    for number, row in rows:
-        with naming_errors(where := Place(source, number)):
+    for numbers, row in rows:
+        with naming_errors(where := Place(source, numbers[0], numbers[-1])):
             if was_export and not (options.json or is_export(row)):
                 raise ValueError("the partition and the offset of an export must be whole numbers")
             was_export = is_export(row)
@@ -145,8 +145,8 @@ def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, long
 
 def _of_json(lines: Iterator[str], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:
     needs_objects = options.json or options.key_field is not None
-    for line, item, element in read_items(lines, needs_objects=needs_objects, longest=longest):
-        with naming_errors(where := Place(source, line, element)):
+    for item, line, last_line, part, is_element in read_items(lines, needs_objects=needs_objects, longest=longest):
+        with naming_errors(where := Place(source, line, last_line, part, is_element)):
             yield Input(where, _record_of_item(item, options))
 
 

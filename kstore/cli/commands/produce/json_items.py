@@ -11,17 +11,20 @@ from kstore.cli.commands.produce.records import DECODER
 from kstore.cli.commands.produce.streams import TooLongError
 
 SPACE = re.compile(r"\s*")
+END_OF_LINE = re.compile(r"[^\S\n]*\n")
 STRING = re.compile(r'"(?:[^"\\]++|\\.)*+"?')
 # An open document is checked whenever it has grown by this factor, so that a missing bracket is noticed early.
 GROWTH = 4
 
 
 class Item(NamedTuple):
-    """A document and its first line, or an element of it. These count from 1."""
+    """A document, or an element of it. The other fields are those of `Place`."""
 
-    line: int
     content: object
-    element: int = 0
+    line: int
+    last_line: int
+    part: int
+    is_element: bool = False
 
 
 def read_items(lines: Iterator[str], *, needs_objects: bool, longest: int = sys.maxsize) -> Iterator[Item]:
@@ -38,7 +41,7 @@ def read_items(lines: Iterator[str], *, needs_objects: bool, longest: int = sys.
     for document in chain(first, documents):
         if splits_arrays and isinstance(document.content, list):
             for element, each in enumerate(document.content, 1):
-                yield Item(document.line, each, element)
+                yield Item(each, document.line, document.last_line, element, is_element=True)
         else:
             yield document
 
@@ -46,7 +49,7 @@ def read_items(lines: Iterator[str], *, needs_objects: bool, longest: int = sys.
 def _read_documents(lines: Iterator[str], longest: int) -> Iterator[Item]:
     """Keeps only the text of the present document. `number` is the line of `start`."""
     lines = _with_line_feeds(lines, longest)
-    number = 1
+    number, previous = 1, Item(None, 0, 0, 0)
     for text in lines:
         start = end = 0
         while (space := SPACE.match(text, end)) and space.end() < len(text):
@@ -66,7 +69,9 @@ def _read_documents(lines: Iterator[str], longest: int) -> Iterator[Item]:
                     raise ValueError(_error_text(error, start, number)) from None
                 text, start, end = text[start:] + more, 0, 0
             else:
-                yield Item(number, content)
+                shares_a_line = previous.last_line == number or not END_OF_LINE.match(text, end)
+                part = previous.part + 1 if previous.line == number else int(shares_a_line)
+                yield (previous := Item(content, number, number + text.count("\n", start, end), part))
         number += text.count("\n", start)
 
 

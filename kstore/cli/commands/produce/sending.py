@@ -66,7 +66,7 @@ class Sending:
         self._key = None if options.key is None else options.key.encode()
         self._warned: set[str] = set()
         self.sent = 0
-        self.last_sent: Place | None = None
+        self._last_sent: Place | None = None
         # The records that wait for a response or have failed, by their number in the order of sending.
         self._unacknowledged: dict[int, Place] = {}
         self._refused = 0
@@ -108,7 +108,7 @@ class Sending:
                 is_too_large = error.args[0].name() in TOO_LARGE
                 reason = self._limits.too_large_text if is_too_large else self._connection.topic_error(error.args[0])
                 raise CommandError(f"{place}: {self._topic}: {reason}") from None
-        self._unacknowledged[self.sent] = self.last_sent = place
+        self._unacknowledged[self.sent] = self._last_sent = place
         self.sent += 1
         if not self.sent % RECORDS_PER_POLL:
             self.poll(0)
@@ -177,6 +177,11 @@ class Sending:
             self._offline.check(self._keys)
             self._progress.advance(0, f"{waiting} records wait for a response")
         self._progress.clear()
+
+    @property
+    def end_text(self) -> str:
+        """The place in the input up to which all records were sent."""
+        return "the beginning" if self._last_sent is None else self._last_sent.end_text
 
     def missing_text(self) -> str:
         """Names the records to repeat. Empty if all were acknowledged."""
