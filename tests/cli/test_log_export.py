@@ -61,6 +61,7 @@ def test_csv_tells_null_from_empty_and_bytes_from_text(kstore, data, tmp_path):
 def test_csv_text_stays_text_in_a_spreadsheet(kstore, tmp_path):
     guarded = ["=1+1", "+49 30", "-2", "@SUM(A1)", " =1", "\t=1", "\ra", "'quoted", "007", "1" * 16, "1e5"]
     guarded += ["1.10", "00.50", "1.0", ".5", "5.", "1,10", "0.1234567890123456789", "12345678901234.5678", "1/2", " 7"]
+    guarded += ["2024-05-01", "2024-05-01T12:00:00"]
     plain = ["a=b", 'say "hi", twice', "two\nlines", "42", "0", "0.5", "19.99", "a;b;5;c", "v1.10", "...", "1" * 15]
     with Log.open(tmp_path / "log") as log:
         log.extend([*guarded, *plain, b"\x1b[2J", b"\xf8\x00"])

@@ -24,7 +24,7 @@ CSV_HEADER = "partition,offset,timestamp,key,value,headers,key_base64,value_base
 # A spreadsheet runs a cell that begins like this.
 FORMULA = r"[=+\-@＝＋－＠]"
 # It reads such a cell as a number, an amount, a date or a time, and shows it in its own way: 007, 1.10, 1e5, 1/2.
-NUMBER = r"(?=[^\w;\r\n]*+\d)(?:[\d.,:/%$€£()\- ]++|[\d.,]++[eE][+-]?\d++ *+)"
+NUMBER = r"(?=[^\w;\r\n]*+\d)(?:(?:[\d-]++T)?[\d.,:/%$€£()\- ]++|[\d.,]++[eE][+-]?\d++ *+)"
 # It keeps the digits of a number that has no needless zero, and no more than 15 of them.
 PLAIN_NUMBER = r"(?![\d.]{16})(?:0|[1-9]\d*+)(?:\.\d*[1-9])?"
 # An apostrophe in front prevents both. Text that begins with one gets another, so that a program can remove it.
