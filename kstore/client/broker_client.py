@@ -3,6 +3,9 @@
 All failures raise BrokerUnreachableError. The broker may have processed the request or not.
 A SASL session that is near its end is renewed before the next request, on the same connection (KIP-368).
 The renewal has the current password. Another user or mechanism needs a new connection.
+
+A working connection is given up only when its replacement is open. An expired certificate or a changed password stops
+only new connections, so the old one may be the last.
 """
 
 import asyncio
@@ -317,20 +320,33 @@ class BrokerClient:
                 raise series.error
             request = series.unsent
 
+    async def connect(self) -> None:
+        """Opens the connection before the first request. Raises BrokerUnreachableError."""
+        await self._connected()
+
     async def _connected(self) -> Link:
         close_count = self._close_count
         async with self._connecting:
-            if self._link is not None and self._link.should_reconnect(self._find_security):
-                await self._link.close_after_responses()
             if close_count == self._close_count:
-                if self._link is not None and self._link.is_open:
-                    return self._link
-                link = await self._connect()
-                if close_count == self._close_count and link is not None:
-                    self._link = link
-                    return link
+                old = self._link
+                if old is not None and old.is_open and not old.should_reconnect(self._find_security):
+                    return old
+                try:
+                    link = await self._connect()
+                except BrokerUnreachableError:
+                    if old is None or not old.is_open:
+                        raise
+                    return old  # It renews its session with the earlier login.
                 if link is not None:
-                    link.close("closed")
+                    try:
+                        if old is not None and old.is_open:
+                            await old.close_after_responses()
+                        if close_count == self._close_count:
+                            self._link = link
+                            return link
+                    finally:
+                        if self._link is not link:
+                            link.close("closed")
             raise BrokerUnreachableError(f"{self.host}:{self.port} was closed while connecting")
 
     async def _connect(self) -> Link | None:
@@ -379,13 +395,13 @@ class BrokerClient:
             raise BrokerUnreachableError(reason)
         return link
 
-    def close(self) -> None:
+    def close(self, reason: str = "closed") -> None:
         """Closes the connection. Requests that wait for it or for a response fail at once. Later ones reconnect."""
         self._close_count += 1
         if self._attempt is not None:
             self._attempt.cancel()
         if self._link is not None:
-            self._link.close("closed")
+            self._link.close(reason)
             self._link = None
 
 

@@ -1,7 +1,9 @@
 """Requests of coordinators, leaders and repairs to other brokers, in a cluster."""
 
 import asyncio
+from asyncio.tasks import sleep
 from collections.abc import Collection
+from contextlib import suppress
 from itertools import count
 from typing import NamedTuple
 
@@ -9,17 +11,19 @@ from kstore._native.partition_set import PartitionSet
 from kstore.client.broker_client import BrokerClient, NewClient
 from kstore.cluster.image import BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
-from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, error_of
+from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, InvalidRequestError, error_of
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.replica.peer_questions import marker_client_id
 from kstore.server.metadata.member import Member
 
-# A connection can break without notice, and consumers wait for the markers on it. So the first time-out is short. It
-# is twice the time that the last request has waited, because the other broker may only be slow.
+# A connection can break without notice, and consumers wait for the markers on it. So it is replaced after a short
+# time, if a new one can be opened. That time is twice what the last request has waited, because the other broker may
+# only be slow.
 FIRST_TIMEOUT_MS = 3000
 LONGEST_TIMEOUT_MS = 30_000
+RECONNECT_PAUSE_S = 1
 ADD_PARTITIONS_VERSION = 4
 
 
@@ -113,19 +117,44 @@ class OtherBrokers:
         if known is None or known.endpoint != endpoint:
             if known is not None:
                 known.client.close()
-            client_id = marker_client_id(self._node_id, self._cluster.broker_epoch, next(self._link_numbers))
-            known = self._clients[purpose] = Link(endpoint, self._new_client(broker_id, endpoint, client_id))
+            known = self._clients[purpose] = self._new_link(broker_id, endpoint)
         loop, timeout_ms = asyncio.get_running_loop(), self._timeouts_ms.get(purpose, FIRST_TIMEOUT_MS)
         began_s = loop.time()
+        replacing: asyncio.TimerHandle | asyncio.Task[None]
+
+        def replace() -> None:
+            nonlocal replacing
+            replacing = loop.create_task(self._replace(purpose, known, timeout_ms))
+
+        replacing = loop.call_later(timeout_ms / 1000, replace)
         try:
-            return await known.client.ask(request, version, timeout_ms=timeout_ms)
+            return await known.client.ask(request, version, timeout_ms=LONGEST_TIMEOUT_MS)
         except BrokerUnreachableError:
             if self._clients.get(purpose) is known:
                 self._clients.pop(purpose).client.close()  # the next connection gets the next number
             raise
         finally:
+            replacing.cancel()
             waited_ms = min(round(1000 * (loop.time() - began_s)), timeout_ms)
             self._timeouts_ms[purpose] = min(max(FIRST_TIMEOUT_MS, 2 * waited_ms), LONGEST_TIMEOUT_MS)
+
+    def _new_link(self, broker_id: int, endpoint: BrokerEndpoint) -> Link:
+        client_id = marker_client_id(self._node_id, self._cluster.broker_epoch, next(self._link_numbers))
+        return Link(endpoint, self._new_client(broker_id, endpoint, client_id))
+
+    async def _replace(self, purpose: Purpose, silent: Link, timeout_ms: int) -> None:
+        """Fails the requests on a silent connection as soon as a new one is open."""
+        link = self._new_link(purpose.broker_id, silent.endpoint)
+        while True:
+            with suppress(BrokerUnreachableError, InvalidRequestError):
+                await link.client.connect()
+                break
+            await sleep(RECONNECT_PAUSE_S)
+        if self._clients.get(purpose) is silent and not self._is_closed:
+            self._clients[purpose] = link
+            silent.client.close(f"{link.client.host}:{link.client.port} did not respond within {timeout_ms} ms")
+        else:
+            link.client.close()
 
     def on_brokers_failed(self, broker_ids: Collection[int]) -> None:
         """Fails the requests to these brokers at once, because their partitions have other leaders now."""

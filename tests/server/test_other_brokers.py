@@ -64,3 +64,24 @@ def test_request_on_a_silent_connection_ends_soon_and_the_next_one_waits_longer(
                     await others.ask(2, WriteTxnMarkersRequest(markers=[]), 1)
 
     asyncio.run(ask())
+
+
+def test_slow_connection_is_kept_while_no_new_one_opens(monkeypatch) -> None:
+    monkeypatch.setattr(other_brokers, "FIRST_TIMEOUT_MS", 1)
+    monkeypatch.setattr(other_brokers, "RECONNECT_PAUSE_S", 0)
+
+    async def ask() -> None:
+        response, attempts = asyncio.get_running_loop().create_future(), []
+
+        async def refuse() -> None:
+            attempts.append(None)
+            if len(attempts) == 3:
+                response.set_result("late")
+            raise BrokerUnreachableError("the certificate has expired")
+
+        client: Any = SimpleNamespace(ask=lambda *_, **__: response, connect=refuse)
+        cluster: Any = SimpleNamespace(broker_epoch=5, endpoint_of=lambda _id: None)
+        others = OtherBrokers(cluster, node_id=1, new_client=lambda *_: client)
+        assert await others.ask(2, WriteTxnMarkersRequest(markers=[]), 1) == "late"
+
+    asyncio.run(ask())

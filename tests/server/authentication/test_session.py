@@ -268,3 +268,18 @@ def test_broker_client_uses_the_current_login(
 
     uvloop.run(use())
     assert count(broker, "successful_authentication") == connections
+
+
+def test_broker_client_keeps_its_login_while_the_new_one_fails(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kstore.client.login.RENEWAL_FRACTION", 0)
+    for module in ("client.login", "server.authentication.session"):
+        monkeypatch.setattr(f"kstore.{module}.MIN_RENEWAL_INTERVAL_MS", 0)
+    endpoint, logins = BrokerEndpoint(*broker.app.context.advertised["SASL_PLAINTEXT"]), [SECURITY]
+
+    async def use() -> None:
+        with closing(BrokerClient.to(endpoint, lambda _: logins[-1], client_id="test")) as client:
+            await client.ask(METADATA, 9, timeout_ms=30_000)
+            logins.append(ClientSecurity(None, "PLAIN", Login("unknown", "new")))
+            assert (await client.ask(METADATA, 9, timeout_ms=30_000)).brokers
+
+    uvloop.run(use())

@@ -44,6 +44,7 @@ def test_partitions_that_a_fetcher_gave_up_can_be_removed() -> None:
         start_task=start,
         clock=None,
         effects=None,
+        loop=SimpleNamespace(call_soon=lambda call, key: call(key)),
     )
     member: Any = SimpleNamespace()
     fetchers = ReplicaFetchers(context, member)
@@ -67,15 +68,23 @@ def test_partitions_are_spread_over_fetchers_as_kafka_spreads_them() -> None:
     assert fetcher_number(TopicPartition("orders", 3), 1) == 0
 
 
-def test_other_fetchers_take_over_when_their_number_changes() -> None:
+@pytest.mark.parametrize("can_connect", [True, False])
+def test_other_fetchers_take_over_when_their_number_changes(monkeypatch: pytest.MonkeyPatch, can_connect: bool) -> None:
     keys = [TopicPartition("orders", number) for number in range(8)]
     limits = ("max_bytes", "response_max_bytes", "min_bytes", "wait_max_ms", "backoff_ms")
     config = SimpleNamespace(**{f"replica_fetch_{name}": 1 for name in limits}, num_replica_fetchers=1)
 
     def start(work: Any) -> Any:
+        if work.__name__ == "_distribute":
+            asyncio.run(work)
         work.close()
         return SimpleNamespace(cancel=lambda: None)
 
+    async def connect(_task: FetchTask) -> None:
+        if not can_connect:
+            raise BrokerUnreachableError("the certificate has expired")
+
+    monkeypatch.setattr(FetchTask, "connect", connect)
     context: Any = SimpleNamespace(
         replicas=SimpleNamespace(partitions={key: Replica(key) for key in keys}, quotas=None),
         config=config,
@@ -83,6 +92,7 @@ def test_other_fetchers_take_over_when_their_number_changes() -> None:
         start_task=start,
         clock=None,
         effects=None,
+        loop=SimpleNamespace(call_soon=lambda call, key: call(key)),
     )
     member: Any = SimpleNamespace()
     fetchers = ReplicaFetchers(context, member)
@@ -91,7 +101,7 @@ def test_other_fetchers_take_over_when_their_number_changes() -> None:
     assert len(fetchers._tasks) == 1
     config.num_replica_fetchers, config.replica_fetch_max_bytes = 4, 77
     fetchers.match_config()
-    assert sorted(fetchers._tasks) == [FetcherKey(2, number) for number in range(4)]
+    assert sorted(fetchers._tasks) == [FetcherKey(2, number) for number in range(4 if can_connect else 1)]
     assert sorted(key for fetcher in fetchers for key in fetcher.fetch_states) == keys
     fetchers.match_config()
     assert {fetcher.limits.max_bytes for fetcher in fetchers} == {77}
@@ -175,7 +185,9 @@ def test_many_new_partitions_cancel_one_request(fetching: Fetching) -> None:
     timers, closed = [], []
     fetcher, clock = fetching.fetcher, fetching.clock
     (partition,) = fetching._context.replicas.partitions.values()
-    fetching._context.loop = SimpleNamespace(call_later=lambda _, call: timers.append(call) or call)
+    fetching._context.start_task = lambda work: timers.append(work) or work
+    fetching._broker.endpoint_of = lambda _broker_id: None
+    fetching._new_client = lambda _endpoint: SimpleNamespace(connect=lambda: asyncio.sleep(0))
     fetching._close = lambda: closed.append(True)
     fetcher.limits = fetcher.limits._replace(wait_max_ms=500)
     fetching._is_fetching = True
@@ -185,7 +197,7 @@ def test_many_new_partitions_cancel_one_request(fetching: Fetching) -> None:
             fetcher.add(partition)
             fetching.wake()
         while timers:
-            timers.pop()()
+            asyncio.run(timers.pop())
         clock.advance(100)
     assert (len(closed), fetcher.has_long_wait) == (1, False)
     clock.advance(ADDING_MS)
