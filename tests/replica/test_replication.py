@@ -362,6 +362,20 @@ def test_follower_forgets_uncommitted_batches_below_the_leaders_start(one: Broke
     assert two.log.log_end_offset == 4 + count
 
 
+def test_follower_keeps_its_log_if_the_leader_continues_its_last_epoch(one: Broker, two: Broker) -> None:
+    one.lead(0, isr=(1, 2))
+    two.follow(one, 0)
+    append_as_producer(one, 2)
+    two.fetch(one)
+    two.restart(high_watermark=0)
+    one.append(b"b")
+    one.lead(1, isr=(1,))
+    one.partition.delete_records(2)
+    two.follow(one, 1)
+    two.fetch(one)
+    assert (two.log.log_start_offset, two.log.log_end_offset, list(two.log.producer_state.producers)) == (2, 3, [7])
+
+
 def test_follower_at_the_leaders_start_joins_only_with_that_start(one: Broker) -> None:
     one.lead(1, isr=(1,))
     one.append(b"a", b"b")
