@@ -72,6 +72,8 @@ class Leader(LeaderCore):
         # The first epoch since which this broker has been the leader without a break. Records appended since are kept.
         self.since_epoch: int = epoch if last_term is None else last_term.since_epoch
         self.elected_monotonic_ms: int = monotonic_ms if last_term is None else last_term.elected_monotonic_ms
+        # True if the broker that led before this one had left the cluster at the election (rule producer-state).
+        self.replaces_failed_leader: bool = last_term is not None and last_term.replaces_failed_leader
         self.partition_epoch = partition_epoch
         self.replicas = replicas
         self.isr_state = Committed(isr)
@@ -80,7 +82,7 @@ class Leader(LeaderCore):
         # Without a cluster this broker has the only replica, even if the topic had more in its old cluster.
         self.is_standalone = alive is None
         self.lag_time_max_ms = lag_time_max_ms
-        # Time of the last fetch or ISR check.
+        # Time of the last fetch or ISR check, or of an append soon after the election.
         self.last_activity_ms = monotonic_ms
         # The log end of a follower is -1 before its first fetch. An in-sync follower that has not fetched from this
         # leader yet keeps the high watermark where it is (rule new-leader-watermark).

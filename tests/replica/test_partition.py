@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore._native.replica.leader import PREVIOUS_LEADER_MS
+from kstore._native.replica.leader import FAILED_LEADER_MS, HANDOVER_MS
 from kstore.errors import (
     FencedLeaderEpochError,
     NotEnoughReplicasError,
@@ -183,15 +183,25 @@ def test_new_leader_refuses_later_batches_before_first_batch_of_producer(partiti
     assert partition.log.log_end_offset == 3
 
 
-def test_unknown_producer_may_start_anywhere_after_30_seconds(partition: Partition) -> None:
+@pytest.mark.parametrize(("has_failed", "hold_ms"), [(False, HANDOVER_MS), (True, FAILED_LEADER_MS)])
+def test_unknown_producer_may_start_anywhere_when_the_previous_leader_must_have_responded(
+    partition: Partition, has_failed: bool, hold_ms: int
+) -> None:
     """(KIP-360)"""
-    leader = lead_after_another(partition, 3)
-    leader.maybe_shrink_isr(ID, 1000 + PREVIOUS_LEADER_MS - 1)
+    lead_after_another(partition, 3).replaces_failed_leader = has_failed
+    leader = lead_after_another(partition, 4, monotonic_ms=1000 + hold_ms - 1)
     with pytest.raises(NotLeaderOrFollowerError):
         send(partition, 7)
-    leader = lead_after_another(partition, 4, monotonic_ms=1000 + PREVIOUS_LEADER_MS - 1)
-    leader.maybe_shrink_isr(ID, 1000 + PREVIOUS_LEADER_MS)
+    leader.maybe_shrink_isr(ID, 1000 + hold_ms)
     send(partition, 7)
+
+
+def test_transaction_waits_only_briefly_for_a_failed_leader(partition: Partition) -> None:
+    leader = lead_after_another(partition, 3)
+    leader.replaces_failed_leader = True
+    assert leader.previous_leader_may_hold_batches(True)
+    leader.maybe_shrink_isr(ID, 1000 + HANDOVER_MS)
+    assert not leader.previous_leader_may_hold_batches(True)
 
 
 @pytest.mark.parametrize(("epoch", "replicas"), [(0, (ME, 2)), (3, (ME,))], ids=["the first", "the only one"])

@@ -46,6 +46,7 @@ cdef class LeaderCore:
     cdef public int64_t last_activity_ms
     cdef public int64_t lag_time_max_ms
     cdef public bint is_standalone
+    cdef public bint replaces_failed_leader
     cdef public object alive
     # `replicas`, `followers` and `isr_state`, and what each append or fetch needs of them.
     cdef tuple replica_ids
@@ -67,7 +68,7 @@ cdef class LeaderCore:
     cdef LogAppendInfo write(
         self, object buffer, Py_ssize_t position, Py_ssize_t size, int64_t now_ms, bint wait, object checked, str origin
     )
-    cpdef bint previous_leader_may_hold_batches(self) except -1
+    cpdef bint previous_leader_may_hold_batches(self, bint is_transactional) except -1
     cpdef tuple advance_high_watermark(self)
     cdef int64_t own_end(self) noexcept
     cdef bint raise_high_watermark(self, int64_t end) except -1

@@ -7,7 +7,8 @@ from kstore.replica.isr import IsrState
 
 NEVER_MS: int
 NO_BROKER_EPOCH: int
-PREVIOUS_LEADER_MS: int
+HANDOVER_MS: int
+FAILED_LEADER_MS: int
 
 class HighWatermarkAdvanced:
     def __init__(self, topic_partition: TopicPartition, high_watermark: int) -> None: ...
@@ -37,7 +38,8 @@ class LeaderCore:
     followers: Mapping[int, ReplicaState]
     isr_state: IsrState
     elected_monotonic_ms: int
-    def previous_leader_may_hold_batches(self) -> bool: ...
+    replaces_failed_leader: bool
+    def previous_leader_may_hold_batches(self, is_transactional: bool) -> bool: ...
     def advance_high_watermark(self) -> tuple[Effect, ...]: ...
     def exclude_from_min_isr(self, copying: frozenset[int]) -> None: ...
     def min_isr(self) -> int: ...

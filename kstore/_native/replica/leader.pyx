@@ -18,8 +18,10 @@ from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, Unkn
 
 NEVER_MS = -(1 << 62)
 NO_BROKER_EPOCH = -1
-# How long a producer may wait for a response of the previous leader: request.timeout.ms is 30 s by default.
-PREVIOUS_LEADER_MS = 30_000
+# How long a producer may wait for a response of the previous leader. One that is still in the cluster responds as soon
+# as it learns of the election. One that has failed may stay silent for request.timeout.ms, which is 30 s by default.
+HANDOVER_MS = 1000
+FAILED_LEADER_MS = 30_000
 
 
 @cython.final
@@ -191,20 +193,24 @@ cdef class LeaderCore:
     ):
         return self.log.append_as_leader(
             buffer, position, size, self.epoch, now_ms, origin=origin,
-            previous_leader_may_hold_batches=self.previous_leader_may_hold_batches(), wait=wait, checked=checked,
+            previous_leader_may_hold_batches=self.previous_leader_may_hold_batches(False), wait=wait, checked=checked,
         )
 
-    cpdef bint previous_leader_may_hold_batches(self) except -1:
+    cpdef bint previous_leader_may_hold_batches(self, bint is_transactional) except -1:
         """True if another broker led until recently, so that producers may still wait for its responses.
 
         An idempotent producer has up to five batches in flight. It may send the first to the previous leader and the
         second to this one, which does not know the producer. Kafka appends the second and refuses the first when it is
         retried (KIP-360). The client then starts a new producer epoch and sends all batches again, so records are
         duplicated. If this leader refuses the second batch instead, the client retries all of them in order.
+
+        A producer that the partition has forgotten looks the same, and has to wait. A transaction would time out in a
+        long wait, and it cannot be committed without its first batch anyway.
         """
         if self.is_standalone or self.since_epoch == 0 or not self.follower_states:
             return False
-        return self.last_activity_ms - self.elected_monotonic_ms < <int64_t>PREVIOUS_LEADER_MS
+        cdef int64_t hold_ms = FAILED_LEADER_MS if self.replaces_failed_leader and not is_transactional else HANDOVER_MS
+        return self.last_activity_ms - self.elected_monotonic_ms < hold_ms
 
     cpdef tuple advance_high_watermark(self):
         """Raises the high watermark to the smallest log end of the in-sync replicas. Returns the effects."""

@@ -4,7 +4,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage, PartitionImage
-from kstore.model import TopicPartition
+from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.one_source import take_standing
 from kstore.server.metadata.catalog import log_config
@@ -32,6 +32,7 @@ def take_role(
     if (reason := refusal(context.config, image, key.topic)) is not None:
         effects = replicas.refuse(key, reason)
     elif state.leader == context.node_id:
+        previous_id = held.leader_id if (held := replicas.partitions.get(key)) else NO_LEADER
         effects = replicas.become_leader(
             key,
             topic_id=topic_id,
@@ -46,6 +47,8 @@ def take_role(
             partition_epoch=state.partition_epoch,
             move=move_of(context, state),
         )
+        if previous_id not in (NO_LEADER, context.node_id) and previous_id not in image.brokers:
+            on_previous_leader_failed(context, key)
     else:
         effects = replicas.become_follower(
             key,
@@ -61,6 +64,12 @@ def take_role(
     if key not in replicas.offline:
         isr = list(state.isr)
         log.info("%s: new state, leader=%d leader_epoch=%d isr=%s", key, state.leader, state.leader_epoch, isr)
+
+
+def on_previous_leader_failed(context: "CoreContext", key: TopicPartition) -> None:
+    """Tells a new leader that its predecessor may not have responded to its producers (rule producer-state)."""
+    if (partition := context.replicas.partitions.get(key)) and partition.leader is not None:
+        partition.leader.replaces_failed_leader = True
 
 
 def move_of(context: "CoreContext", state: PartitionImage) -> Move:

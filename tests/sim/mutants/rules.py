@@ -464,7 +464,7 @@ MUTANTS = (
         "producer-state",
         "a new leader takes a producer's later batches before its first",
         "_native.replica.leader:LeaderCore.previous_leader_may_hold_batches",
-        "return self.last_activity_ms - self.elected_monotonic_ms < <int64_t>PREVIOUS_LEADER_MS",
+        "return self.last_activity_ms - self.elected_monotonic_ms < hold_ms",
         "return False",
         ("tests/replica/test_partition.py",),
     ),

@@ -24,7 +24,7 @@ from kstore.protocol.messages.update_metadata import UpdateMetadataRequest
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.backends.zookeeper.leftover_logs import delete_with_topics
 from kstore.server.backends.zookeeper.metadata_cache import with_update
-from kstore.server.replication.roles import later_epoch_in_log, take_role
+from kstore.server.replication.roles import later_epoch_in_log, on_previous_leader_failed, take_role
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext
@@ -147,6 +147,9 @@ class ControllerRequestHandler:
             for partition in list(context.replicas.partitions.values()):
                 if partition.leader is not None:
                     context.effects.deliver(partition.leader.advance_high_watermark())
+                    # The controller sends the election before the brokers that are left.
+                    if (state := before.partition(partition.topic_partition)) and state.leader in failed:
+                        on_previous_leader_failed(context, partition.topic_partition)
         # A broker that restarts before the controller has noticed its failure never leaves the image. It only loses
         # its partitions.
         if deposed := _deposed_leaders(before, image, request) - failed:
