@@ -22,17 +22,18 @@ def limits() -> tuple[int, int]:
     return soft, min(soft // KEPT_SHARE, KEPT_MOST)
 
 
-def is_kept(descriptor: int, clients: int) -> bool:
+def is_kept(descriptor: int, clients: int, *, is_broker: bool = False) -> bool:
     """True if a client's new descriptor is in the reserve below the limit, so that the client must be refused.
 
     The system assigns the lowest free number. If files alone come near the limit, clients get half of the remaining
-    descriptors.
+    descriptors. Other brokers get half of what the clients have to leave.
     """
     limit, kept = limits()
     if descriptor < limit - kept:
         return False
     files = calls.count_descriptors() - clients
-    return descriptor >= limit - min(kept, max(limit - files, 0) // 2)
+    kept = min(kept, max(limit - files, 0) // 2)
+    return descriptor >= limit - (kept // 2 if is_broker else kept)
 
 
 def room_for_partitions() -> int:

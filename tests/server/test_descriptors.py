@@ -69,6 +69,13 @@ def test_clients_get_half_of_the_remaining_descriptors(monkeypatch, files, clien
     assert taken == clients
 
 
+def test_brokers_get_descriptors_that_clients_have_to_leave(monkeypatch):
+    monkeypatch.setattr(descriptors, "limits", lambda: (1024, 128))
+    monkeypatch.setattr(descriptors.calls, "count_descriptors", lambda: 900)
+    assert descriptors.is_kept(900, 800)
+    assert [descriptors.is_kept(number, 800, is_broker=True) for number in (959, 960)] == [False, True]
+
+
 def test_open_descriptors_are_counted(monkeypatch):
     before = descriptors.calls.count_descriptors()
     with open(os.devnull), open(os.devnull):

@@ -18,3 +18,11 @@ def control_plane_endpoint(config: ServerConfig, broker: BrokerImage) -> BrokerE
 
 def is_listener_for_brokers(config: ServerConfig, listener: str) -> bool:
     return listener in (config.inter_broker_listener, config.control_plane_listener)
+
+
+def is_reserved_for_brokers(config: ServerConfig, listener: str) -> bool:
+    """True for a listener for brokers, unless the clients use it too because they have no other (KIP-402)."""
+    if not (config.is_in_cluster and is_listener_for_brokers(config, listener)):
+        return False
+    has_other = any(not is_listener_for_brokers(config, each.listener) for each in config.listeners)
+    return has_other or listener == config.control_plane_listener != config.inter_broker_listener

@@ -2,6 +2,9 @@
 
 One address cannot use up all connections, and all clients together cannot use up the machine (KIP-306, KIP-402;
 ConnectionQuotas in SocketServer.scala). Only accepted connections that are still open count.
+
+Clients cannot lock the brokers out of a listener of their own. `max.connections` does not apply to it, and the
+connections of an address to the other listeners do not count there.
 """
 
 import logging
@@ -9,6 +12,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from kstore.cluster.host_names import look_up
+from kstore.server.config.control_plane import is_reserved_for_brokers
 from kstore.server.config.endpoints import canonical_address
 from kstore.server.config.server_config import ServerConfig
 
@@ -21,7 +25,8 @@ class ConnectionLimits:
     def __init__(self) -> None:
         # Address -> connections, of the hosts that max.connections.per.ip.overrides names.
         self.of_hosts: Mapping[str, int] = {}
-        self._by_ip: Counter[str] = Counter()
+        # Address -> listener -> connections.
+        self._by_ip: dict[str, Counter[str]] = {}
         self._by_listener: Counter[str] = Counter()
 
     @property
@@ -30,28 +35,29 @@ class ConnectionLimits:
 
     def refusal(self, ip: str, listener: str, config: ServerConfig) -> str | None:
         """The reason why a new connection would exceed a limit, or None."""
-        limit = config.max_connections
-        if self.total >= limit:
-            return f"max.connections is {limit}"
-        of_listener = config.listener_connection_limits.get(listener, limit)
-        if self._by_listener[listener] >= of_listener:
+        is_reserved = is_reserved_for_brokers(config, listener)
+        if self.total >= config.max_connections and not is_reserved:
+            return f"max.connections is {config.max_connections}"
+        of_listener = config.listener_connection_limits.get(listener)
+        if of_listener is not None and self._by_listener[listener] >= of_listener:
             return f"max.connections of listener {listener} is {of_listener}"
         address = plain(ip)
         of_host = self.of_hosts.get(address, config.max_connections_per_ip)
         of_ip = config.ip_connection_limits.get(address, of_host)
-        if self._by_ip[address] >= of_ip:
+        counts = self._by_ip.get(address) or Counter()
+        if (counts[listener] if is_reserved else counts.total()) >= of_ip:
             return f"max.connections.per.ip is {of_ip} for {address}"
         return None
 
     def opened(self, ip: str, listener: str) -> None:
-        self._by_ip[plain(ip)] += 1
+        self._by_ip.setdefault(plain(ip), Counter())[listener] += 1
         self._by_listener[listener] += 1
 
     def closed(self, ip: str, listener: str) -> None:
         self._by_listener[listener] -= 1
         address = plain(ip)
-        self._by_ip[address] -= 1
-        if not self._by_ip[address]:
+        self._by_ip[address][listener] -= 1
+        if not self._by_ip[address].total():
             del self._by_ip[address]
 
 

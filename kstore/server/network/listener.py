@@ -28,6 +28,7 @@ from kstore._native.system import calls
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import HIGHEST_API_KEY
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.server.config.control_plane import is_reserved_for_brokers
 from kstore.server.config.endpoints import Endpoint, canonical_address
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import is_kept
@@ -264,6 +265,7 @@ class Listeners:
         if not self._turns.has_reached(self._places.get(listening, 0)):
             return
         self._places[listening] = self._turns.place_in_queue()
+        is_reserved = is_reserved_for_brokers(self.config, endpoint.listener)
         for _ in range(ACCEPTED_A_TURN):
             try:
                 client, address = listening.accept()
@@ -281,7 +283,7 @@ class Listeners:
             if self.is_refusing or address is None:  # macOS has no address of a connection that was reset.
                 client.close()
                 continue
-            if is_kept(client.fileno(), self._limits.total + 1):
+            if is_kept(client.fileno(), self._limits.total + 1, is_broker=is_reserved):
                 self._rarely.log("kept", logging.WARNING, "closed new connections on %s: no file descriptors", endpoint)
                 client.close()
                 continue

@@ -84,3 +84,30 @@ def test_closed_connections_leave_no_state():
         let_in(limits, settings, (str(number), "A"))
         limits.closed(str(number), "A")
     assert not limits._by_ip
+
+
+def cluster_config(listeners, *overrides):
+    return config(
+        "zookeeper.connect=127.0.0.1:2181",
+        "listeners=" + ",".join(f"{name}://127.0.0.1:{9092 + index}" for index, name in enumerate(listeners)),
+        "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT",
+        "inter.broker.listener.name=B",
+        *overrides,
+    )
+
+
+@pytest.mark.parametrize("limit", ["max.connections=1", "max.connections.per.ip=1"])
+def test_clients_do_not_lock_brokers_out_of_their_own_listeners(limit):
+    settings = cluster_config("ABC", "control.plane.listener.name=C", limit)
+    clients = [("1", "A"), ("1", "A"), ("1", "B"), ("1", "C")]
+    assert let_in(ConnectionLimits(), settings, *clients) == [True, False, True, True]
+
+
+def test_listener_that_brokers_share_with_clients_is_limited():
+    settings = cluster_config("BC", "control.plane.listener.name=C", "max.connections=1")
+    assert let_in(ConnectionLimits(), settings, ("1", "B"), ("2", "B"), ("3", "C")) == [True, False, True]
+
+
+def test_listener_for_brokers_keeps_its_own_limit():
+    settings = cluster_config("AB", "listener.name.b.max.connections=1")
+    assert let_in(ConnectionLimits(), settings, ("1", "B"), ("2", "B")) == [True, False]
