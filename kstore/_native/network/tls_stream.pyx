@@ -32,8 +32,9 @@ cdef enum:
     HEADER = 5
     MAX_PLAINTEXT = 16 * 1024
     MAX_RECORD = HEADER + MAX_PLAINTEXT + 2048
-    # OpenSSL answers some records by itself. These answers wait for the next response, up to this many bytes.
-    MAX_ALERTS = 1024
+    # OpenSSL replies to some records by itself. So many bytes of replies may wait for a socket that is full. Java asks
+    # for new keys after each record of the response that it is reading, which makes 100 KB of replies for 55 MiB.
+    MAX_REPLIES = 256 * 1024
     # For one system call. A full scratch buffer has 16 records.
     MAX_SENT_RECORDS = 32
     # From openssl/bio.h and openssl/ssl.h.
@@ -171,8 +172,7 @@ cdef class TlsStream(EncryptedStream):
         except SSLWantReadError:
             # A record was for OpenSSL itself, such as a key update.
             self.given = 0
-            if self.outgoing.pending > MAX_ALERTS:
-                self.fail("too many attempts to renegotiate")
+            self.send_replies()
             return 0
         except OSError as error:
             self.fail(str(error))
@@ -181,6 +181,20 @@ cdef class TlsStream(EncryptedStream):
         if size < room or not self.session.pending():
             self.given -= 1
         return size
+
+    cdef int send_replies(self) except -1:
+        """Sends what OpenSSL has written by itself. What the socket does not take goes with the next response."""
+        if not self.outgoing.pending:
+            return 0
+        try:
+            if self.flush():
+                self.unsent.append(self.take_output())
+                self.flush()
+        except OSError as error:
+            self.fail(str(error))
+        if self.outgoing.pending > MAX_REPLIES:
+            self.fail("the peer asks for new keys too often, and does not read the replies")
+        return 0
 
     cdef Py_ssize_t read(self, char *to, Py_ssize_t room) except -1:
         """`session.read`, which costs as much as the decryption of a small record. So OpenSSL is called first.
