@@ -29,17 +29,18 @@ PROTOCOLS = {
 class Pki:
     """An authority, and PEM files that each contain a key and its certificate."""
 
-    def __init__(self, directory: Path, name: str = "authority") -> None:
+    def __init__(self, directory: Path, name: str = "authority", *, lifetime: timedelta = timedelta(days=100)) -> None:
         directory.mkdir(parents=True, exist_ok=True)
         self.directory = directory
-        self.authority = create_authority(name, now=datetime.now(UTC), days=100)
+        self.authority = create_authority(name, now=datetime.now(UTC) + lifetime - timedelta(days=100), days=100)
         self.trust = directory / "authority.pem"
         self.trust.write_bytes(self.authority.certificate_pem)
         self.broker, self.alice = self.issue("broker"), self.issue(USER)
         self.expired, self.elsewhere = self.issue("broker", days=-1), self.issue("broker", ["elsewhere.invalid"])
 
-    def issue(self, name: str, hosts: Sequence[str] = ("127.0.0.1",), *, days: int = 30) -> Path:
-        identity = issue(self.authority, name, hosts, now=datetime.now(UTC) - timedelta(days=2), days=days + 2)
+    def issue(self, name: str, hosts: Sequence[str] = ("127.0.0.1",), *, days: int = 30, seconds: float = 0) -> Path:
+        began = datetime.now(UTC) - timedelta(days=2, seconds=-seconds)
+        identity = issue(self.authority, name, hosts, now=began, days=days + 2)
         path = self.directory / f"{identity.certificate.serial_number:x}.pem"
         path.write_bytes(identity.key_pem + identity.certificate_pem)
         return path

@@ -43,6 +43,14 @@ class ListenerTls:
         except ssl.SSLError as error:
             raise ConfigError(f"{self.key_store.source}: {description}: {describe_error(error)}") from None
 
+    def accepts_itself(self) -> bool:
+        """True if a broker with the same stores can connect to this listener now."""
+        try:
+            check_handshake(self.config, self.context)
+        except ssl.SSLError:
+            return False
+        return True
+
     def check_replaces(self, earlier: "ListenerTls") -> None:
         """Raises ConfigError if clients or ACLs may depend on a name that the new certificate lacks."""
         old, new = earlier.key_store.chain[0], self.key_store.chain[0]

@@ -99,16 +99,16 @@ class SecuredListener:
             limits_ms.append(max(1, expiry_ms - now_ms))
         return min(*limits_ms, MAX_LIFETIME_MS) if limits_ms else 0
 
-    def check_replaces(self, earlier: "SecuredListener", now_ms: int) -> None:
+    def check_replaces(self, earlier: "SecuredListener") -> None:
         """Raises ConfigError if the change would cut off clients, or brokers that still have the earlier stores."""
         if self.token_rules != earlier.token_rules:
             raise ConfigError(f"the settings of {OAUTHBEARER} change only with a restart; put them into the file")
         if self.tls is None or earlier.tls is None:
             return
         self.tls.check_replaces(earlier.tls)
-        # Check that old and new stores accept each other, unless the old certificate has expired: it fails every
-        # handshake, and must still be replaceable.
-        if self.source.is_for_brokers and earlier.tls.key_store.chain[0].expiry_ms > now_ms:
+        # Check that old and new stores accept each other, unless the old ones fail every handshake. Their certificate
+        # or an authority has expired then, and must still be replaceable.
+        if self.source.is_for_brokers and earlier.tls.accepts_itself():
             self.tls.check_accepts(earlier.tls, "a broker with the old stores cannot connect")
             earlier.tls.check_accepts(self.tls, "a broker with the new stores cannot connect")
 

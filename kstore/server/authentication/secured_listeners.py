@@ -90,7 +90,7 @@ class SecuredListeners:
         try:
             listener = SecuredListener(source, self._read_section)
             if earlier is not None:
-                listener.check_replaces(earlier, self.clock.now_ms())
+                listener.check_replaces(earlier)
         except ConfigError as error:
             stored = ", ".join(key for key in config.broker if key.startswith(f"listener.name.{name.lower()}."))
             hint = f" (set at run time, which overrides the file: {stored})" if stored and earlier is None else ""

@@ -3,12 +3,12 @@
 import logging
 import shutil
 import ssl
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
 from kstore._native.system_clock import SystemClock
-from kstore.clock import ManualClock
 from kstore.cluster.image import ClusterImage
 from kstore.errors import ConfigError
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
@@ -19,6 +19,7 @@ from kstore.server.config.stored_passwords import to_stored
 from tests.fix_broker import Broker
 from tests.fix_metrics import collect
 from tests.fix_tls import StartSecured, connect, is_served, log_in
+from tests.judge.java import wait_until
 from tests.judge.secured_listeners import PASSWORD, PROTOCOLS, Pki, alter_broker, jaas, secured_config
 
 PLAIN_JAAS = "listener.name.sasl_plaintext.plain.sasl.jaas.config"
@@ -146,13 +147,20 @@ def test_brokers_must_be_able_to_connect_to_each_other(pki: Pki, other_pki: Pki)
         SecuredListeners(config, SystemClock(), {}).check(config.with_dynamic({}, foreign), foreign)
 
 
-def test_expired_certificate_of_brokers_can_be_replaced(pki: Pki, other_pki: Pki) -> None:
+@pytest.mark.extended
+@pytest.mark.parametrize("expiring", ["certificate", "authority"])
+def test_expired_stores_of_brokers_can_be_replaced(other_pki: Pki, tmp_path: Path, expiring: str) -> None:
+    """OpenSSL has no other clock than the system's."""
+    pki = Pki(tmp_path, lifetime=timedelta(seconds=5) if expiring == "authority" else timedelta(days=1))
+    if expiring == "certificate":
+        pki.broker = pki.issue("broker", days=0, seconds=5)
     config = cluster_config(pki, "inter.broker.listener.name=SSL")
-    listeners = SecuredListeners(config, ManualClock(1 << 50), {})
-    earlier = listeners.client_security("SSL")
+    listeners = SecuredListeners(config, SystemClock(), {})
+    earlier = listeners.by_name["SSL"].tls
+    wait_until(lambda: not earlier.accepts_itself(), timeout=60, what="the expiry")
     foreign = {f"listener.name.ssl.{key}": value for key, value in other_pki.stores(other_pki.broker).items()}
     listeners.reload(config.with_dynamic({}, foreign))
-    assert listeners.client_security("SSL") != earlier
+    assert listeners.by_name["SSL"].tls.accepts_itself()
 
 
 def test_trust_store_of_jvm_and_its_replacement(
