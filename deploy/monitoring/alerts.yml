@@ -73,6 +73,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the broker does not reach ZooKeeper"
 
+      - alert: BrokerCutOff
+        expr: kstore_lost_contacts > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the broker does not reach its controller or other brokers; run kstore cluster status"
+
       - alert: TransactionStuck
         expr: kstore_oldest_open_transaction_age_seconds > 900
         for: 1m

@@ -257,6 +257,12 @@ class BrokerClient:
         self._close_count = 0
         self._connecting = asyncio.Lock()
         self._attempt: asyncio.Future[Link] | None = None
+        self._series: Series | None = None
+
+    @property
+    def series_sent_s(self) -> float:
+        """The time of the event loop at which the latest request of a series was sent."""
+        return -math.inf if self._series is None else self._series.sent_s
 
     @classmethod
     def to(
@@ -307,7 +313,7 @@ class BrokerClient:
         while request is not None:
             if link.should_reconnect(self._find_security):
                 link = await self._connected()
-            series = Series(requester, version, timeout_ms / 1000, partial(link.close, timed_out))
+            series = self._series = Series(requester, version, timeout_ms / 1000, partial(link.close, timed_out))
             try:
                 await link.renew_session(self._find_security)
                 await link.ask(request, version, series)

@@ -13,6 +13,7 @@ class ProblemKind(StrEnum):
     FULL_DISK = "full-disk"
     NO_ZOOKEEPER = "no-zookeeper"
     NO_CONTROLLER = "no-controller"
+    NO_CONTACT = "no-contact"
     WAITING_ARCHIVE = "waiting-archive"
     STOPPED_UPLOADS = "stopped-uploads"
     FAILING_STORE = "failing-store"

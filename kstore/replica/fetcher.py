@@ -62,6 +62,9 @@ NOT_READY_ERRORS = error_codes(
     "UNKNOWN_LEADER_EPOCH", "UNKNOWN_TOPIC_ID", "UNKNOWN_TOPIC_OR_PARTITION", "NOT_LEADER_OR_FOLLOWER"
 )
 
+# The leader does not take this broker for a follower.
+DENIALS = error_codes("CLUSTER_AUTHORIZATION_FAILED", "TOPIC_AUTHORIZATION_FAILED")
+
 LIST_OFFSETS_VERSION = 9
 
 # How often a partition on a full disk asks for the leader's log bounds.
@@ -99,7 +102,7 @@ class Fetcher(FetcherCore):
     `partitions` returns the replica of a partition, or None if it is gone.
     """
 
-    __slots__ = ("_quotas", "_rarely", "failed_partitions", "leader_id")
+    __slots__ = ("_quotas", "_rarely", "denial", "failed_partitions", "leader_id")
 
     def __init__(
         self,
@@ -116,6 +119,8 @@ class Fetcher(FetcherCore):
         self.fetch_states: dict[TopicPartition, PartitionFetchState] = {}
         # Not fetched until the controller sends them again.
         self.failed_partitions: set[TopicPartition] = set()
+        # The name of the last error in DENIALS. The caller resets it.
+        self.denial = ""
         # Size of all records received.
         self.bytes_in = 0
         self.last_response_ms = NEVER_MS
@@ -253,6 +258,7 @@ class Fetcher(FetcherCore):
     # --- errors ---
 
     def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:
+        self._note_denial(error_code)
         self._session.on_error(error_code)
         self._session_errors += 1
         if error_code in SESSION_ERRORS and self._session_errors == 1:
@@ -265,6 +271,7 @@ class Fetcher(FetcherCore):
         self, partition: Partition, state: PartitionFetchState, error_code: int, monotonic_ms: int
     ) -> None:
         key = partition.topic_partition
+        self._note_denial(error_code)
         if error_code == OffsetOutOfRangeError.code:
             self.require(state, Need.BOUNDS)
         elif error_code == FencedLeaderEpochError.code:
@@ -278,6 +285,10 @@ class Fetcher(FetcherCore):
             else:
                 logger.info(*line)
             state.delayed_until_ms = monotonic_ms + self.limits.backoff_ms
+
+    def _note_denial(self, error_code: int) -> None:
+        if error_code in DENIALS:
+            self.denial = error_name(error_code)
 
     def on_append_error(
         self,

@@ -2,20 +2,22 @@
 
 import asyncio
 from asyncio.tasks import sleep
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from itertools import count
 from typing import NamedTuple
 
 from kstore._native.partition_set import PartitionSet
-from kstore.client.broker_client import BrokerClient, NewClient
+from kstore.client.broker_client import CONNECT_TIMEOUT_S, BrokerClient, NewClient
 from kstore.cluster.image import BrokerEndpoint
 from kstore.coordinator.writes import ProducerEpoch
 from kstore.errors import NONE, BrokerUnreachableError, CoordinatorNotAvailableError, InvalidRequestError, error_of
 from kstore.model import NO_LEADER, TopicPartition
+from kstore.protocol.api_keys import api_name
 from kstore.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
 from kstore.protocol.schema import RequestMessage, ResponseType
 from kstore.replica.peer_questions import marker_client_id
+from kstore.server.metadata.contact import Contact, LostContact
 from kstore.server.metadata.member import Member
 
 # A connection can break without notice, and consumers wait for the markers on it. So it is replaced after a short
@@ -24,6 +26,8 @@ from kstore.server.metadata.member import Member
 FIRST_TIMEOUT_MS = 3000
 LONGEST_TIMEOUT_MS = 30_000
 RECONNECT_PAUSE_S = 1
+# Failed requests stop counting as a lost contact after this time. It is longer than an attempt to connect.
+LAPSE_S = CONNECT_TIMEOUT_S + 5
 ADD_PARTITIONS_VERSION = 4
 
 
@@ -46,6 +50,7 @@ class OtherBrokers:
         # replicas. So a verification has a connection of its own.
         self._clients: dict[Purpose, Link] = {}
         self._timeouts_ms: dict[Purpose, int] = {}
+        self._contacts: dict[Purpose, Contact] = {}
         self._link_numbers = count()
         self._is_closed = False
 
@@ -128,15 +133,24 @@ class OtherBrokers:
 
         replacing = loop.call_later(timeout_ms / 1000, replace)
         try:
-            return await known.client.ask(request, version, timeout_ms=LONGEST_TIMEOUT_MS)
-        except BrokerUnreachableError:
+            response = await known.client.ask(request, version, timeout_ms=LONGEST_TIMEOUT_MS)
+        except BrokerUnreachableError as error:
             if self._clients.get(purpose) is known:
+                if purpose not in self._contacts:
+                    sending = f"sending {api_name(purpose.api_key)} to"
+                    self._contacts[purpose] = Contact(broker_id, sending, lapse_s=LAPSE_S)
+                self._contacts[purpose].on_failure(error, began_s)
                 self._clients.pop(purpose).client.close()  # the next connection gets the next number
             raise
         finally:
             replacing.cancel()
             waited_ms = min(round(1000 * (loop.time() - began_s)), timeout_ms)
             self._timeouts_ms[purpose] = min(max(FIRST_TIMEOUT_MS, 2 * waited_ms), LONGEST_TIMEOUT_MS)
+        self._contacts.pop(purpose, None)
+        return response
+
+    def lost_contacts(self) -> Iterator[LostContact]:
+        return (lost for contact in self._contacts.values() for lost in contact.losses())
 
     def _new_link(self, broker_id: int, endpoint: BrokerEndpoint) -> Link:
         client_id = marker_client_id(self._node_id, self._cluster.broker_epoch, next(self._link_numbers))
@@ -160,6 +174,7 @@ class OtherBrokers:
         """Fails the requests to these brokers at once, because their partitions have other leaders now."""
         for purpose in [each for each in self._clients if each.broker_id in broker_ids]:
             self._clients.pop(purpose).client.close()
+        self._contacts = {key: each for key, each in self._contacts.items() if key.broker_id not in broker_ids}
 
     def close(self) -> None:
         self._is_closed = True

@@ -9,6 +9,7 @@ from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.stalls import DiskState, LoopState
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.healing.workers import NotNowError
+from kstore.server.metadata.contact import LostContact
 from tests.damage.cluster import Cluster
 from tests.damage.harm import FIELDS, batches_in, flip
 from tests.log.build import batch
@@ -78,6 +79,11 @@ def lose_controller(cluster, monkeypatch):
     monkeypatch.setattr(cluster.all[1].context.backend.member, "is_registered", False)
 
 
+def lose_leader(cluster, monkeypatch):
+    lost = LostContact(1, "fetching from", 60, "the certificate has expired")
+    monkeypatch.setattr(cluster.all[1].context.backend.member.fetchers, "lost_contacts", lambda: [lost])
+
+
 def lose_zookeeper(cluster, monkeypatch):
     monkeypatch.setattr(cluster.all[1].context.backend.member.session, "state", "suspended")
 
@@ -106,6 +112,7 @@ TROUBLES: dict[Callable, tuple[int, str, tuple[str, ...]]] = {
     set_clock_ahead: (0, "Clocks differ", ("Clocks differ", "broker 2", "20 min ahead of broker", "NTP")),
     stop_broker: (3, "1 broker down or hung", ("down, or its disk hangs", "before you restart it")),
     lose_controller: (3, "No controller", ("No controller", "broker 2", "does not hear from its controller")),
+    lose_leader: (3, "No contact", ("No contact", "broker 2", "from broker 1 fails: the certificate has expired")),
     lose_zookeeper: (3, "No ZooKeeper", ("No ZooKeeper", "broker 2", "No leader can be elected")),
     hold_deletion: (0, "Deletion waits", ("scratch", "its deletion waits for broker 9", "an empty log directory")),
     deny_describe: (0, "In sync, rest unknown", ("nknown", "lacks the permission Describe on the cluster")),

@@ -27,6 +27,7 @@ def row(broker: int, **changes: object) -> dict[str, object]:
         ("others", None, 1, "two: the broker is not in the cluster"),
         ("others", [row(1), row(2, problem="silent-broker")], 3, "two: silent-broker"),
         ("others", [row(1, problem="silent-broker"), row(2, problem="full-disk")], 3, ""),
+        ("others", [row(1), row(2, problem="no-contact")], 3, "two: no-contact"),
         ("own", [row(1, problem="no-zookeeper"), row(2)], 3, "one: no-zookeeper"),
         ("own", [row(1), row(2, out_of_sync=5)], 3, ""),
         ("own", [row(1, out_of_sync=5), row(2)], 3, "one: 5 replicas are out of sync"),

@@ -15,6 +15,7 @@ CASES = {
     "FollowerLagGrows": ("kafka_server_replicafetchermanager_maxlag", "900-10x30", GROWING),
     "FollowerStopped": ("kafka_server_replicafetchermanager_failedpartitionscount", ZERO, ONE),
     "IsrShrinksOften": ("kafka_server_replicamanager_isrshrinks_total", "0x27 9x3", GROWING),
+    "BrokerCutOff": ("kstore_lost_contacts", ZERO, ONE),
     "ZooKeeperUnreachable": ("kafka_server_sessionexpirelistener_sessionstate", ONE, ZERO),
     "TransactionStuck": ("kstore_oldest_open_transaction_age_seconds", "60x30", "0+60x30"),
     "TransactionHanging": ("kafka_server_replicamanager_partitionswithlatetransactionscount", ZERO, ONE),

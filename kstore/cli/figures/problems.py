@@ -90,7 +90,14 @@ WORDINGS: Mapping[str, Wording] = {
         "No controller",
         "warn",
         "The broker is starting, or does not hear from its controller, so its view of the cluster may be outdated. It"
-        " continues by itself when the controller responds (docs/cluster/status.md).",
+        " continues by itself when the controller responds. If the controller is running, check the ports, certificates"
+        " and passwords between them (docs/failures/cut-off.md).",
+    ),
+    ProblemKind.NO_CONTACT: Wording(
+        "No contact",
+        "warn",
+        "Writes with acks=all and transactions may fail, even if the replicas count as in sync. If the other broker is"
+        " running, check the ports, certificates and passwords between them (docs/failures/cut-off.md).",
     ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",
@@ -228,7 +235,7 @@ class Problems(NamedTuple):
 
     @property
     def has_broker_out_of_touch(self) -> bool:
-        return self._has(SILENT_BROKER, ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER)
+        return self._has(SILENT_BROKER, ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER, ProblemKind.NO_CONTACT)
 
     @property
     def is_unreachable(self) -> bool:

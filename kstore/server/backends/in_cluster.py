@@ -1,17 +1,20 @@
 """The common part of the back ends that have other brokers: replicas follow leaders, and leaders watch their ISR."""
 
+import logging
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 
 from kstore.cluster.image import BrokerEndpoint, BrokerImage, ClusterImage
 from kstore.isolation import log_failure
 from kstore.log.dirs.log_dirs import end_incarnation
 from kstore.model import TopicPartition
+from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.stalls import TICK_MS
 from kstore.server.context import Context
 from kstore.server.metadata.backend import FollowerLag, MetadataBackend, Periodic, Status
+from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.member import Member
 from kstore.server.other_brokers import OtherBrokers
 from kstore.server.replication.peers import client_to
@@ -19,6 +22,12 @@ from kstore.server.replication.replica_fetchers import ReplicaFetchers
 from kstore.server.replication.tombstone_guard import QUESTIONS_MS, TombstoneGuard
 from kstore.server.requests.effects import Replication
 from kstore.server.time_slices import TimeSlices
+
+log = logging.getLogger(__name__)
+
+CONTACTS_MS = 1000
+# The time between two warnings about the same peer.
+WARNING_PAUSE_S = 60
 
 
 class ClusterBackend(MetadataBackend, ABC):
@@ -29,6 +38,8 @@ class ClusterBackend(MetadataBackend, ABC):
         self._member = member
         self._fetchers = fetchers
         self._last_turn_s = time.monotonic()
+        self._lost_contacts: dict[int | None, LostContact] = {}
+        self._rarely = RateLimitedLogger(log, WARNING_PAUSE_S)
 
     def attach_replication(self, replication: Replication) -> OtherBrokers:
         context = self._context
@@ -64,8 +75,31 @@ class ClusterBackend(MetadataBackend, ABC):
         # The ISR is checked twice within replica.lag.time.max.ms (ReplicaManager.startup).
         yield max(self._context.config.replica_lag_time_max_ms // 2, 1), self.shrink_isrs
         yield TICK_MS, self.excuse_followers
+        yield CONTACTS_MS, self.check_contacts
         if self._context.config.log_cleaner_enable:
             yield QUESTIONS_MS, self._tombstone_guard.ask_replicas
+
+    def lost_contacts(self) -> Iterable[LostContact]:
+        return self._lost_contacts.values()
+
+    async def check_contacts(self) -> None:
+        """Keeps one loss for each peer. A broker that has left the cluster is not needed."""
+        assert self._context.other_brokers is not None
+        found: dict[int | None, LostContact] = {}
+        for lost in (
+            *self._fetchers.lost_contacts(),
+            *self.lost_control_contacts(),
+            *self._context.other_brokers.lost_contacts(),
+        ):
+            if lost.broker_id is None or lost.broker_id in self.live_brokers:
+                found.setdefault(lost.broker_id, lost)
+        self._lost_contacts = found
+        for lost in found.values():
+            self._rarely.log(lost.broker_id, logging.WARNING, "no contact for %d s: %s", lost.duration_s, lost)
+
+    @abstractmethod
+    def lost_control_contacts(self) -> Iterator[LostContact]:
+        """Those between the controller and the brokers."""
 
     async def shrink_isrs(self) -> None:
         """Proposes to remove lagging replicas from the ISR."""

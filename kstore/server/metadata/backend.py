@@ -22,6 +22,7 @@ from kstore.log.dirs.space_check import SpaceCheck
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.server.access.stores import AclStore, UserStore
 from kstore.server.apis import Apis
+from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import Dialect
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.quotas.store import QuotaStore
@@ -179,6 +180,10 @@ class MetadataBackend(ABC):
     def hears_controller(self) -> bool:
         """False if this broker's view of the cluster may be out of date."""
         return self.has_metadata
+
+    def lost_contacts(self) -> Iterable[LostContact]:
+        """The controller and the brokers that this broker needs and cannot reach."""
+        return ()
 
     @property
     def has_current_settings(self) -> bool:

@@ -27,6 +27,11 @@ def replication_metrics(context: Context) -> Metrics:
     yield _held_partitions(status)
     yield from _controller(context, status)
     yield from _session(status)
+    yield gauge(
+        "kstore_lost_contacts",
+        "Other brokers and controllers that this broker needs, and has not reached for 10 s",
+        len(list(context.backend.lost_contacts())),
+    )
     yield GaugeMetricFamily(
         "kafka_server_broker_metadata_metrics_last_applied_record_offset",
         "The offset in the metadata log of the KRaft controllers that has taken effect",

@@ -16,6 +16,7 @@ from kstore.model import ZERO_UUID, TopicPartition
 from kstore.protocol.messages.alter_partition import AlterPartitionRequest, AlterPartitionResponse
 from kstore.replica.effects import IsrProposed
 from kstore.replica.partition import Partition
+from kstore.server.metadata.contact import Contact
 from kstore.server.metadata.member import Member
 
 if TYPE_CHECKING:
@@ -37,6 +38,7 @@ class AlterPartitionManager:
         self._broker = broker
         self._waiting: dict[TopicPartition, IsrProposed] = {}
         self._sending = False
+        self.contact = Contact(None, "sending ISR changes to")
         # True if the last response left a proposal undecided.
         self._has_undecided = False
 
@@ -68,6 +70,7 @@ class AlterPartitionManager:
                     retry_ms = min(2 * retry_ms, MAX_RETRY_MS)
         finally:
             self._sending = False
+            self.contact.on_success()  # Nothing is left to send.
 
     def _partition_of(self, proposal: IsrProposed) -> Partition | None:
         """None if the topic was deleted. A new topic of its name goes through the same epochs."""
@@ -97,17 +100,21 @@ class AlterPartitionManager:
             response = await self._broker.ask_controller(request, VERSION, timeout_ms=TIMEOUT_MS)
         except (BrokerUnreachableError, InvalidRequestError) as error:
             log.info("ISR changes not sent yet, retrying: %s", error)
+            self.contact.on_failure(error)
             return False
         if response.error_code:
             is_expected = response.error_code in (NotControllerError.code, StaleBrokerEpochError.code)
             level = logging.INFO if is_expected else logging.ERROR
             log.log(level, "AlterPartition failed, retrying, error=%s", error_name(response.error_code))
+            self.contact.on_failure(error_name(response.error_code))
             return False
         results = {
             (topic.topic_id, part.partition_index): part for topic in response.topics for part in topic.partitions
         }
         if any(part.error_code == NotControllerError.code for part in results.values()):
+            self.contact.on_failure(error_name(NotControllerError.code))
             return False
+        self.contact.on_success()
         for proposal in proposals:
             self._on_result(proposal, results.get((proposal.topic_id, proposal.topic_partition.partition)))
         return True

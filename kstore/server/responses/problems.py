@@ -28,10 +28,7 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
             found.setdefault(problem.kind, []).append(problem)
 
     add(_of_disks(context))
-    if (session := context.backend.status().zookeeper_session) is not None and not session.is_connected:
-        found[ProblemKind.NO_ZOOKEEPER] = [Problem(kind=ProblemKind.NO_ZOOKEEPER, since_ms=-1)]
-    elif not context.backend.hears_controller:
-        found[ProblemKind.NO_CONTROLLER] = [Problem(kind=ProblemKind.NO_CONTROLLER, since_ms=-1)]
+    add(_of_contacts(context))
     for topic, reason in context.backend.waiting_deletions().items():
         add([Problem(kind=ProblemKind.WAITING_DELETION, since_ms=-1, topic=topic, detail=reason)])
     for log in list(context.replicas.logs.cleaner.in_repair):
@@ -58,6 +55,20 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
 def _in_log(kind: ProblemKind, log: PartitionLog, since_ms: int, detail: str = "") -> Problem:
     topic, index = log.topic_partition
     return Problem(kind=kind, since_ms=since_ms, log_dir=log.log_dir.path, topic=topic, partition=index, detail=detail)
+
+
+def _of_contacts(context: Context) -> Iterator[Problem]:
+    controller = None if context.backend.hears_controller else Problem(kind=ProblemKind.NO_CONTROLLER, since_ms=-1)
+    for lost in context.backend.lost_contacts():
+        since_ms, detail = context.clock.now_ms() - int(1000 * lost.duration_s), str(lost)[:500]
+        if lost.broker_id is None:
+            controller = Problem(kind=ProblemKind.NO_CONTROLLER, since_ms=since_ms, detail=detail)
+        else:
+            yield Problem(kind=ProblemKind.NO_CONTACT, since_ms=since_ms, detail=detail)
+    if (session := context.backend.status().zookeeper_session) is not None and not session.is_connected:
+        yield Problem(kind=ProblemKind.NO_ZOOKEEPER, since_ms=-1)
+    elif controller is not None:
+        yield controller
 
 
 def _of_disks(context: Context) -> Iterator[Problem]:

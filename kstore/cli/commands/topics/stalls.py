@@ -19,6 +19,7 @@ BLOCKING = (
     ProblemKind.HUNG_DISK,
     ProblemKind.LOST_RECORDS,
     ProblemKind.NO_CONTROLLER,
+    ProblemKind.NO_CONTACT,
     ProblemKind.NO_ZOOKEEPER,
 )
 # A throttled copy advances in bursts, so a shorter time says little.

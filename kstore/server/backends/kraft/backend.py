@@ -6,7 +6,7 @@ registers first (BrokerServer.scala), and so claims complete data before it has 
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack
 
 from kstore._native.system import calls
@@ -42,6 +42,7 @@ from kstore.server.config.usable_values import MIN_ISR
 from kstore.server.context import Context
 from kstore.server.metadata.backend import Features, Reconfigure, Results, Status, Stores, Targets
 from kstore.server.metadata.catalog import apply_configs
+from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import KRAFT
 from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.metadata.tiered import may_have_archive
@@ -354,6 +355,10 @@ class KraftBackend(ClusterBackend):
 
     def has_controller(self) -> bool:
         return self.member.lifecycle.has_controller and self.member.observer.is_current
+
+    def lost_control_contacts(self) -> Iterator[LostContact]:
+        for contact in (self.member.lifecycle.contact, self.member.observer.contact, self._alter_partitions.contact):
+            yield from contact.losses()
 
     def status(self) -> Status:
         image = self.member.image

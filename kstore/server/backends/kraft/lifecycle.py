@@ -22,6 +22,7 @@ from kstore.server.backends.kraft.features import SUPPORTED
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.context import Context
+from kstore.server.metadata.contact import Contact
 from kstore.server.metadata.member import NO_CONTROLLER_S
 
 log = logging.getLogger(__name__)
@@ -90,6 +91,7 @@ class Lifecycle:
         self._may_shut_down = False
         self._last_response_s = 0.0
         self._is_due = asyncio.Event()
+        self.contact = Contact(None, "sending heartbeats to")
 
     async def register(self, request: BrokerRegistrationRequest) -> int:
         """One attempt. Returns the error code. Raises BrokerUnreachableError."""
@@ -148,11 +150,12 @@ class Lifecycle:
         )
 
     async def _beat(self) -> bool:
-        request = self._heartbeat()
+        request, sent_s = self._heartbeat(), asyncio.get_running_loop().time()
         try:
             response = await self._quorum.ask(PURPOSE, request, HEARTBEAT_VERSION, 2 * QUICK_TIMEOUT_MS)
         except BrokerUnreachableError as error:
             rarely.log(None, logging.WARNING, "heartbeat failed: %s", error)
+            self.contact.on_failure(error, sent_s)
             return False
         if response.error_code in REPLACED:
             raise ConfigError(REPLACED_TEXT.format(self._node_id))
@@ -160,7 +163,9 @@ class Lifecycle:
             level = logging.INFO if response.error_code in NEW_CONTROLLER else logging.ERROR
             name = error_name(response.error_code)
             rarely.log(name, level, "heartbeat failed, error=%s", name)
+            self.contact.on_failure(name, sent_s)
             return False
+        self.contact.on_success()
         self._last_response_s = asyncio.get_running_loop().time()
         self._is_fenced, self._may_shut_down = response.is_fenced, response.should_shut_down
         return True

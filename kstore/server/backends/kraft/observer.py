@@ -23,6 +23,7 @@ from kstore.protocol.messages.fetch_snapshot import FetchSnapshotRequest
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quorum
 from kstore.server.config.cluster.controllers import ControllerAddress
+from kstore.server.metadata.contact import Contact
 from kstore.server.time_slices import in_slices
 
 rarely = RateLimitedLogger(logging.getLogger(__name__))
@@ -63,6 +64,7 @@ class Observer:
         # The error of the last response as a whole, such as INCONSISTENT_CLUSTER_ID.
         self.error_code = 0
         self._current_until_s = 0.0
+        self.contact = Contact(None, "fetching metadata from")
 
     @property
     def is_current(self) -> bool:
@@ -79,6 +81,7 @@ class Observer:
                 named = await self._follow(address)
             except BrokerUnreachableError as error:
                 rarely.log(address, logging.WARNING, "metadata not fetched: %s", error)
+                self.contact.on_failure(error)
             if named and epoch != self._epoch:
                 self._untried = named
             else:
@@ -113,6 +116,7 @@ class Observer:
                 is_first = self._has_tried_leader = False
                 self._untried = []
             self._quorum.on_leader(result.current_leader.leader_id, address)
+            self.contact.on_success()
             await self._take(address, result)
             replay = self.follower.replay
             if 0 < result.high_watermark <= replay.offset + 1 and not replay.in_transaction:

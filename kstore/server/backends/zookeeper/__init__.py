@@ -1,6 +1,6 @@
 """This broker as a member of a cluster with ZooKeeper.
 
 Files in dependency order: interfaces, stores, controller, metadata_cache, peer_check, config_listener, leftover_logs,
-controller_request_handler, first_metadata, full_disk_handover, controlled_shutdown, cluster_topics, cluster_member,
-backend, handlers.
+controller_request_handler, first_metadata, full_disk_handover, controlled_shutdown, controller_contact, cluster_topics,
+cluster_member, backend, handlers.
 """

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from functools import cached_property
 from typing import TYPE_CHECKING
@@ -21,11 +21,13 @@ from kstore.server.apis import APIS, CLUSTER_APIS, KRAFT_APIS, SHARE_APIS, Apis
 from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.backends.zookeeper.cluster_topics import ClusterTopics
+from kstore.server.backends.zookeeper.controller_contact import ASK_MS, ControllerContact
 from kstore.server.backends.zookeeper.stores.access import ZooKeeperAcls, ZooKeeperUsers
 from kstore.server.backends.zookeeper.stores.quotas import ZooKeeperQuotas
 from kstore.server.config.server_config import GROUP_PROTOCOLS
 from kstore.server.context import Context
-from kstore.server.metadata.backend import Dispatch, Reconfigure, Results, Status, Stores, Targets
+from kstore.server.metadata.backend import Dispatch, Periodic, Reconfigure, Results, Status, Stores, Targets
+from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import ZOOKEEPER
 from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.quotas.client_quotas import ClientQuotas
@@ -44,6 +46,7 @@ class ZooKeeperBackend(ClusterBackend):
     def __init__(self, context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None") -> None:
         self.member = ClusterMember(context, context.config, boot_id=boot_id, zookeeper=zookeeper)
         super().__init__(context, self.member, self.member.fetchers)
+        self._controller_contact = ControllerContact(context, self.member)
         # Off by default, because a broker of Kafka 3.9 can take none of their roles.
         self._has_share_groups = "share" in context.config.value(GROUP_PROTOCOLS)
         self.dialect = ZOOKEEPER._replace(has_group_configs=self._has_share_groups)
@@ -105,6 +108,10 @@ class ZooKeeperBackend(ClusterBackend):
         await self.member.close()
 
     # --- events ---
+
+    def periodic_tasks(self) -> Iterable[Periodic]:
+        yield from super().periodic_tasks()
+        yield ASK_MS, self._controller_contact.ask
 
     async def on_space_checked(self, *, has_space_again: bool) -> None:
         self.member.full_disk_handover.check(has_space_again=has_space_again)
@@ -188,6 +195,11 @@ class ZooKeeperBackend(ClusterBackend):
 
     def has_controller(self) -> bool:
         return self.may_lead and self.member.session.is_connected
+
+    def lost_control_contacts(self) -> Iterator[LostContact]:
+        yield from self._controller_contact.losses()
+        yield from self.member.alter_partitions.contact.losses()
+        yield from self.member.controller.executor.lost_contacts()
 
     def status(self) -> Status:
         member = self.member

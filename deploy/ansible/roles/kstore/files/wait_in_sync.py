@@ -13,7 +13,7 @@ from typing import Any
 
 MISSING_BROKER_S = 60
 MISSING = "the broker is not in the cluster"
-OUT_OF_TOUCH = ("silent-broker", "no-zookeeper", "no-controller", "unreachable-addresses")
+OUT_OF_TOUCH = ("silent-broker", "no-zookeeper", "no-controller", "no-contact", "unreachable-addresses")
 
 
 def find_faults(status: dict[str, Any], expected: set[int], scope: str, own_id: int) -> dict[int, str]:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import BrokerUnreachableError, InvalidRequestError
+from kstore.server.metadata.contact import Contact
 from kstore.server.replication.peers import client_to
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ class Channel:
         self._queue: asyncio.Queue[tuple[BrokerRequest, asyncio.Future[ControllerResponse]]] = asyncio.Queue()
         # Responses that have not arrived yet, in the order of their requests.
         self.pending: dict[asyncio.Future[ControllerResponse], None] = {}
+        self.contact = Contact(broker.id, "sending the controller's requests to")
         self._stopped = False
         self._task = context.start_task(self._run())
 
@@ -63,6 +65,7 @@ class Channel:
         while not self._stopped:
             request, response = await self._queue.get()
             body = await self._send_until_answered(request)
+            self.contact.on_success()
             self.pending.pop(response, None)
             if body is None or self._stopped:
                 return
@@ -74,9 +77,11 @@ class Channel:
         """Repeats a request until the broker responds. Returns the response, or None if this channel is stopped."""
         logged = ""
         while not self._stopped:
+            sent_s = self._loop.time()
             try:
                 return await self._client.ask(request.message, request.version, timeout_ms=REQUEST_TIMEOUT_MS)
             except (BrokerUnreachableError, InvalidRequestError) as error:
+                self.contact.on_failure(error, sent_s)
                 if str(error) != logged and not self._stopped:
                     logged = str(error)
                     log.info("broker %d: retrying a request of the controller: %s", self._broker_id, error)

@@ -25,6 +25,7 @@ from kstore.server.backends.zookeeper.controller.term import ControllerTerm
 from kstore.server.backends.zookeeper.controller.topic_durability import TopicDurability
 from kstore.server.backends.zookeeper.interfaces import ClusterBroker
 from kstore.server.config.control_plane import control_plane_endpoint
+from kstore.server.metadata.contact import LostContact
 from kstore.server.replication.peers import client_to
 from kstore.server.time_slices import TimeSlices, in_slices
 
@@ -195,6 +196,9 @@ class PlanExecutor:
             for request in requests
             if request.broker_id in self._channels
         ]
+
+    def lost_contacts(self) -> list[LostContact]:
+        return [lost for channel in self._channels.values() for lost in channel.contact.losses()]
 
     def sync_channels(self, brokers: Mapping[int, BrokerImage]) -> None:
         """Opens a channel to each live broker. One with a new registration or address gets a new channel."""
