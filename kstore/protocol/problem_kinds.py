@@ -23,4 +23,5 @@ class ProblemKind(StrEnum):
     HANGING_TRANSACTION = "hanging-transaction"
     LATE_DELETION = "late-deletion"
     WAITING_DELETION = "waiting-deletion"
+    EXPIRING_CERTIFICATE = "expiring-certificate"
     REPAIRED_RECORDS = "repaired-records"

@@ -94,6 +94,8 @@ class Tasks:
         if context.tiering is not None:
             context.tiering.start()
             wanted.append((BEAT_MS, context.tiering.tend))
+        if context.certificates is not None:
+            wanted.append((context.certificates.CHECK_MS, context.certificates.check))
         wanted += context.backend.periodic_tasks()
         self._running = [context.loop.create_task(self._repeat(*each)) for each in wanted]
 

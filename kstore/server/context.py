@@ -10,6 +10,7 @@ from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.quotas.store import QuotaStore
 
 if TYPE_CHECKING:
+    from kstore.server.expiring_certificates import ExpiringCertificates
     from kstore.server.groups.group_coordinator import GroupCoordinator
     from kstore.server.log_dir_moves.log_dir_moves import LogDirMoves
     from kstore.server.remote.tiering import Tiering
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 class Context(CoreContext):
     __slots__ = (
         "authorizer",
+        "certificates",
         "groups",
         "kept_arrays",
         "log_dir_moves",
@@ -32,6 +34,8 @@ class Context(CoreContext):
     )
 
     authorizer: Authorizer
+    # None for a broker that uses no TLS.
+    certificates: "ExpiringCertificates | None"
     groups: "GroupCoordinator"
     kept_arrays: KeptArrays
     log_dir_moves: "LogDirMoves"

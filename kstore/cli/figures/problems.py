@@ -180,6 +180,12 @@ WORDINGS: Mapping[str, Wording] = {
         " with that id and an empty log directory"
         ' (docs/failures/cluster.md, "A deleted topic waits for a broker").',
     ),
+    ProblemKind.EXPIRING_CERTIFICATE: Wording(
+        "Certificate expires",
+        "warn",
+        "New connections fail from that time on, also those between brokers. Renew the certificate, and load it"
+        " (docs/security/certificates.md). With Ansible, run site.yml.",
+    ),
     OTHER_VERSIONS: Wording(
         "Versions differ",
         "warn",

@@ -19,6 +19,7 @@ class ListenerTls:
         self.context = self.config.server_context()
         assert self.config.key_store is not None
         self.key_store = self.config.key_store
+        self.verifies_clients = self.context.verify_mode != ssl.CERT_NONE
         self._settings = settings
         self._mapping = PrincipalMapping(settings.get(RULES, "DEFAULT"))
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from kstore.clock import Clock
 from kstore.errors import ConfigError
 from kstore.security.client_security import ClientSecurity
+from kstore.security.expiry import DAY_MS
 from kstore.security.jaas import read_section, system_properties
 from kstore.security.oauth.mechanism import BearerServer
 from kstore.security.sasl import OAUTHBEARER, FindCredential, SaslServer
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-DAY_MS = 24 * 60 * 60 * 1000
-EXPIRY_WARNING_DAYS = 14
 CHECK_REVOCATION = "com.sun.net.ssl.checkRevocation"
 
 
@@ -115,6 +114,4 @@ class SecuredListeners:
         if listener.tls is not None:
             own = listener.tls.key_store.chain[0]
             days = (own.expiry_ms - self.clock.now_ms()) // DAY_MS
-            level = logging.WARNING if days < EXPIRY_WARNING_DAYS else logging.INFO
-            event = "certificate has expired" if days < 0 else "certificate loaded"
-            log.log(level, "listener %s: %s, subject=%r days_left=%d", listener.name, event, own.subject, days)
+            log.info("listener %s: certificate loaded, subject=%r days_left=%d", listener.name, own.subject, days)

@@ -281,6 +281,12 @@ class ServerConfig:
         return bool(self.zookeeper_connect) or self.controllers is not None
 
     @property
+    def uses_tls(self) -> bool:
+        """True if a listener has TLS, or the connection to ZooKeeper or to the controllers."""
+        protocols = [*self.protocols.values(), self.controllers.protocol if self.controllers else ""]
+        return any(each.endswith("SSL") for each in protocols) or self.zookeeper_security.tls is not None
+
+    @property
     def has_secured_listener(self) -> bool:
         return any(protocol != "PLAINTEXT" for protocol in self.protocols.values())
 

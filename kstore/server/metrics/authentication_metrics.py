@@ -4,9 +4,10 @@ from collections.abc import Iterator
 
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
+from kstore.security.expiry import DAY_MS
 from kstore.server.authentication.authenticator import TLS, Attempt, Authenticator
 from kstore.server.authentication.login_gate import NO_MECHANISM
-from kstore.server.authentication.secured_listeners import DAY_MS, SecuredListeners
+from kstore.server.authentication.secured_listeners import SecuredListeners
 
 
 def authentication_metrics(authenticator: Authenticator, now_ms: int) -> Iterator[Metric]:

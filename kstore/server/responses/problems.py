@@ -29,6 +29,8 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
 
     add(_of_disks(context))
     add(_of_contacts(context))
+    for sentence in context.certificates.describe().values() if context.certificates else ():
+        add([Problem(kind=ProblemKind.EXPIRING_CERTIFICATE, since_ms=-1, detail=sentence[:500])])
     for topic, reason in context.backend.waiting_deletions().items():
         add([Problem(kind=ProblemKind.WAITING_DELETION, since_ms=-1, topic=topic, detail=reason)])
     for log in list(context.replicas.logs.cleaner.in_repair):
