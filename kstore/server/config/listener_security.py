@@ -120,7 +120,9 @@ def _is_harmless(key: str, text: str) -> bool:
 
 
 def _unused_keys(given: Mapping[str, str], protocols: Mapping[str, str]) -> Iterator[str]:
-    used = {key for listener, protocol in protocols.items() for key in _keys_of(given, listener, protocol).values()}
+    """A key without a prefix is a default, so it counts as used even if each listener has a value of its own."""
+    keys = [_keys_of(given, listener, protocol) for listener, protocol in protocols.items()]
+    used = {key for each in keys for key in (*each, *each.values())}
     for key in given:
         definition = broker_key(base_name(key))
         if key in used or not is_security_key(key) or definition is None:

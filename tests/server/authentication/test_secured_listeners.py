@@ -136,6 +136,12 @@ def test_changed_password_applies_and_stays_secret(
     assert "-secret" not in described + caplog.text + reprs
 
 
+def test_reload_of_the_only_key_store_brings_no_warning(pki: Pki) -> None:
+    lines = [f"{key}={value}" for key, value in pki.stores(pki.broker).items()]
+    config = ServerConfig.from_arguments("data", 0, [*lines, "listeners=SSL://127.0.0.1:0"])
+    assert config.with_dynamic({}, {LOCATION: str(pki.broker)}).warnings == config.warnings
+
+
 def test_brokers_must_be_able_to_connect_to_each_other(pki: Pki, other_pki: Pki) -> None:
     with pytest.raises(ConfigError, match=r"sasl\.mechanism\.inter\.broker\.protocol is not set"):
         SecuredListeners(cluster_config(pki, "inter.broker.listener.name=SASL_SSL"), SystemClock(), {})
