@@ -138,7 +138,8 @@ class Authenticator:
         except TimeoutError:
             reason = "the handshake took too long"
         except OSError as error:
-            reason = describe_error(error)
+            # Many clients close the connection without a word if they refuse the certificate.
+            reason = describe_error(error) + tls.expiry_hint(self.listeners.clock.now_ms())
         except ValueError as error:
             reason = str(error)
         else:

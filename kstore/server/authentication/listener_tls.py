@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from kstore.errors import ConfigError
 from kstore.security.certificate import Certificate, parse_certificate
 from kstore.security.cipher_suites import Warn
+from kstore.security.expiry import find_expiring
 from kstore.security.principal_mapping import RULES, PrincipalMapping
 from kstore.security.tls import TlsConfig, check_handshake, describe_error
 
@@ -36,6 +37,13 @@ class ListenerTls:
     def certificates(self) -> dict[str, list[Certificate]]:
         trust_store = self.config.trust_store
         return {"keystore": self.key_store.chain, "truststore": trust_store.certificates if trust_store else []}
+
+    def expiry_hint(self, now_ms: int) -> str:
+        """The end of a message about a failed handshake. Empty unless this listener's certificate has expired."""
+        found = find_expiring(self.key_store, self.config.trust_store, now_ms, verifies_peers=False)
+        return "".join(
+            f"; this listener's certificate {each.subject!r} has expired" for each in found if each.expiry_ms <= now_ms
+        )
 
     def check_accepts(self, client: "ListenerTls", description: str) -> None:
         """Raises ConfigError if a broker with the stores of `client` cannot connect to this listener."""

@@ -4,6 +4,7 @@ import asyncio
 import socket
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING, cast
 
 from kstore._native.network.peer_socket import PeerSocket
@@ -62,6 +63,10 @@ async def shake_hands(sock: socket.socket, host: str, tls: ssl.SSLContext) -> "T
             await loop.sock_sendall(sock, outgoing.read())
             if not incoming.write(await loop.sock_recv(sock, READ_BYTES)):
                 raise ConnectionResetError("the connection was closed during the TLS handshake") from None
+        except ssl.SSLError:
+            with suppress(OSError):
+                await loop.sock_sendall(sock, outgoing.read())  # the alert with the reason
+            raise
         else:
             await loop.sock_sendall(sock, outgoing.read())
             return TlsStream(sock, session, incoming, outgoing, bytearray(SCRATCH_BYTES), addresses_of(session))

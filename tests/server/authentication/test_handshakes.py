@@ -40,6 +40,15 @@ def test_refused_certificates_free_their_places(start_secured: StartSecured, pki
     broker.wait_for(lambda app: app.listeners._limits.total == 0)
 
 
+def test_failed_handshake_names_the_expired_certificate(
+    start_secured: StartSecured, pki: Pki, caplog: pytest.LogCaptureFixture
+) -> None:
+    broker = start_secured()
+    with pytest.raises(ssl.SSLError):
+        connect(broker, "EXPIRED", pki.context(pki.alice))
+    broker.wait_for(lambda _app: "this listener's certificate 'CN=broker' has expired" in caplog.text)
+
+
 def test_sasl_ssl_can_require_certificate_and_login(start_secured: StartSecured, pki: Pki) -> None:
     broker = start_secured({"listener.name.sasl_ssl.ssl.client.auth": "required"})
     with connect(broker, "SASL_SSL", pki.context()) as client, pytest.raises((ssl.SSLError, ConnectionError)):
