@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
+from datetime import timedelta
 from pathlib import Path
 
 import javaproperties
@@ -15,6 +16,8 @@ import pytest
 from kstore._native.system_clock import SystemClock
 from kstore.server.authentication.secured_listeners import SecuredListeners
 from kstore.server.config.server_config import ServerConfig
+from tests.fix_tls import StartSecured
+from tests.judge.secured_listeners import Pki
 
 ROOT = Path(__file__).parents[2]
 
@@ -108,6 +111,28 @@ def test_secured_cluster_gets_certificates_and_a_valid_configuration(playbooks: 
     assert config.zookeeper_security.tls.truststore == str(secrets / "ca.pem")
     client = SecuredListeners(config, SystemClock(), {}).client_security("SASL_SSL")  # makes a handshake with itself
     assert (client.mechanism, client.login.password) == ("SCRAM-SHA-512", password)
+
+
+@pytest.mark.extended
+def test_expired_authority_is_renewed_with_its_key(playbooks: Path) -> None:
+    old, secrets = Pki(playbooks / "secrets", lifetime=timedelta(days=-1)), playbooks / "secrets"
+    (secrets / "ca.key").write_bytes(old.authority.key_pem)
+    (secrets / "ca.pem").write_bytes(old.authority.certificate_pem)
+    command = ("sh", "roles/secrets/files/make_secrets.sh", "secrets", "kafka1", "kstore", "127.0.0.1")
+    assert [run(playbooks, *command) for _ in range(2)] == ["renewed ca.pem made kafka1.kstore.pem", ""]
+    run(playbooks, "openssl", "verify", "-x509_strict", "-CAfile", "secrets/ca.pem", str(old.broker))
+    assert (secrets / "ca.previous.pem").read_bytes() == old.authority.certificate_pem
+
+
+@pytest.mark.extended
+def test_only_an_expired_certificate_permits_a_restart_without_waiting(
+    playbooks: Path, start_secured: StartSecured, pki: Pki
+) -> None:
+    endpoints = start_secured().app.context.advertised
+    for listener in ("EXPIRED", "SASL_SSL", "ELSEWHERE", "PLAINTEXT"):
+        arguments = ("127.0.0.1", str(endpoints[listener].port), str(pki.trust))
+        output = run(playbooks, sys.executable, "roles/kstore/files/has_expired.py", *arguments)
+        assert (output == "expired") == (listener == "EXPIRED")
 
 
 @pytest.mark.extended

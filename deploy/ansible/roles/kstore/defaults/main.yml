@@ -6,6 +6,7 @@ kstore_properties: {}
 kstore_memory_max: 90%
 kstore_wait_s: 3600
 kstore_accept_data_loss: false
+kstore_restart_now: false
 
 kstore_kernel_settings:
   - name: vm.swappiness

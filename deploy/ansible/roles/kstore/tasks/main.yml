@@ -1,4 +1,4 @@
-# Installs kstore and starts brokers that do not run. update.yml changes the others.
+# Installs kstore and starts brokers that do not run or are cut off. update.yml changes the others.
 
 - name: Prepare the machine
   ansible.builtin.include_role:
@@ -20,6 +20,15 @@
     path: /etc/kstore
     state: directory
     mode: "0755"
+
+- name: Ask whether the certificate of the running broker has expired
+  ansible.builtin.command:
+    cmd: /usr/bin/python3 - {{ machine_address }} 9092 /etc/kstore/cluster-ca.pem
+    stdin: "{{ lookup('ansible.builtin.file', 'has_expired.py') }}"
+  register: kstore_certificate
+  changed_when: false
+  check_mode: false
+  when: cluster_is_secured | bool and kstore_machine.is_active
 
 - name: Install the secrets
   when: cluster_is_secured | bool
@@ -61,6 +70,21 @@
     name: kstore
     enabled: true
   when: kstore_machine.is_active and not kstore_is_outdated | bool
+
+# No status can permit these restarts, and a restarted broker could not reach the others. So they restart together.
+- name: Restart a broker that is cut off
+  when: kstore_is_cut_off | bool
+  block:
+    - name: Note that the broker needs a restart
+      ansible.builtin.set_fact:
+        kstore_is_outdated: true
+
+    - name: Start again at once
+      ansible.builtin.include_tasks: start.yml
+
+    - name: Note that the broker has its present files
+      ansible.builtin.set_fact:
+        kstore_is_outdated: false
 
 # Brokers with data start first, because they know what an empty disk has lost.
 - name: Start the broker with its data

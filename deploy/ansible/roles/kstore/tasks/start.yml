@@ -17,7 +17,7 @@
 
 - name: Store the users that brokers and playbooks need
   ansible.builtin.include_tasks: users.yml
-  when: cluster_is_secured | bool and not cluster_has_kraft | bool and not kstore_machine.is_active
+  when: cluster_is_secured | bool and not cluster_has_kraft | bool and (not kstore_machine.is_active or kstore_is_cut_off | bool)
 
 - name: Write the unit
   ansible.builtin.template:

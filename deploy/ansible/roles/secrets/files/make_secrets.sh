@@ -2,7 +2,7 @@
 # make_secrets.sh DIRECTORY MACHINE SUBJECT ADDRESS
 #
 # Makes the authority and the passwords of a new cluster, and the key store of one machine. The files are those of
-# `kstore certs`, which is not installed here. Prints a line if it has made a key store.
+# `kstore certs`, which is not installed here. Prints a line for each certificate that it has made.
 set -eu
 directory=$1 machine=$2 subject=$3 address=$4
 authority_days=3650 days=730 renew_s=$((60 * 86400))
@@ -28,6 +28,15 @@ if [ ! -e ca.pem ]; then
         -addext basicConstraints=critical,CA:true,pathlen:0 -addext keyUsage=critical,keyCertSign,cRLSign
     sync
     mv .new ca.pem
+fi
+
+# The authority keeps its name and its key, so the certificates that it has signed stay valid.
+if ! openssl x509 -in ca.pem -noout -checkend $renew_s > /dev/null; then
+    openssl x509 -in ca.pem -signkey ca.key -days $authority_days -out .new
+    cp ca.pem ca.previous.pem
+    sync
+    mv .new ca.pem
+    echo "renewed ca.pem"
 fi
 
 case $address in

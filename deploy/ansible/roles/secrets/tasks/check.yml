@@ -18,7 +18,9 @@
 # A new authority would cut each restarted machine off from the others.
 - name: Check that the secrets are those of this cluster
   ansible.builtin.assert:
-    that: secrets_authority.stdout == lookup('ansible.builtin.file', secrets_dir ~ '/ca.pem', errors='ignore')
+    that: >-
+      secrets_authority.stdout == lookup('ansible.builtin.file', secrets_dir ~ '/ca.pem', errors='ignore')
+      or secrets_authority.stdout == lookup('ansible.builtin.file', secrets_dir ~ '/ca.previous.pem', errors='ignore')
     fail_msg: >-
       {{ inventory_hostname }}: {{ secrets_dir }} does not have the secrets of this cluster. Restore the directory, or
       set kstore_secrets_dir
