@@ -4,15 +4,17 @@ One address cannot use up all connections, and all clients together cannot use u
 ConnectionQuotas in SocketServer.scala). Only accepted connections that are still open count.
 
 Clients cannot lock the brokers out of a listener of their own. `max.connections` does not apply to it, and the
-connections of an address to the other listeners do not count there.
+connections of an address to the other listeners do not count there. On a shared listener, the machines of brokers are
+exempt from the default of `max.connections`, which Kafka does not have.
 """
 
 import logging
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 
-from kstore.cluster.host_names import look_up
-from kstore.server.config.control_plane import is_reserved_for_brokers
+from kstore.cluster.host_names import last_addresses, look_up
+from kstore.cluster.image import BrokerImage
+from kstore.server.config.control_plane import inter_broker_endpoint, is_reserved_for_brokers
 from kstore.server.config.endpoints import canonical_address
 from kstore.server.config.server_config import ServerConfig
 
@@ -22,7 +24,8 @@ MAPPED_IPV4 = "::ffff:"
 
 
 class ConnectionLimits:
-    def __init__(self) -> None:
+    def __init__(self, live_brokers: Callable[[], Iterable[BrokerImage]] = tuple) -> None:
+        self._live_brokers = live_brokers
         # Address -> connections, of the hosts that max.connections.per.ip.overrides names.
         self.of_hosts: Mapping[str, int] = {}
         # Address -> listener -> connections.
@@ -36,7 +39,7 @@ class ConnectionLimits:
     def refusal(self, ip: str, listener: str, config: ServerConfig) -> str | None:
         """The reason why a new connection would exceed a limit, or None."""
         is_reserved = is_reserved_for_brokers(config, listener)
-        if self.total >= config.max_connections and not is_reserved:
+        if self.total >= config.max_connections and not (is_reserved or self._is_spared(ip, config)):
             return f"max.connections is {config.max_connections}"
         of_listener = config.listener_connection_limits.get(listener)
         if of_listener is not None and self._by_listener[listener] >= of_listener:
@@ -48,6 +51,12 @@ class ConnectionLimits:
         if (counts[listener] if is_reserved else counts.total()) >= of_ip:
             return f"max.connections.per.ip is {of_ip} for {address}"
         return None
+
+    def _is_spared(self, ip: str, config: ServerConfig) -> bool:
+        if config.is_set("max.connections") or not config.is_in_cluster:
+            return False
+        endpoints = filter(None, (inter_broker_endpoint(config, each) for each in self._live_brokers()))
+        return any(plain(ip) in (canonical_address(each.host), *last_addresses(each.host)) for each in endpoints)
 
     def opened(self, ip: str, listener: str) -> None:
         self._by_ip.setdefault(plain(ip), Counter())[listener] += 1

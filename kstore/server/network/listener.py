@@ -14,7 +14,7 @@ import os
 import socket
 import time
 from asyncio.tasks import sleep
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from concurrent.futures import Executor
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -25,6 +25,7 @@ from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.poller import Poller
 from kstore._native.network.turn_scheduler import TurnScheduler
 from kstore._native.system import calls
+from kstore.cluster.image import BrokerImage
 from kstore.errors import InvalidRequestError
 from kstore.protocol.api_keys import HIGHEST_API_KEY
 from kstore.rate_limited_logger import RateLimitedLogger
@@ -78,6 +79,7 @@ class Listeners:
         end_turn: Callable[[], None],
         readers: Executor | None = None,
         on_closed: Callable[[Connection], None] = lambda _connection: None,
+        live_brokers: Callable[[], Iterable[BrokerImage]] = tuple,
     ) -> None:
         self.config = config
         # The open connections, oldest first.
@@ -101,7 +103,7 @@ class Listeners:
         self._is_closed = False
         self._readers = readers
         self._on_closed = on_closed
-        self._limits = ConnectionLimits()
+        self._limits = ConnectionLimits(live_brokers)
         self._limited_hosts: dict[str, int] = {}
         self._old_clients = OldClients()
         self._rarely = RateLimitedLogger(log)

@@ -1,9 +1,11 @@
 """Limits on open connections: in total, per listener and per address."""
 
 import socket
+from types import SimpleNamespace
 
 import pytest
 
+from kstore.cluster.image import BrokerEndpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
 
@@ -111,3 +113,12 @@ def test_listener_that_brokers_share_with_clients_is_limited():
 def test_listener_for_brokers_keeps_its_own_limit():
     settings = cluster_config("AB", "listener.name.b.max.connections=1")
     assert let_in(ConnectionLimits(), settings, ("1", "B"), ("2", "B")) == [True, False]
+
+
+@pytest.mark.parametrize("overrides", [(), ("max.connections=10000",)])
+def test_default_limit_spares_the_machines_of_brokers_on_a_shared_listener(overrides):
+    broker = SimpleNamespace(endpoint_of=lambda name: BrokerEndpoint(name, "10.0.0.2", 9092))
+    limits, settings = ConnectionLimits(lambda: [broker]), cluster_config("B", *overrides)
+    for number in range(settings.max_connections):
+        limits.opened(f"10.0.1.{number % 4}", "B")
+    assert let_in(limits, settings, ("10.0.1.9", "B"), ("10.0.0.2", "B")) == [False, not overrides]
