@@ -62,14 +62,14 @@ WORDINGS: Mapping[str, Wording] = {
     ProblemKind.FAILED_DISK: Wording(
         "Disk failed",
         "bad",
-        "The directory is offline. Repair or replace its disk, and then restart the broker"
-        " (docs/failures/failed-disk.md).",
+        "The directory is offline. Repair or replace its disk, and then restart the broker. Keep the old disk if it may"
+        " hold the only replica of a partition (docs/failures/failed-disk.md).",
     ),
     ProblemKind.FULL_DISK: Wording(
         "Disk full",
         "bad",
-        "Enlarge the disk, lower the retention, or delete a topic. Do not remove files by hand. If a move has filled"
-        " the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself"
+        "Enlarge the disk, lower the retention, or delete a topic that you no longer need. Do not remove files by hand."
+        " If a move has filled the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself"
         " (docs/failures/full-disk.md).",
     ),
     SILENT_BROKER: Wording(

@@ -18,7 +18,6 @@ def add_commands(commands: Commands) -> None:
         "show a cluster's state and disk use; rebalance, export or import it; drain and configure brokers",
     )
     add_status(group)
-    group.choices["status"].set_defaults(needs_output=True)
     add_moving(group)
     add_config(group)
     add_disks(group)

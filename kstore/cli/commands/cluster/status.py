@@ -99,6 +99,7 @@ def add_status(group: Commands) -> None:
             " but a move that is still copying gives 3."
         ),
         examples=EXAMPLES,
+        needs_output=True,
     )
     status.add_argument(
         "--wait", type=float, metavar="S", help="wait up to S seconds until it is safe to stop a broker"
