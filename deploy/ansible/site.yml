@@ -55,6 +55,8 @@
     - name: Install and start
       ansible.builtin.import_role:
         name: kstore
+      vars:
+        kstore_renews_all: true
 
 - name: Apply changes to one broker
   hosts: restart_first:restart_next:restart_last

@@ -30,6 +30,14 @@
   check_mode: false
   when: cluster_is_secured | bool and kstore_machine.is_active
 
+# Brokers that restart one at a time, or beside others with expired certificates, could not reach those others.
+- name: Check that this run can renew all expired certificates
+  ansible.builtin.assert:
+    that: kstore_renews_all | default(false) and ansible_limit is not defined
+    fail_msg: The certificate of {{ inventory_hostname }} has expired. First run site.yml, without --limit.
+    quiet: true
+  when: kstore_has_expired | bool and not kstore_restart_now | bool
+
 - name: Install the secrets
   when: cluster_is_secured | bool
   block:
