@@ -29,7 +29,9 @@ def find_faults(status: dict[str, Any], expected: set[int], scope: str, own_id: 
             faults[row["broker"]] = f"{row['copying']} replicas are still being moved here"
     # Such a broker stays in the ISRs until its session expires, or for as long as ZooKeeper is down.
     for problem in status.get("problems", ()):
-        if problem["kind"] in OUT_OF_TOUCH:
+        # That the others do not reach this broker is their view of its own fault, which a restart may cure.
+        is_own_fault = problem["kind"] == "no-contact" and f" broker {own_id} fails" in (problem.get("detail") or "")
+        if problem["kind"] in OUT_OF_TOUCH and not (is_own_fault and scope == "others"):
             faults = dict.fromkeys(problem["brokers"], problem["title"]) | faults
     return {key: fault for key, fault in faults.items() if scope in ("all", "own" if key == own_id else "others")}
 
