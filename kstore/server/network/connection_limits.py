@@ -56,7 +56,12 @@ class ConnectionLimits:
         if config.is_set("max.connections") or not config.is_in_cluster:
             return False
         endpoints = filter(None, (inter_broker_endpoint(config, each) for each in self._live_brokers()))
-        return any(plain(ip) in (canonical_address(each.host), *last_addresses(each.host)) for each in endpoints)
+        hosts = [each.host for each in endpoints]
+        for name in hosts:
+            # This broker may never have connected to that one. The answer serves its next attempt.
+            if not canonical_address(name) and not last_addresses(name):
+                look_up(name)
+        return any(plain(ip) in (canonical_address(host), *last_addresses(host)) for host in hosts)
 
     def opened(self, ip: str, listener: str) -> None:
         self._by_ip.setdefault(plain(ip), Counter())[listener] += 1

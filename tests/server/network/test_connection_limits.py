@@ -8,6 +8,7 @@ import pytest
 from kstore.cluster.image import BrokerEndpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.network.connection_limits import ConnectionLimits, host_names, limits_of_hosts
+from tests.judge.java import wait_until
 
 
 def config(*overrides):
@@ -122,3 +123,12 @@ def test_default_limit_spares_the_machines_of_brokers_on_a_shared_listener(overr
     for number in range(settings.max_connections):
         limits.opened(f"10.0.1.{number % 4}", "B")
     assert let_in(limits, settings, ("10.0.1.9", "B"), ("10.0.0.2", "B")) == [False, not overrides]
+
+
+def test_broker_is_spared_under_a_name_that_was_never_looked_up(monkeypatch):
+    monkeypatch.setattr("kstore.cluster.host_names._last_answers", {})
+    broker = SimpleNamespace(endpoint_of=lambda name: BrokerEndpoint(name, "localhost", 9092))
+    limits, settings = ConnectionLimits(lambda: [broker]), cluster_config("B")
+    for number in range(settings.max_connections):
+        limits.opened(f"10.0.1.{number % 4}", "B")
+    wait_until(lambda: limits.refusal("127.0.0.1", "B", settings) is None, timeout=30, what="the broker is let in")
