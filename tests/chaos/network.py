@@ -118,6 +118,10 @@ class Network:
 
         self._do(tear)
 
+    def refuse(self, source: str, target: str) -> None:
+        """Refuses new connections. The open ones continue, as after a certificate has expired."""
+        self._do(lambda: setattr(self._way(source, target), "refuses", True))
+
     def strand(self, source: str, target: str) -> None:
         """The peer of the open connections is switched off, and another machine takes the new ones."""
 

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 
 from kstore.cluster.controller.broker_requests import BrokerRequest, ControllerResponse
 from kstore.cluster.image import BrokerEndpoint, BrokerImage
-from kstore.errors import BrokerUnreachableError, InvalidRequestError
+from kstore.error_names import error_name
+from kstore.errors import BrokerUnreachableError, ClusterAuthorizationError, InvalidRequestError
 from kstore.server.metadata.contact import Contact
 from kstore.server.replication.peers import client_to
 
@@ -22,6 +23,8 @@ log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT_MS = 30_000
 RETRY_S = 0.1
+# The broker logs each denial, and only an operator can end them.
+DENIED_RETRY_S = 1
 
 # Called with broker id, request and response.
 ResponseHandler = Callable[[int, BrokerRequest, ControllerResponse], None]
@@ -74,16 +77,24 @@ class Channel:
             self._on_response(self._broker_id, request, body)
 
     async def _send_until_answered(self, request: BrokerRequest) -> ControllerResponse | None:
-        """Repeats a request until the broker responds. Returns the response, or None if this channel is stopped."""
+        """Repeats a request until the broker responds. Returns the response, or None if this channel is stopped.
+
+        Unlike Kafka, it also repeats a denied request, or the broker would never learn of that change.
+        """
         logged = ""
         while not self._stopped:
             sent_s = self._loop.time()
             try:
-                return await self._client.ask(request.message, request.version, timeout_ms=REQUEST_TIMEOUT_MS)
+                response = await self._client.ask(request.message, request.version, timeout_ms=REQUEST_TIMEOUT_MS)
             except (BrokerUnreachableError, InvalidRequestError) as error:
-                self.contact.on_failure(error, sent_s)
-                if str(error) != logged and not self._stopped:
-                    logged = str(error)
-                    log.info("broker %d: retrying a request of the controller: %s", self._broker_id, error)
-                await sleep(RETRY_S)
+                failure, pause_s = str(error), RETRY_S
+            else:
+                if response.error_code != ClusterAuthorizationError.code:
+                    return response
+                failure, pause_s = error_name(response.error_code), DENIED_RETRY_S
+            self.contact.on_failure(failure, sent_s)
+            if failure != logged and not self._stopped:
+                logged = failure
+                log.info("broker %d: retrying a request of the controller: %s", self._broker_id, failure)
+            await sleep(pause_s)
         return None
