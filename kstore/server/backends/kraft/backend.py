@@ -357,7 +357,9 @@ class KraftBackend(ClusterBackend):
         return self.member.lifecycle.has_controller and self.member.observer.is_current
 
     def lost_control_contacts(self) -> Iterator[LostContact]:
-        for contact in (self.member.lifecycle.contact, self.member.observer.contact, self._alter_partitions.contact):
+        member = self.member
+        steady = (member.lifecycle.contact, member.observer.contact, self._alter_partitions.contact)
+        for contact in (*steady, *member.contacts.values()):
             yield from contact.losses()
 
     def status(self) -> Status:

@@ -34,6 +34,7 @@ from kstore.server.backends.kraft.quorum import QUICK_TIMEOUT_MS, RETRY_S, Quoru
 from kstore.server.config.cluster.controllers import ControllerAddress, Controllers
 from kstore.server.config.control_plane import inter_broker_endpoint
 from kstore.server.context import Context
+from kstore.server.metadata.contact import LOST_AFTER_S, Contact
 from kstore.server.metadata.lost_logs import log_lost, lost_logs
 from kstore.server.metadata.tiered import refuse_tiered
 
@@ -64,6 +65,8 @@ class KraftMember:
         self._on_failure = on_failure
         self.image = ClusterImage()
         self.registrations: dict[int, Registration] = {}
+        # Each API has its own connection, which may fail to open while the heartbeats continue on theirs.
+        self.contacts: dict[str, Contact] = {}
         self.is_stopping = False
         # Makes an image take effect. It is set when the logs are loaded.
         self.apply: Callable[[Collection[TopicPartition] | None], Awaitable[None]] | None = None
@@ -321,7 +324,15 @@ class KraftMember:
     async def ask_controller(
         self, request: RequestMessage[ResponseType], version: int, *, timeout_ms: int
     ) -> ResponseType:
-        return await self.quorum.ask(api_name(type(request).api_key), request, version, timeout_ms)
+        purpose = api_name(type(request).api_key)
+        contact = self.contacts.setdefault(purpose, Contact(None, f"sending {purpose} to", lapse_s=LOST_AFTER_S))
+        try:
+            response = await self.quorum.ask(purpose, request, version, timeout_ms)
+        except BrokerUnreachableError as error:
+            contact.on_failure(error)
+            raise
+        contact.on_success()
+        return response
 
     async def read_committed_metadata(self) -> None:
         """Waits until the image has all that the controllers have committed. Raises BrokerUnreachableError."""
