@@ -18,8 +18,8 @@ from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, Unkn
 
 NEVER_MS = -(1 << 62)
 NO_BROKER_EPOCH = -1
-# How long a producer may wait for a response of the previous leader. One that is still in the cluster responds as soon
-# as it learns of the election. One that has failed may stay silent for request.timeout.ms, which is 30 s by default.
+# How long a producer may wait for a response of the previous leader. One that is still in the cluster normally
+# responds within moments. One that has failed may stay silent for request.timeout.ms, which is 30 s by default.
 HANDOVER_MS = 1000
 FAILED_LEADER_MS = 30_000
 
