@@ -14,6 +14,7 @@ class ProblemKind(StrEnum):
     NO_ZOOKEEPER = "no-zookeeper"
     NO_CONTROLLER = "no-controller"
     NO_CONTACT = "no-contact"
+    MISSING_INTERNAL_TOPIC = "missing-internal-topic"
     WAITING_ARCHIVE = "waiting-archive"
     STOPPED_UPLOADS = "stopped-uploads"
     FAILING_STORE = "failing-store"

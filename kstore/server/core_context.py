@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from kstore._native.network.poller import Poller
     from kstore.security.client_security import ClientSecurity
     from kstore.server.authentication.secured_listeners import SecuredListeners
+    from kstore.server.coordinators.internal_topic import WantedTopic
     from kstore.server.other_brokers import OtherBrokers
 
 
@@ -63,6 +64,7 @@ class CoreContext(ContextCore):
         "start_task",
         "topics",
         "traffic",
+        "wanted_topics",
     )
 
     # Listener name -> the advertised endpoint.
@@ -99,6 +101,7 @@ class CoreContext(ContextCore):
     start_task: Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
     topics: Catalog
     traffic: Traffic
+    wanted_topics: "dict[str, WantedTopic]"
 
     def client_security(self, listener: str) -> "ClientSecurity | None":
         """The TLS context and login for a new connection to this listener of another broker.

@@ -45,7 +45,7 @@ class Status(NamedTuple):
             return UNREADABLE
         if self.problems.has_bad_disk:
             return UNAVAILABLE
-        return UNDER_REPLICATED if self.problems.has_broker_out_of_touch or self.problems.has_bad_archive else 0
+        return UNDER_REPLICATED if self.problems.stops_clients or self.problems.has_bad_archive else 0
 
     @property
     def wait_status(self) -> int:

@@ -1,6 +1,7 @@
 """The problems that brokers report of themselves: where, since when, and the next step."""
 
 import time
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from kstore.protocol.problem_kinds import ProblemKind
 VERSIONS = range(3)
 SILENT_BROKER = "silent-broker"
 UNREACHABLE = "unreachable-addresses"
+SHARED_ADDRESS = "shared-address"
 WRONG_CLOCK = "wrong-clock"
 OTHER_RETENTION = "different-retention"
 OTHER_STORES = "different-stores"
@@ -77,7 +79,8 @@ WORDINGS: Mapping[str, Wording] = {
         "warn",
         "It is down, or its disk hangs. Check its machine before you restart it. If the process is still running, and"
         " `/readyz` says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it"
-        " (docs/failures/hung-disk.md). Replace a machine that is lost (docs/failures/lost-broker.md).",
+        " (docs/failures/hung-disk.md). Replace a machine that is lost (docs/failures/lost-broker.md). A broker"
+        " that the controller cannot reach stays silent after its start (docs/failures/cut-off.md).",
     ),
     UNREACHABLE: Wording(
         "Addresses unreachable",
@@ -85,6 +88,12 @@ WORDINGS: Mapping[str, Wording] = {
         "The bootstrap address responds, but no advertised address of a broker can be reached from here, as with a"
         " port-forward. The state of the brokers' disks and sessions is therefore unknown. Run the command inside the"
         " cluster's network, or check `advertised.listeners`.",
+    ),
+    SHARED_ADDRESS: Wording(
+        "Same address",
+        "warn",
+        "Clients reach only one of these brokers, so the partitions that the others lead cannot be used. Correct"
+        " `advertised.listeners`, and restart the broker that had the wrong address.",
     ),
     ProblemKind.NO_CONTROLLER: Wording(
         "No controller",
@@ -97,13 +106,19 @@ WORDINGS: Mapping[str, Wording] = {
         "No contact",
         "warn",
         "Writes with acks=all and transactions may fail, even if the replicas count as in sync. If the other broker is"
-        " running, check the ports, certificates and passwords between them (docs/failures/cut-off.md).",
+        " running, check the ports, certificates, passwords and ACLs between them (docs/failures/cut-off.md).",
     ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",
         "warn",
         "No leader can be elected. Check ZooKeeper's machines, and look for `ZooKeeper is not used` in the broker's"
         " output. The broker reconnects by itself (docs/failures/zookeeper.md).",
+    ),
+    ProblemKind.MISSING_INTERNAL_TOPIC: Wording(
+        "Too few brokers",
+        "warn",
+        "Clients are waiting for this topic, which their groups or transactions need. Start more brokers, or lower the"
+        " replication factor on all brokers and restart them.",
     ),
     WRONG_CLOCK: Wording(
         "Clocks differ",
@@ -244,12 +259,17 @@ class Problems(NamedTuple):
         return self._has(SILENT_BROKER, ProblemKind.NO_ZOOKEEPER, ProblemKind.NO_CONTROLLER, ProblemKind.NO_CONTACT)
 
     @property
+    def stops_clients(self) -> bool:
+        """True for a problem that keeps clients from working although all replicas are in sync."""
+        return self.has_broker_out_of_touch or self._has(SHARED_ADDRESS, ProblemKind.MISSING_INTERNAL_TOPIC)
+
+    @property
     def is_unreachable(self) -> bool:
         return self._has(UNREACHABLE)
 
     @property
     def leaves_brokers_in_doubt(self) -> bool:
-        return self.has_broker_out_of_touch or self.is_unreachable or self.has_failed_check
+        return self.has_broker_out_of_touch or self._has(UNREACHABLE, SHARED_ADDRESS) or self.has_failed_check
 
     def _has(self, *kinds: str) -> bool:
         return any(row["kind"] in kinds for row in self.rows)
@@ -296,6 +316,7 @@ def read_problems(survey: Survey) -> Problems:
             is_denied = responses[broker].problems_status == ClusterAuthorizationError.code
             unknown[broker] = DENIED if is_denied else NOT_REPORTED
     rows = [_row(problem, broker) for broker in sorted(reported) for problem in responses[broker].problems]
+    rows += _shared_addresses(survey)
     versions = {broker: responses[broker].release or OLDER_KSTORE for broker in reported}
     versions |= {broker: KAFKA for broker, reason in unknown.items() if reason == NOT_REPORTED}
     stores = {broker: responses[broker].store_address or NO_STORE for broker in versions.keys() & responses.keys()}
@@ -314,6 +335,13 @@ def _difference(kind: str, values: Mapping[int, str]) -> Iterator[JsonObject]:
         detail = f"{value}, but {ranked[0]} on {brokers_text(brokers[ranked[0]])}"
         problem = DescribeClusterResponse.BrokerProblem(kind=kind, since_ms=-1, detail=detail)
         yield _row(problem, -1) | {"brokers": brokers[value]}
+
+
+def _shared_addresses(survey: Survey) -> Iterator[JsonObject]:
+    for address, count in Counter(survey.brokers.values()).items():
+        if count > 1:
+            problem = DescribeClusterResponse.BrokerProblem(kind=SHARED_ADDRESS, since_ms=-1, detail=str(address))
+            yield _row(problem, -1) | {"brokers": sorted(id for id, each in survey.brokers.items() if each == address)}
 
 
 def _is_behind_forwarding(survey: Survey) -> bool:
