@@ -106,4 +106,5 @@ def test_produce_names_the_offline_partition(ask, stopped, tmp_path):
     (tmp_path / "line").write_text("record\n")
     assert ask("produce", "single", "--file", tmp_path / "line", "--partition", 0).status == 0
     ran = ask("produce", "single", "--file", tmp_path / "line", "--partition", 1, "--timeout", 4)
-    assert (ran.status, "not written: single-1 is offline" in ran.err) == (1, True)
+    assert ran.status == 1
+    assert "line 1: single: single-1 is offline (no leader); 1 record of 1 not written" in ran.err
