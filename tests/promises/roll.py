@@ -4,13 +4,19 @@ The name of the file keeps pytest from collecting it with the other tests, becau
 """
 
 import os
+import re
+import threading
 import time
+from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 from itertools import cycle, pairwise
 from pathlib import Path
+from subprocess import STDOUT, Popen
 
 import pyarrow
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 
 import kstore
 from kstore.cli.clients.pool import Pool
@@ -26,7 +32,8 @@ from tests.chaos.kraft_cluster import KraftCluster
 from tests.chaos.share_story import WITH_ZOOKEEPER, ShareStory
 from tests.chaos.story import Story, counted, full_load, transactional_load
 from tests.chaos.zookeeper_cluster import ZooKeeperCluster
-from tests.judge.home import REPOSITORY
+from tests.judge.home import KAFKA_4, REPOSITORY
+from tests.judge.java import java_command
 from tests.judge.secured_listeners import USER, Pki, jaas
 from tests.promises.surface import run
 from tests.sim.tiered.plan import NOT_YET, OFF, ON
@@ -36,6 +43,7 @@ pytestmark = pytest.mark.timeout(900)
 # The controllers of Kafka refuse smaller segments.
 TIERED = tiered.TOPIC_CONFIGS | {"segment.bytes": str(1 << 20)}
 LATE_MS = 1_000_000_000_000
+WORDS = 20
 
 
 def version_of(checkout):
@@ -92,6 +100,60 @@ def test_upgrade_and_rollback_lose_no_record_transaction_or_job(tmp_path, kind, 
                 for story, count in ((orders, 500), (transactions, 10), (jobs, 100)):
                     story.wait_for_progress(count, timeout=90)
     print(f"\n{orders.report}\n{transactions.report}\n{counted(jobs.counts)}")
+
+
+def test_kafka_streams_is_never_fenced_during_upgrade_and_rollback(tmp_path):
+    earlier, output = Path(os.environ["FROM"]).resolve(), tmp_path / "streams.log"
+    cluster = secured_cluster(tmp_path, {"default.replication.factor": "3"})
+    for broker in cluster.brokers.values():
+        install(cluster, broker, earlier)
+    sent, counts, is_over = Counter(), defaultdict(list), threading.Event()
+
+    def send_words():
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "log_level": 0})
+        for word in cycle([f"word-{number}" for number in range(WORDS)]):
+            if is_over.wait(0.02):
+                break
+            producer.produce("lines", word, word)
+            sent[word] += 1
+        assert not producer.flush(120)
+
+    def read_counts():
+        for message in consumer.consume(1000, 0.2):
+            if message.error() is None:
+                counts[message.key().decode()].append(int(message.value()))
+        return sum(map(len, counts.values()))
+
+    def wait_for_counts(total):
+        eventually(read_counts, wanted=lambda count: count >= total, timeout=120, what=f"{total} counts")
+
+    with cluster, ExitStack() as running:
+        for topic in ("lines", "counts"):
+            cluster.create_topic(topic)
+        command = [*java_command(KAFKA_4, heap="256m"), "WordCount", cluster.bootstrap, tmp_path / "state"]
+        streams = running.enter_context(Popen(command, stdout=running.enter_context(output.open("w")), stderr=STDOUT))
+        running.callback(streams.kill)
+        settings = {"bootstrap.servers": cluster.bootstrap, "group.id": "check", "enable.auto.commit": False}
+        consumer = running.enter_context(closing(Consumer(settings | {"log_level": 0})))
+        consumer.assign([TopicPartition("counts", number, 0) for number in range(3)])
+        sending = running.enter_context(ThreadPoolExecutor()).submit(send_words)
+        running.callback(is_over.set)
+        wait_for_counts(100)
+        for before, checkout in pairwise([earlier, REPOSITORY, earlier]):
+            for broker in cluster.brokers.values():
+                assert_runs_code_of(broker, before)
+                cluster.stop(broker.id)
+                install(cluster, broker, checkout)
+                cluster.bring_up(broker.id)
+                cluster.wait_until_in_sync(120)
+                main(["topics", "elect", "preferred", "-b", cluster.bootstrap])
+                wait_for_counts(sent.total() + 100)
+        is_over.set()
+        sending.result()
+        wait_for_counts(sent.total())
+    assert dict(counts) == {word: list(range(1, count + 1)) for word, count in sent.items()}
+    assert re.findall(r"(?:ProducerFenced|InvalidProducerEpoch|TaskMigrated|TaskCorrupted).*", output.read_text()) == []
+    print(f"\nKafka Streams counted {sent.total()} words")
 
 
 def alter(cluster, topic, settings):
