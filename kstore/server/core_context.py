@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from kstore._native.network.poller import Poller
     from kstore.security.client_security import ClientSecurity
     from kstore.server.authentication.secured_listeners import SecuredListeners
-    from kstore.server.coordinators.internal_topic import WantedTopic
     from kstore.server.other_brokers import OtherBrokers
 
 
@@ -101,7 +100,8 @@ class CoreContext(ContextCore):
     start_task: Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
     topics: Catalog
     traffic: Traffic
-    wanted_topics: "dict[str, WantedTopic]"
+    # The WantedTopic of each internal topic that a client has needed.
+    wanted_topics: dict[str, tuple[str, int, float]]
 
     def client_security(self, listener: str) -> "ClientSecurity | None":
         """The TLS context and login for a new connection to this listener of another broker.
