@@ -63,7 +63,6 @@ class CoreContext(ContextCore):
         "start_task",
         "topics",
         "traffic",
-        "wanted_topics",
     )
 
     # Listener name -> the advertised endpoint.
@@ -100,8 +99,6 @@ class CoreContext(ContextCore):
     start_task: Callable[[Coroutine[object, None, None]], asyncio.Task[None]]
     topics: Catalog
     traffic: Traffic
-    # The WantedTopic of each internal topic that a client has needed.
-    wanted_topics: dict[str, tuple[str, int, float]]
 
     def client_security(self, listener: str) -> "ClientSecurity | None":
         """The TLS context and login for a new connection to this listener of another broker.

@@ -6,6 +6,7 @@ first request (GroupCoordinator.scala, TransactionCoordinator.scala).
 """
 
 import asyncio
+import math
 from collections import deque
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
@@ -14,7 +15,7 @@ from kstore._native.java_hash import partition_for
 from kstore.errors import KafkaError, NotCoordinatorError
 from kstore.isolation import isolated
 from kstore.model import TopicPartition
-from kstore.server.coordinators.internal_topic import InternalTopic, create_internal_topic
+from kstore.server.coordinators.internal_topic import InternalTopic, create_internal_topic, missing_brokers_text
 
 if TYPE_CHECKING:
     from kstore.server.coordinators.shard_runner import ShardRunner
@@ -24,6 +25,8 @@ Runner = TypeVar("Runner", bound="ShardRunner[Any]")
 
 # Delay before a partition that could not be read is loaded again.
 RELOAD_S = 10.0
+# Clients count as waiting for a missing topic for this long after their last request.
+WAITING_S = 30.0
 
 
 class Completable(Protocol):
@@ -63,6 +66,7 @@ class Coordinator(Generic[Runner]):
         self._runners: dict[int, Runner] = {}
         self._unloaded: deque[Runner] = deque()
         self._loading = False
+        self._topic_requested_s = -math.inf
         self.is_stopping = False
 
     # --- which partitions ---
@@ -130,7 +134,13 @@ class Coordinator(Generic[Runner]):
 
     async def create_topic(self) -> None:
         """Creates the topic if it does not exist. Raises KafkaError."""
+        self._topic_requested_s = self._context.loop.time()
         await create_internal_topic(self._context, self.topic, lambda: self.is_stopping)
+
+    def creation_problem(self) -> str | None:
+        """The reason why the topic cannot be created, if clients are waiting for it."""
+        is_needed = self._context.loop.time() - self._topic_requested_s < WAITING_S
+        return missing_brokers_text(self._context, self.topic) if is_needed else None
 
     # --- requests ---
 

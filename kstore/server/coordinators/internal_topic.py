@@ -2,7 +2,7 @@
 
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.cluster.image import ClusterImage
@@ -21,8 +21,6 @@ FIRST_LEADERS_S = 10.0
 POLL_S = 0.02
 # The request for the topic is repeated, because it is lost if there is no controller at that moment.
 RETRY_S = 1.0
-# Clients count as waiting for this long after their last request.
-WANTED_S = 30.0
 
 
 class InternalTopic(NamedTuple):
@@ -33,20 +31,12 @@ class InternalTopic(NamedTuple):
     configs: "Callable[[ServerConfig], Mapping[str, str]]"
 
 
-class WantedTopic(NamedTuple):
-    """An internal topic that did not exist when a client needed it."""
-
-    replication_factor_key: str
-    replication_factor: int
-    asked_s: float
-
-
-def refused_topics(context: "CoreContext") -> Iterator[tuple[str, str]]:
-    """The name of each internal topic that clients are waiting for in vain, and the reason."""
-    brokers = len(context.backend.live_brokers)
-    for name, (key, factor, asked_s) in context.wanted_topics.items():
-        if context.loop.time() - asked_s < WANTED_S and brokers < factor and name not in context.topics.image.topics:
-            yield name, f"{key} is {factor}, but the number of running brokers is {brokers}"
+def missing_brokers_text(context: "CoreContext", topic: InternalTopic) -> str | None:
+    """Says that too few brokers are running to create the topic. None if there are enough, or if it exists."""
+    brokers, factor = len(context.backend.live_brokers), _replication_factor(context, topic)
+    if brokers >= factor or topic.name in context.topics.image.topics:
+        return None
+    return f"{topic.replication_factor_key} is {factor}, but the number of running brokers is {brokers}"
 
 
 async def create_internal_topic(context: "CoreContext", topic: InternalTopic, is_stopping: Callable[[], bool]) -> None:
@@ -57,7 +47,6 @@ async def create_internal_topic(context: "CoreContext", topic: InternalTopic, is
     """
     size = TopicSize(topic.partition_count(context.config), _replication_factor(context, topic))
     loop = context.loop
-    context.wanted_topics[topic.name] = WantedTopic(topic.replication_factor_key, size.replication_factor, loop.time())
     next_attempt_s, deadline_s = loop.time(), loop.time() + FIRST_LEADERS_S
     while loop.time() < deadline_s and not is_stopping():
         if loop.time() >= next_attempt_s:

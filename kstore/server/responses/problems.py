@@ -8,7 +8,6 @@ from kstore.log.segment.health import State
 from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind
 from kstore.server.context import Context
-from kstore.server.coordinators.internal_topic import refused_topics
 from kstore.steps import Steps
 
 Problem = DescribeClusterResponse.BrokerProblem
@@ -30,8 +29,9 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
 
     add(_of_disks(context))
     add(_of_contacts(context))
-    for topic, reason in refused_topics(context):
-        add([Problem(kind=ProblemKind.MISSING_INTERNAL_TOPIC, since_ms=-1, topic=topic, detail=reason)])
+    for each in (context.groups, context.transactions, context.shares):
+        if reason := each.creation_problem():
+            add([Problem(kind=ProblemKind.MISSING_INTERNAL_TOPIC, since_ms=-1, topic=each.topic.name, detail=reason)])
     for sentence in context.certificates.describe().values() if context.certificates else ():
         add([Problem(kind=ProblemKind.EXPIRING_CERTIFICATE, since_ms=-1, detail=sentence[:500])])
     for topic, reason in context.backend.waiting_deletions().items():
