@@ -83,7 +83,7 @@ class ClusterBackend(MetadataBackend, ABC):
         return self._lost_contacts.values()
 
     async def check_contacts(self) -> None:
-        """Keeps one loss for each peer. A broker that has left the cluster is not needed."""
+        """Records and logs one lost contact for each peer. It ignores brokers that have left the cluster."""
         assert self._context.other_brokers is not None
         found: dict[int | None, LostContact] = {}
         for lost in (
@@ -99,7 +99,7 @@ class ClusterBackend(MetadataBackend, ABC):
 
     @abstractmethod
     def lost_control_contacts(self) -> Iterator[LostContact]:
-        """Those between the controller and the brokers."""
+        """The failing connections to the controller, and from this broker while it is the controller."""
 
     async def shrink_isrs(self) -> None:
         """Proposes to remove lagging replicas from the ISR."""

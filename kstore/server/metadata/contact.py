@@ -14,7 +14,7 @@ LOST_AFTER_S = 10
 class LostContact(NamedTuple):
     # None for the controller.
     broker_id: int | None
-    # What does not work, such as "fetching".
+    # The activity that fails. The peer follows it in a message, as in "fetching from".
     purpose: str
     duration_s: float
     error: str

@@ -83,7 +83,7 @@ class Archive(ArchiveCore):
         delay_ms = self.context.config.log_retention_check_interval_ms
         self.wanted_limits = WantedLimits(total_limits(self.log.config), delay_ms, self.began_ms)
         self.claim = Claim()
-        # This leader has itself deleted the records below it. `start_offset` may come from a guess (rule never-guess).
+        # This leader deleted the records below this offset, while `start_offset` may be a guess (rule never-guess).
         self.deleted_offset = 0
         # About the size of the manifest at its last read.
         self.manifest_bytes = 0

@@ -104,7 +104,7 @@ class TopicPlan:
 class Plan:
     facts: Facts
     topics: dict[str, TopicPlan]
-    # What this run sets.
+    # This run sets only these groups, quotas and ACLs.
     groups: dict[str, SavedGroup]
     quotas: list[SavedQuota]
     acls: list[SavedAcl]
