@@ -651,7 +651,7 @@ def test_read_error_is_not_damage(kstore: Kstore, data: Path, monkeypatch: pytes
     def refuse(*arguments: object) -> None:
         raise OSError(5, "Input/output error", str(segments(data)[0]))
 
-    monkeypatch.setattr("kstore.cli.logs.checks.segment_check.walk", refuse)
+    monkeypatch.setattr("kstore.embedded.verifying.segment_check.walk", refuse)
     ran = kstore("log", "verify", data)
     assert ran.status == 2
     assert ran.err == f"kstore: {segments(data)[0]}: Input/output error\n"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.logs.checks import findings
+from kstore.embedded.verifying import findings
 from tests.docs.test_readme import commands
 from tests.fix_kstore import StartKstore
 

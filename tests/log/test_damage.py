@@ -21,9 +21,9 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.logs.checks.directory_check import DirectoriesCheck
-from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.terminal.progress import Progress
+from kstore.embedded.verifying.directory_check import DirectoriesCheck
+from kstore.embedded.verifying.findings import Findings
 from kstore.errors import ConfigError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog

@@ -435,7 +435,7 @@ def run_verify(options: argparse.Namespace) -> int:
         if (archives := archives_of(options, options.paths)) is None:
             findings = verify(options.paths, as_json=options.json, quiet=options.quiet)
         else:
-            from kstore.cli.logs.archive_verify import verify_archives
+            from kstore.embedded.verifying.archive_check import verify_archives
 
             with reporting("reading", UsageError):
                 findings = verify_archives(archives, as_json=options.json, quiet=options.quiet)

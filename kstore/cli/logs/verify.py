@@ -4,12 +4,12 @@ import os
 import sys
 from collections.abc import Sequence
 
-from kstore.cli.logs.checks.directory_check import DirectoriesCheck, check_one_partition
-from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.files import is_log_dir, is_partition_dir
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import count_text, encode_json, size_text
 from kstore.cli.terminal.progress import Progress
+from kstore.embedded.verifying.directory_check import DirectoriesCheck, check_one_partition
+from kstore.embedded.verifying.findings import Findings
 
 COUNTED = (("partitions", "partition"), ("segments", "segment"), ("batches", "batch"), ("records", "record"))
 

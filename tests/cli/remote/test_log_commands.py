@@ -5,8 +5,8 @@ import shutil
 import pytest
 
 from kstore import LogStore
-from kstore.cli.logs import archive_verify
 from kstore.client.stores.catalog import ArchivedTopic
+from kstore.embedded.verifying import archive_check
 from tests.embedded.archives.histories import flip_byte, manifest_file, write_transactions
 
 
@@ -63,14 +63,14 @@ def test_objects_that_are_deleted_during_a_run_are_no_damage(tiered, kstore, mon
 @pytest.mark.parametrize("step", ["_read_manifest", "walk_objects"])
 def test_verify_continues_after_a_topic_is_removed(tiered, kstore, monkeypatch, step):
     tiered.create().fill(13).settle().broker.stop()
-    folder, original = manifest_file(tiered).parents[1], getattr(archive_verify, step)
+    folder, original = manifest_file(tiered).parents[1], getattr(archive_check, step)
     shutil.copytree(folder, folder.with_stem("u"))
 
     def remove_first(*arguments):
         shutil.rmtree(folder, ignore_errors=True)
         return original(*arguments)
 
-    monkeypatch.setattr(archive_verify, step, remove_first)
+    monkeypatch.setattr(archive_check, step, remove_first)
     ran = kstore("log", "verify", tiered.store.address, "--json")
     notice, summary = ran.rows
     assert (ran.status, notice["code"], summary["records"]) == (0, "removed", 10)

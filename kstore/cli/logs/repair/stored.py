@@ -9,11 +9,11 @@ from functools import cached_property
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.checks.directory_check import DirectoriesCheck
-from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.checks.metadata_check import is_compacted
 from kstore.cli.logs.files import directory_names, is_partition_dir
 from kstore.cli.terminal.progress import Progress
+from kstore.embedded.verifying.directory_check import DirectoriesCheck
+from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.metadata_check import is_compacted
 from kstore.errors import CorruptIndexError
 from kstore.log.checks.direct_file import Pace
 from kstore.log.checks.scan import SegmentInfo, scan

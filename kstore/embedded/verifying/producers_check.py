@@ -7,7 +7,7 @@ log twice (KIP-98).
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
-from kstore.cli.logs.checks.findings import Findings
+from kstore.embedded.verifying.findings import Findings
 from kstore.log.producers.producer_entry import MAX_SEQUENCE, ProducerEntry
 
 # Memory is limited to this many producers. The ones with the oldest batches are dropped first.

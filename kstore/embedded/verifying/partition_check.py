@@ -10,8 +10,6 @@ from functools import partial
 from itertools import pairwise, zip_longest
 from typing import TypeVar
 
-from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.checks.segment_check import LogCheck, SegmentCheck, Situation
 from kstore.cli.logs.files import (
     KRAFT_SNAPSHOT,
     LEADER_EPOCHS,
@@ -26,6 +24,8 @@ from kstore.cli.logs.files import (
 )
 from kstore.cli.logs.small_files import read_small_file, txn_index_rows
 from kstore.cli.terminal.progress import Progress
+from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.segment_check import LogCheck, SegmentCheck, Situation
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.aborts import index_faults
 from kstore.log.checks.epochs import epoch_at

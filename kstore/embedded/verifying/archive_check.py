@@ -6,13 +6,13 @@ from functools import cache
 from typing import NamedTuple
 
 from kstore.cli.logs.archives import Archives, Walk, is_still_listed, walk_objects
-from kstore.cli.logs.checks.findings import Findings
 from kstore.cli.logs.verify import print_summary
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
 from kstore.client.stores.later_objects import find_later_objects, with_later_objects
+from kstore.embedded.verifying.findings import Findings
 from kstore.remote.envelope import DamagedArchiveError, require
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST, ObjectName

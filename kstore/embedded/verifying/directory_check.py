@@ -3,13 +3,13 @@
 import io
 import os
 
-from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.checks.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
-from kstore.cli.logs.checks.partition_check import PartitionCheck, check_partition
-from kstore.cli.logs.checks.segment_check import Situation
 from kstore.cli.logs.files import OFFSETS, describe_file, directory_names, file_names
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import ClusterImage
+from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
+from kstore.embedded.verifying.partition_check import PartitionCheck, check_partition
+from kstore.embedded.verifying.segment_check import Situation
 from kstore.errors import ConfigError, CorruptRecordError
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.log.file_table import (

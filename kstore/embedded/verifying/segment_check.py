@@ -13,11 +13,11 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.checks.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.checks.findings import Findings
-from kstore.cli.logs.checks.producers_check import ProducersCheck
 from kstore.cli.logs.files import LogFile
 from kstore.cli.terminal.output import count_text, timestamp_text
 from kstore.cli.terminal.progress import Progress
+from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.producers_check import ProducersCheck
 from kstore.errors import KafkaError
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.segment.batch_walk import (

@@ -8,11 +8,11 @@ import os
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.checks.findings import Findings
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.metadata_replay import MAX_BATCH_BYTES
 from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.cluster.records import ImageBuilder
+from kstore.embedded.verifying.findings import Findings
 from kstore.errors import KafkaError
 from kstore.log.segment.batch_walk import walk
 from kstore.model import METADATA_TOPIC
