@@ -24,7 +24,7 @@ TOPICS = {
         "Cursors, tables and scans": "Cursor Table Scan",
         "Queues": "Queue Job QueueCounts DelayedJob FailedJob",
         "Stores and brokers": "LogStore ReadonlyStore Broker",
-        "Backups": "backup BackupResult",
+        "Backups and checks": "backup BackupResult verify Finding",
         "Clocks": "ManualClock clock.Clock",
         "asyncio": """AsyncLog AsyncReadonlyLog AsyncBatch AsyncCursor AsyncTable AsyncQueue AsyncJob AsyncLogStore
             AsyncReadonlyStore embedded.aio.threads.Opening""",

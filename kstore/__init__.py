@@ -52,6 +52,8 @@ if TYPE_CHECKING:
     from kstore.embedded.readonly.store import ReadonlyStore
     from kstore.embedded.shared.log import SharedLog
     from kstore.embedded.store import LogStore
+    from kstore.embedded.verifying.findings import Finding
+    from kstore.embedded.verifying.verify import verify
     from kstore.errors import (
         BackupError,
         ClosedError,
@@ -100,6 +102,7 @@ __all__ = [
     "DelayedJob",
     "DirectoryInUseError",
     "FailedJob",
+    "Finding",
     "ForkedError",
     "InvalidConfigError",
     "Job",
@@ -131,6 +134,7 @@ __all__ = [
     "TopicAlreadyExistsError",
     "UnknownTopicOrPartitionError",
     "backup",
+    "verify",
 ]
 
 # Public name -> the module that defines it. All others are in kstore.errors.
@@ -150,6 +154,7 @@ _MODULES = {
     "Cursor": "kstore.embedded.reading.cursor",
     "DelayedJob": "kstore.embedded.queues.counting",
     "FailedJob": "kstore.embedded.queues.queue",
+    "Finding": "kstore.embedded.verifying.findings",
     "Job": "kstore.embedded.queues.queue",
     "Log": "kstore.embedded.log",
     "LogStore": "kstore.embedded.store",
@@ -166,6 +171,7 @@ _MODULES = {
     "SharedLog": "kstore.embedded.shared.log",
     "Table": "kstore.embedded.reading.views.table",
     "backup": "kstore.embedded.backups.backup",
+    "verify": "kstore.embedded.verifying.verify",
 }
 
 

@@ -1,6 +1,10 @@
-"""Converts the times and durations that a program passes to the library. `name` is the argument, for errors."""
+"""Converts the times and durations that a program passes to the library, and formats timestamps for people.
+
+`name` is the argument, for errors.
+"""
 
 import sys
+from functools import lru_cache
 from operator import index
 from typing import TYPE_CHECKING, TypeAlias, cast
 
@@ -42,6 +46,27 @@ def seconds_of(name: str, duration: Duration | None) -> float | None:
     if duration is None:
         return None
     return duration.total_seconds() if isinstance(duration, timedelta) else _number(name, duration, "seconds")
+
+
+def timestamp_text(timestamp_ms: int) -> str:
+    """A timestamp in UTC with milliseconds, or the number itself if it is no valid time."""
+    if timestamp_ms < 0:
+        return "-"
+    seconds, milliseconds = divmod(timestamp_ms, 1000)
+    text = _second_text(seconds)
+    return str(timestamp_ms) if text is None else f"{text}.{milliseconds:03}Z"
+
+
+@lru_cache(64)
+def _second_text(seconds: int) -> str | None:
+    """Formats Unix seconds as a UTC time; None if they are out of range.
+
+    Cached, because consecutive records often have the same second.
+    """
+    try:
+        return (EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
+    except OverflowError:
+        return None
 
 
 def _number(name: str, value: object, unit: str) -> float:

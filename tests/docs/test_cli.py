@@ -60,6 +60,6 @@ def test_every_code_of_a_finding_is_told() -> None:
         for code in re.findall(r'(?:damaged|note|tell)\(\s*[^"]*?"([a-z-]+)"', source.read_text())
     }
     used |= set(re.findall(r'^    code = "([a-z-]+)"', "".join(s.read_text() for s in sources), re.MULTILINE))
-    told = set(re.findall(r"`([a-z-]+)`", CLI))
+    told = set(re.findall(r"`([a-z-]+)`", CLI + (ROOT / "docs/library/archives.md").read_text()))
     assert len(used) > 15
     assert used <= told

@@ -100,3 +100,7 @@ def flip(path: Path, position: int, bits: int = 0x40) -> None:
         byte = file.read(1)[0]
         file.seek(position)
         file.write(bytes([byte ^ bits]))
+
+
+def damage_in(path):
+    return [finding for finding in kstore.verify(path) if finding.is_damage]

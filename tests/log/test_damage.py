@@ -10,7 +10,6 @@ meta.properties); and a cut at the boundary of a batch or an entry. The records 
 verify` finds the damage of a log, wherever it is.
 """
 
-import io
 import logging
 import os
 import random
@@ -21,9 +20,9 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.terminal.progress import Progress
 from kstore.embedded.verifying.directory_check import DirectoriesCheck
 from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.progress import SilentProgress
 from kstore.errors import ConfigError
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
@@ -163,8 +162,8 @@ def test_damage_is_never_served_and_costs_no_more_than_it_must(fast: Path, clean
 
 
 def verify(root: str) -> int:
-    findings = Findings(io.StringIO())
-    check = DirectoriesCheck(findings, Progress("", 0, enabled=False))
+    findings = Findings()
+    check = DirectoriesCheck(findings, SilentProgress())
     check.read_metadata(root)
     check.run(root)
     return findings.damage + findings.notices  # a damaged range before the last batch may have been left by compaction

@@ -4,6 +4,7 @@ import argparse
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
@@ -429,16 +430,17 @@ def run_dump(options: argparse.Namespace) -> int:
 
 
 def run_verify(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.verify import verify
+    from kstore.cli.logs.verify import print_check, verify
 
     try:
         if (archives := archives_of(options, options.paths)) is None:
             findings = verify(options.paths, as_json=options.json, quiet=options.quiet)
         else:
-            from kstore.embedded.verifying.archive_check import verify_archives
+            from kstore.embedded.verifying.archive_check import check_archives
 
             with reporting("reading", UsageError):
-                findings = verify_archives(archives, as_json=options.json, quiet=options.quiet)
+                check = partial(check_archives, archives.partitions())
+                findings = print_check(check, as_json=options.json, quiet=options.quiet)
     except OSError as error:
         raise UsageError(f"{error.filename or 'reading'}: {error.strerror or error}") from error
     return FAILED if findings.damage or (options.strict and findings.notices) else 0

@@ -7,28 +7,13 @@ import json
 from collections.abc import Callable, Iterator
 
 from kstore.cli.logs.files import LogFile
+from kstore.embedded.verifying.files import read_small_file, txn_index_entries
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.dirs.meta_properties import parse_properties
 from kstore.log.producers.producer_snapshots import decode_snapshot
-from kstore.log.segment.transaction_index import ENTRY as TXN_ENTRY
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.model import LONG_MAX, JsonObject
-
-# Enough for a snapshot of five million producers. No valid file is larger.
-SMALL_FILE_BYTES = 256 * 1024 * 1024
-USUAL_BYTES = 64 * 1024
-
-
-def read_small_file(path: str) -> bytes:
-    """Reads a file. Raises CorruptRecordError if it is too large, OSError."""
-    with open(path, "rb") as file:
-        content = file.read(USUAL_BYTES)  # A read allocates all that it asks for.
-        if len(content) == USUAL_BYTES:
-            content += file.read(SMALL_FILE_BYTES)
-    if len(content) > SMALL_FILE_BYTES:
-        raise CorruptRecordError(f"more than {SMALL_FILE_BYTES} bytes, too large for this kind of file")
-    return content
 
 
 def offset_index_rows(file: LogFile) -> Iterator[JsonObject]:
@@ -43,20 +28,8 @@ def time_index_rows(file: LogFile) -> Iterator[JsonObject]:
 
 
 def txn_index_rows(file: LogFile) -> Iterator[JsonObject]:
-    content = read_small_file(file.path)
-    whole = len(content) - len(content) % TXN_ENTRY.size
-    for version, producer_id, first_offset, last_offset, last_stable_offset in TXN_ENTRY.iter_unpack(content[:whole]):
-        yield {
-            "type": "aborted_transaction",
-            "file": file.label,
-            "version": version,
-            "producer_id": producer_id,
-            "first_offset": first_offset,
-            "last_offset": last_offset,
-            "last_stable_offset": last_stable_offset,
-        }
-    if whole < len(content):
-        raise CorruptRecordError(f"{len(content) - whole} bytes at the end are an incomplete entry")
+    for version, aborted in txn_index_entries(file.path):
+        yield {"type": "aborted_transaction", "file": file.label, "version": version, **aborted._asdict()}
 
 
 def producer_rows(file: LogFile) -> Iterator[JsonObject]:

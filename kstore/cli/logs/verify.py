@@ -1,72 +1,73 @@
-"""`kstore log verify`: checks all log files under the given paths and prints a summary."""
+"""`kstore log verify`: prints each finding of the library's checks immediately, and then a summary.
 
-import os
+Text output shows the first ten findings of a kind per file, JSON output shows all.
+"""
+
 import sys
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import partial
 
-from kstore.cli.logs.files import is_log_dir, is_partition_dir
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.output import count_text, encode_json, size_text
+from kstore.cli.terminal.output import count_text, one_line, print_json, size_text
 from kstore.cli.terminal.progress import Progress
-from kstore.embedded.verifying.directory_check import DirectoriesCheck, check_one_partition
-from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.findings import Finding, Findings
+from kstore.embedded.verifying.verify import check_directories
+from kstore.errors import ConfigError
 
 COUNTED = (("partitions", "partition"), ("segments", "segment"), ("batches", "batch"), ("records", "record"))
+SHOWN_OF_A_KIND = 10
+
+
+class PrintedFindings(Findings):
+    def __init__(self, progress: Progress, *, as_json: bool) -> None:
+        super().__init__()
+        self._progress = progress
+        self._as_json = as_json
+        self._counts: Counter[tuple[str, str]] = Counter()
+
+    def add(self, finding: Finding) -> None:
+        super().add(finding)
+        self._progress.clear()
+        if self._as_json:
+            fields = {name: value for name, value in finding._asdict().items() if value is not None}
+            print_json({"type": "finding", **fields})
+            return
+        severity, code, file, position, message = finding
+        self._counts[file, code] += 1
+        if self._counts[file, code] <= SHOWN_OF_A_KIND:
+            where = "" if position is None else f" position {position}:"
+            sys.stdout.write(f"{severity.upper()} [{code}] {file}:{where} {one_line(message)}\n")
+
+    def end_of_file(self, file: str) -> None:
+        """Prints how many findings of a file were not shown."""
+        for key in [key for key in self._counts if key[0] == file]:
+            hidden = self._counts.pop(key) - SHOWN_OF_A_KIND
+            if hidden > 0:
+                sys.stdout.write(f"... [{key[1]}] {file}: and {hidden} more\n")
 
 
 def verify(paths: Sequence[str], *, as_json: bool, quiet: bool) -> Findings:
-    """Checks the files under the paths, and prints each finding immediately.
+    """Checks local paths. Raises UsageError for a directory without log files, OSError."""
+    try:
+        return print_check(partial(check_directories, paths), as_json=as_json, quiet=quiet)
+    except ConfigError as error:
+        raise UsageError(str(error)) from None
 
-    Raises UsageError for a path without log files, OSError.
-    """
-    paths = [os.path.normpath(path) for path in paths]
-    for path in paths:
-        check_path(path)
-    total = sum(map(log_bytes, paths))
-    progress = Progress("verifying", total, enabled=not quiet)
-    findings = Findings(sys.stdout, as_json=as_json, progress=progress)
-    roots = [path for path in paths if not is_partition_dir(path)]
-    check = DirectoriesCheck(findings, progress)
-    for path in roots:
-        check.read_metadata(path)
-    for path in paths:
-        if path in roots:
-            check.run(path)
-        else:
-            check_one_partition(path, findings, progress)
-    progress.clear()
+
+def print_check(check: Callable[[Findings, Progress], None], *, as_json: bool, quiet: bool) -> Findings:
+    with Progress("verifying", 0, enabled=not quiet) as progress:
+        check(findings := PrintedFindings(progress, as_json=as_json), progress)
     if not quiet:
-        print_summary(findings, total, as_json=as_json)
+        print_summary(findings, progress.total, as_json=as_json)
     return findings
-
-
-def check_path(path: str) -> None:
-    if not os.path.exists(path):
-        raise UsageError(f"{path}: there is no such directory")
-    if not os.path.isdir(path):
-        raise UsageError(f"{path}: is a file; give its partition's directory, {os.path.dirname(path) or '.'}")
-    if not is_partition_dir(path) and not is_log_dir(path):
-        raise UsageError(f"{path}: not a log directory; give a directory from log.dirs or a partition in it")
-
-
-def log_bytes(path: str) -> int:
-    """The total size of all segments under `path`, except segments that are deleted in the meantime."""
-    total = 0
-    for directory, _, names in os.walk(path):
-        for name in names:
-            if name.endswith(".log"):
-                try:
-                    total += os.stat(os.path.join(directory, name)).st_size
-                except FileNotFoundError:
-                    continue
-    return total
 
 
 def print_summary(findings: Findings, total: int, *, as_json: bool) -> None:
     if as_json:
         counts = {name: findings.checked[name] for name, _ in COUNTED}
         row = {"type": "summary", **counts, "bytes": total, "damage": findings.damage, "notices": findings.notices}
-        sys.stdout.write(encode_json(row) + "\n")
+        print_json(row)
         return
     verdict = f"{findings.damage} DAMAGED" if findings.damage else "sound"
     notices = f", {count_text(findings.notices, 'notice')}" if findings.notices else ""

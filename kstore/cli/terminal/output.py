@@ -9,13 +9,11 @@ import os
 import re
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
-from functools import lru_cache
 from typing import Any, NamedTuple, TextIO
 
-Row = Mapping[str, Any]
+from kstore.times import timestamp_text as timestamp_text
 
-EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+Row = Mapping[str, Any]
 
 # Compact JSON: without spaces after separators, the dump of a large segment is a tenth smaller.
 _encode_compact = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
@@ -38,27 +36,6 @@ def without_terminal_controls(text: str) -> str:
 
 def print_json(row: Row, out: TextIO | None = None) -> None:
     (out or sys.stdout).write(encode_json(row) + "\n")
-
-
-def timestamp_text(timestamp_ms: int) -> str:
-    """A timestamp in UTC with milliseconds, or the number itself if it is no valid time."""
-    if timestamp_ms < 0:
-        return "-"
-    seconds, milliseconds = divmod(timestamp_ms, 1000)
-    text = second_text(seconds)
-    return str(timestamp_ms) if text is None else f"{text}.{milliseconds:03}Z"
-
-
-@lru_cache(64)
-def second_text(seconds: int) -> str | None:
-    """Formats Unix seconds as a UTC time; None if they are out of range.
-
-    Cached, because consecutive records often have the same second.
-    """
-    try:
-        return (EPOCH + timedelta(seconds=seconds)).strftime("%Y-%m-%dT%H:%M:%S")
-    except OverflowError:
-        return None
 
 
 def size_text(size: int) -> str:

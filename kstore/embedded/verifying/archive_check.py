@@ -1,18 +1,16 @@
-"""`kstore log verify` for the store of tiered storage: downloads all listed objects, and checks their checksums."""
+"""Checks the archives of tiered storage: downloads all listed objects, and checks their checksums."""
 
-import sys
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from functools import cache
 from typing import NamedTuple
 
-from kstore.cli.logs.archives import Archives, Walk, is_still_listed, walk_objects
-from kstore.cli.logs.verify import print_summary
-from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic
 from kstore.client.stores.later_objects import find_later_objects, with_later_objects
+from kstore.embedded.archives.walking import Walk, is_still_listed, walk_objects
 from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.progress import Progress
 from kstore.remote.envelope import DamagedArchiveError, require
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST, ObjectName
@@ -30,32 +28,24 @@ class Checked(NamedTuple):
     later_damage: str | None = None
 
 
-def verify_archives(archives: Archives, *, as_json: bool, quiet: bool) -> Findings:
+def check_archives(partitions: Iterable[tuple[ArchivedTopic, int]], findings: Findings, progress: Progress) -> None:
     """Raises KstoreError if the store fails."""
-    progress = Progress("verifying", 0, enabled=not quiet)
-    findings = Findings(sys.stdout, as_json=as_json, progress=progress)
-    listed = list(map_ahead(lambda each: _read_manifest(*each), archives.partitions()))
+    listed = list(map_ahead(lambda each: _read_manifest(*each), partitions))
     findings.checked["partitions"] += len(listed)
     progress.total = sum(each.manifest.rows.size_in_bytes for each in listed)
-    try:
-        for files, row, walk in walk_objects((each.files, row) for each in listed for row in each.manifest.rows):
-            _check_row(files, row, walk, findings)
-            progress.advance(row.size, files.folder)
-        # This comes last, so that the uploads which were under way have had time to finish.
-        is_removed = cache(ArchivedTopic.is_removed)
-        for each in map_ahead(_look_again, listed):
-            address = each.files.address_of(MANIFEST)
-            if each.damage is None:
-                _report_later_objects(each, findings)
-            elif is_removed(each.topic):
-                findings.note(address, "removed", "the archive was removed during the check")
-            else:
-                _report(findings, address, "manifest", each.damage)
-    finally:
-        progress.clear()
-    if not quiet:
-        print_summary(findings, progress.total, as_json=as_json)
-    return findings
+    for files, row, walk in walk_objects((each.files, row) for each in listed for row in each.manifest.rows):
+        _check_row(files, row, walk, findings)
+        progress.advance(row.size, files.folder)
+    # This comes last, so that the uploads which were under way have had time to finish.
+    is_removed = cache(ArchivedTopic.is_removed)
+    for each in map_ahead(_look_again, listed):
+        address = each.files.address_of(MANIFEST)
+        if each.damage is None:
+            _report_later_objects(each, findings)
+        elif is_removed(each.topic):
+            findings.note(address, "removed", "the archive was removed during the check")
+        else:
+            _report(findings, address, "manifest", each.damage)
 
 
 def _read_manifest(topic: ArchivedTopic, number: int) -> Checked:

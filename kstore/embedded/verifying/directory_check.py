@@ -1,14 +1,13 @@
 """Checks whole log directories of one broker: all partitions, and the files in the root directory."""
 
-import io
 import os
 
-from kstore.cli.logs.files import OFFSETS, describe_file, directory_names, file_names
-from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import ClusterImage
+from kstore.embedded.verifying.files import OFFSETS, describe_file, directory_names, file_names
 from kstore.embedded.verifying.findings import Findings
 from kstore.embedded.verifying.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
 from kstore.embedded.verifying.partition_check import PartitionCheck, check_partition
+from kstore.embedded.verifying.progress import Progress
 from kstore.embedded.verifying.segment_check import Situation
 from kstore.errors import ConfigError, CorruptRecordError
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
@@ -17,6 +16,7 @@ from kstore.log.file_table import (
     HIGH_WATERMARK_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     META_PROPERTIES,
+    PARTITION_METADATA,
     RECOVERY_POINT_CHECKPOINT,
     Location,
     names_in,
@@ -106,7 +106,8 @@ class DirectoriesCheck:
             self._findings.damaged(label, "owner", str(error))
             return
         if owner is None:
-            self._findings.note(label, "owner", "does not exist: no broker has used this directory")
+            if not _is_single_log(path):
+                self._findings.note(label, "owner", "does not exist: no broker has used this directory")
             return
         for other, known in self._owners.items():
             if (owner.cluster_id, owner.node_id) != (known.cluster_id, known.node_id):
@@ -226,8 +227,7 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     partition = parse_partition_dir_name(name)
     assert partition is not None
     # Discard findings about the log directory itself, because only the partition was requested.
-    discarded = Findings(io.StringIO())
-    above = DirectoriesCheck(discarded, progress)
+    above = DirectoriesCheck(Findings(), progress)
     above.read_metadata(root)
     situation = _situation_of(f"{root}/{name}", writer_of(root), is_compacted(above.image, partition.topic))
     check_partition(f"{root}/{name}", path, findings, progress, situation)
@@ -237,3 +237,9 @@ def _situation_of(directory: str, writer: Writer, is_compacted: bool | None) -> 
     """A damaged checkpoint has no entries here, and is reported with the other checkpoints."""
     names = LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
     return Situation(writer, is_compacted, *(max(stored_offset(directory, name), 0) for name in names))
+
+
+def _is_single_log(path: str) -> bool:
+    """True for a directory of `Log.open`, which has no owner. Its one partition has no topic id, unlike a broker's."""
+    names = [name for name in directory_names(path) if not name.endswith(tuple(SIDE_DIRS))]
+    return len(names) == 1 and not os.path.exists(os.path.join(path, names[0], PARTITION_METADATA))

@@ -1,74 +1,76 @@
-"""Findings of `kstore log verify` and their output.
+"""The findings of the checks, and the objects that receive them."""
 
-*Damage* means that data is unreadable, lost, duplicated or not found. It changes the exit status. A *notice* is unusual
-but harmless, for example a left-over file that the next start removes or rebuilds. Text output shows the first ten
-findings of a kind per file, JSON output shows all.
-"""
-
-import io
 from collections import Counter
-from typing import TextIO
+from typing import Literal, NamedTuple
 
-from kstore.cli.terminal.output import encode_json, one_line
-from kstore.cli.terminal.progress import Progress
-from kstore.model import JsonObject
 
-DAMAGE = "damage"
-NOTICE = "notice"
-SHOWN_OF_A_KIND = 10
+class Finding(NamedTuple):
+    """One result of `verify`, as a named tuple."""
+
+    severity: Literal["damage", "notice"]
+    """Damage means that data is unreadable, lost, duplicated or cannot be found. A notice describes something that is
+    unusual but harmless, for example a left-over file that the next start removes."""
+    code: str
+    """The kind of finding, such as "crc". See [the list of codes](../tools/verify.md#codes-of-findings)."""
+    file: str
+    """The path of the file or directory, or the address of the object in an archive."""
+    position: int | None
+    """The position in the file in bytes, or None if the finding does not have one."""
+    message: str
+    """A description for people. Its wording may change."""
+
+    @property
+    def is_damage(self) -> bool:
+        """True for damage, and False for a notice."""
+        return self.severity == "damage"
 
 
 class Findings:
-    """Prints each finding immediately. `damage` and `notices` count them."""
+    """Counts the findings, and the things that were checked. A subclass also keeps or prints each finding."""
 
-    def __init__(self, out: TextIO, *, as_json: bool = False, progress: Progress | None = None) -> None:
-        self._out = out
-        self._progress = progress
-        self._as_json = as_json
-        self._counts: Counter[tuple[str, str]] = Counter()
+    def __init__(self) -> None:
         self.damage = 0
         self.notices = 0
         self.checked: Counter[str] = Counter()
 
     def damaged(self, file: str, code: str, message: str, position: int | None = None) -> None:
-        self.damage += 1
-        self._print_finding(DAMAGE, file, code, message, position)
+        self.add(Finding("damage", code, file, position, message))
 
     def note(self, file: str, code: str, message: str, position: int | None = None) -> None:
-        self.notices += 1
-        self._print_finding(NOTICE, file, code, message, position)
+        self.add(Finding("notice", code, file, position, message))
 
-    def _print_finding(self, severity: str, file: str, code: str, message: str, position: int | None) -> None:
-        if self._progress is not None:
-            self._progress.clear()
-        if self._as_json:
-            row: JsonObject = {"type": "finding", "severity": severity, "code": code, "file": file}
-            if position is not None:
-                row["position"] = position
-            self._out.write(encode_json(row | {"message": message}) + "\n")
-            return
-        self._counts[file, code] += 1
-        if self._counts[file, code] <= SHOWN_OF_A_KIND:
-            where = "" if position is None else f" position {position}:"
-            self._out.write(f"{severity.upper()} [{code}] {file}:{where} {one_line(message)}\n")
-
-    def add(self, other: "Findings", text: str) -> None:
-        """Adds the findings of `other`, whose output is `text`."""
-        if self._progress is not None and text:
-            self._progress.clear()
-        self._out.write(text)
-        self.damage += other.damage
-        self.notices += other.notices
-        self.checked += other.checked
-
-    def buffered(self) -> "tuple[Findings, io.StringIO]":
-        """A new instance that collects its output in memory."""
-        out = io.StringIO()
-        return Findings(out, as_json=self._as_json), out
+    def add(self, finding: Finding) -> None:
+        if finding.is_damage:
+            self.damage += 1
+        else:
+            self.notices += 1
 
     def end_of_file(self, file: str) -> None:
-        """Prints how many findings of a file were not shown."""
-        for key in [key for key in self._counts if key[0] == file]:
-            hidden = self._counts.pop(key) - SHOWN_OF_A_KIND
-            if hidden > 0:
-                self._out.write(f"... [{key[1]}] {file}: and {hidden} more\n")
+        """Called after the check of a file that can have many findings."""
+
+
+class BufferedFindings(Findings):
+    """Keeps the findings in memory."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        # A str marks the end of the file with that name.
+        self._events: list[Finding | str] = []
+
+    def add(self, finding: Finding) -> None:
+        super().add(finding)
+        self._events.append(finding)
+
+    def end_of_file(self, file: str) -> None:
+        self._events.append(file)
+
+    def as_list(self) -> list[Finding]:
+        return [event for event in self._events if isinstance(event, Finding)]
+
+    def pass_to(self, other: Findings) -> None:
+        other.checked += self.checked
+        for event in self._events:
+            if isinstance(event, Finding):
+                other.add(event)
+            else:
+                other.end_of_file(event)

@@ -10,7 +10,7 @@ from functools import partial
 from itertools import pairwise, zip_longest
 from typing import TypeVar
 
-from kstore.cli.logs.files import (
+from kstore.embedded.verifying.files import (
     KRAFT_SNAPSHOT,
     LEADER_EPOCHS,
     OFFSET_INDEX,
@@ -21,10 +21,11 @@ from kstore.cli.logs.files import (
     TXN_INDEX,
     LogFile,
     partition_files,
+    read_small_file,
+    txn_index_entries,
 )
-from kstore.cli.logs.small_files import read_small_file, txn_index_rows
-from kstore.cli.terminal.progress import Progress
-from kstore.embedded.verifying.findings import Findings
+from kstore.embedded.verifying.findings import BufferedFindings, Findings
+from kstore.embedded.verifying.progress import Progress
 from kstore.embedded.verifying.segment_check import LogCheck, SegmentCheck, Situation
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.aborts import index_faults
@@ -33,7 +34,6 @@ from kstore.log.file_table import INCARNATION_FILE, PARTITION_METADATA, Location
 from kstore.log.partition.leader_epoch import EpochEntry
 from kstore.log.producers.producer_entry import ProducerEntry
 from kstore.log.producers.producer_snapshots import decode_snapshot
-from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.checkpoint_file import INT_MAX, parse_entries, parse_numbers
 from kstore.log.storage.directory import (
     CLEANED_SUFFIX,
@@ -176,16 +176,16 @@ class PartitionCheck:
         index = self._files.get(TXN_INDEX, {}).get(file.base_offset)
         label = index.label if index else file.label.removesuffix(LOG_SUFFIX) + ".txnindex"
         try:
-            entries = self._read_when_complete(lambda: list(txn_index_rows(index))) if index else []
+            entries = self._read_when_complete(lambda: list(txn_index_entries(index.path))) if index else []
         except CorruptRecordError as error:
             self.findings.damaged(label, "txnindex", str(error))
             return
-        for version in {entry["version"] for entry in entries} - {0}:
+        for version in {version for version, _ in entries} - {0}:
             self.findings.damaged(label, "txnindex", f"an entry of version {version}, which is unknown")
         log = self.log
         log.producers.has_gaps |= check.batches.emptied_offset > 0
         for text in index_faults(
-            (AbortedTxn._make(entry[name] for name in AbortedTxn._fields) for entry in entries),
+            (aborted for _, aborted in entries),
             check.batches.aborts,
             complete_offset=LONG_MAX if log.has_inner_gaps or log.producers.has_gaps else max(log.first_offset, 0),
             log_start_offset=self.situation.log_start_offset,
@@ -347,13 +347,13 @@ def check_partition(
     Raises OSError.
     """
     for _ in range(ATTEMPTS if situation.is_live else 0):
-        buffered, output = findings.buffered()
+        buffered = BufferedFindings()
         check = PartitionCheck(path, label, buffered, progress, situation)
         try:
             before = check.files_now()
             check.run()
             if not buffered.damage or check.files_now() == before:
-                findings.add(buffered, output.getvalue())
+                buffered.pass_to(findings)
                 return check
         except FileNotFoundError:
             if not os.path.isdir(path):

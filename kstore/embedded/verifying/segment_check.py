@@ -1,6 +1,6 @@
 """Checks one segment: all batches and records with their offsets, epochs and producers.
 
-`BatchCheck` has the rules for offsets and indexes. Only this command also decodes the records.
+`BatchCheck` has the rules for offsets and indexes. Only `verify` also decodes the records.
 """
 
 import os
@@ -13,11 +13,10 @@ from kstore._native.batches.batch import RecordBatch
 from kstore._native.checks.batch_check import BatchCheck
 from kstore._native.checks.index_check import IndexCheck, OffsetIndexCheck, TimeIndexCheck
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.files import LogFile
-from kstore.cli.terminal.output import count_text, timestamp_text
-from kstore.cli.terminal.progress import Progress
+from kstore.embedded.verifying.files import LogFile
 from kstore.embedded.verifying.findings import Findings
 from kstore.embedded.verifying.producers_check import ProducersCheck
+from kstore.embedded.verifying.progress import Progress
 from kstore.errors import KafkaError
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.segment.batch_walk import (
@@ -33,6 +32,7 @@ from kstore.log.segment.gap_verdict import Gap, judge_stored_gap
 from kstore.log.segment.torn_writes import Rest
 from kstore.log.stored_end import find_end, hide_unused_bytes
 from kstore.model import LONG_MAX
+from kstore.times import timestamp_text
 
 INDEXES = (("index", OffsetIndexCheck, OFFSET_ENTRY), ("timeindex", TimeIndexCheck, TIME_ENTRY))
 REBUILD = "delete the file while no broker is running, and the next start rebuilds it"
@@ -279,6 +279,6 @@ class SegmentCheck:
             )
         if (gaps := self.batches.gaps - self._deleted_gaps) > 0:
             self.log.has_inner_gaps = True
-            text = f"offsets are missing at {count_text(gaps, 'place')} inside the segment"
+            text = f"offsets are missing at {gaps} {'place' if gaps == 1 else 'places'} inside the segment"
             self.log.report_gap(self.file, self.batches.last_gap_offset, text)
         self.findings.end_of_file(self.label)

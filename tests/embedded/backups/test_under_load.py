@@ -12,8 +12,7 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 import kstore
-from kstore.cli.logs.verify import verify
-from tests.embedded.logs import wait_for
+from tests.embedded.logs import damage_in, wait_for
 from tests.embedded.queues.jobs import drain
 from tests.marks import slow
 
@@ -90,7 +89,7 @@ class Load:
 
 
 def check(directory, committed, appended, done):
-    assert not verify([str(directory)], as_json=False, quiet=True).damage
+    assert not damage_in(directory)
     with kstore.Broker(directory, config=CONFIG) as broker:
         _, consumer = clients_of(broker)
         [stored] = consumer.committed([TopicPartition("pairs", 0)], 60)

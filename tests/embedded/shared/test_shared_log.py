@@ -13,7 +13,6 @@ import pytest
 
 import kstore
 from kstore._native.system.build import IS_PORTABLE
-from kstore.cli.logs.verify import verify
 from kstore.embedded import tending
 from kstore.embedded.process import locks
 from kstore.embedded.shared.maintainer import Maintainer
@@ -55,9 +54,7 @@ def test_two_appenders_write_the_segments_of_one_owner(tmp_path, options):
 
     shared = write(*(open_shared(tmp_path / "shared", **options) for _ in range(2)))
     assert shared == write(open_log(tmp_path / "owned", **options))
-    findings = verify([str(tmp_path / "shared")], as_json=False, quiet=True)
-    assert not findings.damage
-    assert findings.notices == verify([str(tmp_path / "owned")], as_json=False, quiet=True).notices
+    assert kstore.verify(tmp_path / "shared") == kstore.verify(tmp_path / "owned") == []
 
 
 def test_exclusive_owners_are_locked_out_until_the_last_member_has_left(tmp_path):

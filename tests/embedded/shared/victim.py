@@ -15,8 +15,7 @@ from pathlib import Path
 import kstore
 from kstore._native.storage.zeros_ahead import set_min_small_flushes
 from kstore._native.system import calls as system
-from kstore.cli.logs.verify import verify
-from tests.embedded.logs import in_a_child, open_log
+from tests.embedded.logs import damage_in, in_a_child, open_log
 from tests.embedded.system_calls_victim import calls
 
 OPTIONS = {"shared": True, "segment_bytes": 500, "index_interval_bytes": 100, "cleanup_policy": "compact"}
@@ -68,7 +67,7 @@ def run(directory, failure, *, is_alone):
     with open_log(directory, **{**OPTIONS, "shared": False}) as log:
         log.compact()  # Without the cleaner's checkpoint `verify` may take a hole for damage.
         compare(log, returned)
-    assert not verify([str(directory)], as_json=False, quiet=True).damage
+    assert not damage_in(directory)
     os.close(returned)
     return told.get("seen", 0)
 

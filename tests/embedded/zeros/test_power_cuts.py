@@ -12,10 +12,9 @@ import pytest
 
 import kstore
 from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
-from kstore.cli.logs.verify import verify
 from kstore.log.segment.torn_writes import SECTOR_BYTES
 from tests.cli.run import Kstore
-from tests.embedded.logs import fill_flushed, first_segment, offsets, open_log, quick_directory, zeros_of
+from tests.embedded.logs import damage_in, fill_flushed, first_segment, offsets, open_log, quick_directory, zeros_of
 from tests.marks import amount
 
 
@@ -73,7 +72,7 @@ def test_missing_sectors_are_no_damage_and_no_later_batch_returns(top, opened, c
             for offset in 2 * list(range(len(expected), log.end_offset)):
                 with pytest.raises(kstore.KstoreError, match=f"offset {offset}"):
                     reader[offset]
-        assert not verify([str(path)], as_json=False, quiet=True).damage
+        assert not damage_in(path)
         kstore.backup(path, top / f"backup{life}")
         assert values(kstore.Log.open(top / f"backup{life}/log-0", readonly=True)) == expected
         log = opened(path)
@@ -98,7 +97,7 @@ def test_unfinished_length_before_another_batch_is_torn_only_if_unflushed_and_wi
     if case != "one damaged byte":
         content[start : start + 8] = bytes(8)
     path = killed(log, top / "killed", content)
-    assert bool(verify([str(path)], as_json=False, quiet=True).damage) == (case != "torn")
+    assert bool(damage_in(path)) == (case != "torn")
     if case == "torn":
         kstore.backup(path, top / "backup")
         assert values(opened(top / "backup")) == values(opened(path)) == before
@@ -146,7 +145,7 @@ def test_zeros_below_the_stored_recovery_point_are_reported(top, opened, end):
     content = bytearray(first_segment(log).read_bytes())
     content[1536:end] = bytes(end - 1536)
     path = killed(log, top / "killed", content)
-    assert verify([str(path)], as_json=False, quiet=True).damage
+    assert damage_in(path)
     with pytest.raises(kstore.CorruptRecordError):
         list(kstore.Log.open(path / "log-0", readonly=True))
     with pytest.raises(kstore.KafkaStorageError, match="position 1586"):
@@ -190,7 +189,7 @@ def test_zeros_in_records_that_were_flushed_after_the_checkpoint_are_reported(to
     content = bytearray(first_segment(log).read_bytes())
     content[harm] = bytes(harm.stop - harm.start)
     path = killed(log, top / "killed", content)
-    assert verify([str(path)], as_json=False, quiet=True).damage
+    assert damage_in(path)
     with pytest.raises(kstore.BackupError, match="is damaged"):
         kstore.backup(path, top / "backup")
     assert "no sound copy" in Kstore(capfd)("log", "repair", path).out

@@ -6,11 +6,11 @@ from contextlib import ExitStack
 from kstore.cli.logs.repair.plan import Action, Planner, SegmentPlan
 from kstore.cli.logs.repair.rewrite import carry_out
 from kstore.cli.logs.repair.stored import StoredLog, root_of, stored_logs
-from kstore.cli.logs.verify import check_path, log_bytes
 from kstore.cli.terminal.errors import FAILED, UsageError
 from kstore.cli.terminal.output import count_text, size_text
 from kstore.cli.terminal.progress import Progress
-from kstore.errors import DirectoryInUseError
+from kstore.embedded.verifying.verify import check_path, log_bytes
+from kstore.errors import ConfigError, DirectoryInUseError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.file_table import LOCK_FILE
 from kstore.log.storage.directory import SWAP_SUFFIX
@@ -20,8 +20,11 @@ from kstore.model import METADATA_TOPIC
 
 def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: bool) -> int:
     """Returns the exit status. Raises UsageError, OSError."""
-    for each in filter(None, (path, backup_path)):
-        check_path(each)
+    try:
+        for each in filter(None, (path, backup_path)):
+            check_path(each)
+    except ConfigError as error:
+        raise UsageError(str(error)) from None
     root = root_of(path)
     is_alone = not has_log_dir_files(root)
     with ExitStack() as resources:

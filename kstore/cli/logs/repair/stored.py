@@ -1,6 +1,5 @@
 """A partition's files as they are. Opening them as a log could cut off damage, so they are only read."""
 
-import io
 import os
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
@@ -10,10 +9,10 @@ from functools import cached_property
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
 from kstore.cli.logs.files import directory_names, is_partition_dir
-from kstore.cli.terminal.progress import Progress
 from kstore.embedded.verifying.directory_check import DirectoriesCheck
 from kstore.embedded.verifying.findings import Findings
 from kstore.embedded.verifying.metadata_check import is_compacted
+from kstore.embedded.verifying.progress import SilentProgress
 from kstore.errors import CorruptIndexError
 from kstore.log.checks.direct_file import Pace
 from kstore.log.checks.scan import SegmentInfo, scan
@@ -140,7 +139,7 @@ def stored_logs(path: str, *, is_alone: bool = False) -> dict[str, StoredLog]:
     A partition is alone if it was copied without the files of its log directory.
     """
     root, logs = root_of(path), {}
-    facts = DirectoriesCheck(Findings(io.StringIO()), Progress("", 0, enabled=False))
+    facts = DirectoriesCheck(Findings(), SilentProgress())
     facts.read_metadata(root)
     starts = facts.read_offsets(root, LOG_START_OFFSET_CHECKPOINT)
     for name in directory_names(root) if root == path else [os.path.basename(os.path.realpath(path))]:
