@@ -10,6 +10,7 @@ from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.bootstrap import QuorumVoter
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.cluster.topic_changes import PartitionBudget, Placement, config_records, partition_record
+from kstore.embedded.options import KEEP
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES, PARTITION_METADATA
 from kstore.log.storage.directory import parse_partition_dir_name, parse_partition_metadata
@@ -58,7 +59,7 @@ def topic_records(
     for topic, count in counts.items():
         topic_id = topic_id_of(directory, topic, count) or random_uuid()
         records.append(TopicRecord(name=topic, topic_id=topic_id))
-        records += config_records(TOPIC_RESOURCE, topic, {"retention.ms": "-1"})
+        records += config_records(TOPIC_RESOURCE, topic, KEEP)
         records += [partition_record(topic_id, index, (FIRST_NODE_ID,), placement) for index in range(count)]
     return records
 

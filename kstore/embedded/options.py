@@ -17,8 +17,9 @@ from kstore.log.config import LogConfig
 from kstore.log.topic_keys import TOPIC_KEYS, validate
 from kstore.times import MILLISECOND, timedelta
 
-# Default retention.ms of a log without a broker: records are never deleted. Kafka's default is seven days.
-KEEP = "-1"
+# The library deletes no record by default. A store writes these values into each new topic, because the defaults of a
+# broker would apply otherwise.
+KEEP = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
 # A retention limit gets a warning if a segment may be more than so many times as large, or as old.
 SEGMENT_FACTOR = 8
 
@@ -75,11 +76,11 @@ class LogOptions(TypedDict, total=False):
 
 
 def topic_configs(options: Mapping[str, OptionValue], *, keep: bool = True, has_store: bool = False) -> dict[str, str]:
-    """Converts options to Kafka's keys and strings. With `keep`, the default of retention.ms is -1.
+    """Converts options to Kafka's keys and strings. With `keep`, the defaults delete no record.
 
     Raises InvalidConfigError.
     """
-    configs = {"retention.ms": KEEP} if keep else {}
+    configs = dict(KEEP) if keep else {}
     for name, value in options.items():
         key = name.replace("_", ".")
         if key not in TOPIC_KEYS:
