@@ -66,7 +66,7 @@ class Broker(Closable):
 
         def start(undo: ExitStack) -> None:
             path = self.path = take(undo, memory_directory, discard) if directory is None else expand_home(directory)
-            app = App(config_of(path, overrides, host=host, port=port), clock=clock)
+            app = App(config_of(path, overrides, host=host, port=port), clock=clock, has_all_log_dirs=False)
             self._host = take(undo, lambda: BrokerHost(f"the broker over {path}", app), BrokerHost.close)
             self._on_closed = remove_with(self, path) if directory is None else None
             _open.add(self)

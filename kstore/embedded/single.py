@@ -23,6 +23,7 @@ from kstore.embedded.process.closing import take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
 from kstore.late_imports import load
+from kstore.log.dirs.contents import SINGLE_LOG
 from kstore.log.dirs.manager import LogManager
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.partition.partition_log import PartitionLog
@@ -33,12 +34,11 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
 )
 from kstore.log.storage.disk_space import needs_space_for_empty_files
-from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 
 logger = logging.getLogger(__name__)
 
-ONLY = TopicPartition("log", 0)
+ONLY = SINGLE_LOG
 NODE = 0
 
 

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
-from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.metadata_log.metadata_log import MetadataLog, SnapshotWrite
+from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
@@ -27,18 +27,20 @@ from kstore.embedded.process.closing import Closable, close_all, open_or_undo, t
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
-from kstore.embedded.standalone import config_of, find_topic
+from kstore.embedded.standalone import find_topic
+from kstore.embedded.store_config import own_config, with_broker_defaults
 from kstore.errors import ConfigError, KstoreError
 from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
+from kstore.log.dirs.contents import has_partition, partitions_in
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
-from kstore.server.backends.standalone.keep_mark import has_keep_mark
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
+from kstore.server.backends.standalone.one_directory import leave_other_directories
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered
@@ -53,9 +55,6 @@ if TYPE_CHECKING:
     from kstore.embedded.options import LogOptions
     from kstore.embedded.readonly.store import ReadonlyStore
 
-# By default, records are never deleted.
-DEFAULTS = ("log.retention.ms=-1",)
-
 
 class StoreHost(LocalHost):
     """The partitions of a directory and the metadata of its cluster, in which it is the only node."""
@@ -63,7 +62,7 @@ class StoreHost(LocalHost):
     def __init__(self, name: str, directory: str, clock: Clock, undo: ExitStack, *, background: bool) -> None:
         """Opens or creates the store. `undo` gets the calls that release the directory again."""
         now_ms = clock.now_ms()
-        self.config = config_of(directory, (*DEFAULTS, "log.cleanup.policy=") if has_keep_mark(directory) else DEFAULTS)
+        self.config = own_config(directory)
         limit_read_files()
         # Resolve the path once, because the program may change a link in it while the store is open.
         paths = [os.path.realpath(directory)]
@@ -71,22 +70,27 @@ class StoreHost(LocalHost):
         self.metadata = open_or_create_metadata(directory, self.config, logs, now_ms)
         undo.callback(self.metadata.close_handles)
         image = self.metadata.image
+        self.config = with_broker_defaults(self.config, image, logs.node_id)
+        logs.reconfigure(log_config(self.config, {}), producer_id_expiration_ms=self.config.producer_id_expiration_ms)
+        elsewhere = leave_other_directories(logs, image)
         logs.load_all(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
         self.replicas = ReplicaManager(logs, broker_id=logs.node_id)
+        self._effects = Effects(
+            ProducePurgatory(_NoTimers()),
+            FetchPurgatory(_NoTimers()),
+            DeletePurgatory(_NoTimers(), lambda key: self.replicas.get(*key).low_watermark),
+            coordinators={},  # groups and transactions in its files are kept for the next broker
+        )
         self.topics = Topics(
             metadata=self.metadata,
             replicas=self.replicas,
-            effects=Effects(
-                ProducePurgatory(_NoTimers()),
-                FetchPurgatory(_NoTimers()),
-                DeletePurgatory(_NoTimers(), lambda key: self.replicas.get(*key).low_watermark),
-                coordinators={},  # groups and transactions in its files are kept for the next broker
-            ),
+            effects=self._effects,
             config=lambda: self.config,
             reconfigure_broker=lambda image: None,
             on_topics_deleted=lambda names: None,
             clock=clock,
             broker_id=logs.node_id,
+            elsewhere=elsewhere,
         )
         self.topics.change_now(self.topics.first_records, starting=True)
         super().__init__(name, logs, clock, background=background, is_store=True)
@@ -133,12 +137,10 @@ class StoreHost(LocalHost):
                 self.topics.create_missing_logs()
 
     def _logs_with_known_policy(self) -> Iterator[PartitionLog]:
-        """Leaves out the logs that a broker may compact by its `log.cleanup.policy`, which a store does not apply."""
+        """Leaves out the compacted logs without a policy of their own. It may be in the file of a Kafka broker."""
         image = self.metadata.image
-        brokers = (image.configs.get((BROKER_RESOURCE, name), {}) for name in ("", str(self.logs.node_id)))
-        has_other_default = any("delete" not in each.get("log.cleanup.policy", "delete") for each in brokers)
         heirs = [log for key, log in self.logs.logs.items() if "cleanup.policy" not in image.topic_config(key.topic)]
-        unknown = {log.topic_partition.topic for log in heirs if has_other_default or log.first_dirty_offset >= 0}
+        unknown = {log.topic_partition.topic for log in heirs if log.first_dirty_offset >= 0}
         return (log for key, log in self.logs.logs.items() if key.topic not in unknown)
 
     def due(self) -> list[Work]:
@@ -323,7 +325,8 @@ class LogStore(Closable):
     def delete(self, topic: str) -> None:
         """Deletes a topic. Its files are removed after `file.delete.delay.ms`.
 
-        Raises UnknownTopicOrPartitionError if the topic does not exist.
+        Raises UnknownTopicOrPartitionError if the topic does not exist, and KafkaStorageError if one of its partitions
+        is on another disk of a broker.
         """
         self._host.change(lambda image: delete_topics([find_topic(image, topic)]))
 
@@ -336,7 +339,7 @@ class LogStore(Closable):
         `compression`.
 
         Raises UnknownTopicOrPartitionError if the partition does not exist, and KafkaStorageError if its disk has
-        failed.
+        failed, or if it is on another disk of a broker.
         """
         own_codec = codec(compression)
         found = self._host.call_locked(lambda: self._host.replicas.get(topic, partition))
@@ -403,7 +406,18 @@ def open_or_create_metadata(directory: str, config: ServerConfig, logs: LogManag
     partitions = partitions_without_metadata(directory)
     if partitions:
         return create_metadata(directory, logs, partitions, now_ms=now_ms)
+    _refuse_further_disk(directory, logs)
     return open_metadata(config, logs, now_ms=now_ms, check_tiered=_refuse_tiered)
+
+
+def _refuse_further_disk(directory: str, logs: LogManager) -> None:
+    """Refuses a disk that a broker has used, but that is empty. The broker would ignore a new metadata log on it."""
+    was_used = logs.cluster_id is not None and logs.has_clean_dir
+    if was_used and not has_partition(directory, METADATA_PARTITION) and not partitions_in(directory):
+        raise ConfigError(
+            f"{directory} belongs to a broker whose metadata is elsewhere: open the directory that contains"
+            f" {METADATA_PARTITION}, or give the store a new one"
+        )
 
 
 def _refuse_tiered(config: ServerConfig, image: ClusterImage, _node_id: int) -> None:

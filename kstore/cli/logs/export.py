@@ -18,9 +18,11 @@ from kstore.cli.terminal.replacing import replacing
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.reading.views.scan import Scan
-from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in, warn_if_tail
+from kstore.embedded.readonly.absent_partitions import AbsentPartitions
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, warn_if_tail
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import KstoreError
+from kstore.log.dirs.contents import partitions_in
 
 if TYPE_CHECKING:
     from kstore.cli.logs.archives import Archives
@@ -112,7 +114,7 @@ def choose_format(given: str | None, output: str | None) -> str:
 
 def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[ReadonlyLog]:
     logs = [open_readonly(path)] if has_segments(path) else [ReadonlyLog(path, each) for each in partitions_in(path)]
-    topics = sorted({log.topic for log in logs})
+    topics, absent = sorted({log.topic for log in logs}), AbsentPartitions(path)
     if not topics:
         raise UsageError(f"{path} is neither a log directory nor the directory of a partition")
     if topic is None:
@@ -121,14 +123,15 @@ def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[R
             raise UsageError(f"{path} has several topics, so name one with --topic: {listed(own)}")
         topic = own[0]
     if topic not in topics:
-        raise UsageError(f"{path} has no topic '{topic}'; it has {listed(topics)}")
+        raise UsageError(f"{path} has no topic '{topic}'; it has {listed(topics)}{absent.hint(topic)}")
     by_number = {log.partition: log for log in logs if log.topic == topic}
     for number in numbers or ():
         if number not in by_number:
-            raise UsageError(
-                f"{path} has no partition {number} of '{topic}'; it has {listed(list(map(str, by_number)))}"
-            )
+            present, hint = listed(list(map(str, by_number))), absent.hint(topic, number)
+            raise UsageError(f"{path} has no partition {number} of '{topic}'; it has {present}{hint}")
     chosen = [by_number[number] for number in sorted(set(numbers or by_number))]
+    if not numbers:
+        absent.warn([topic])
     if not has_segments(path):
         tails = TailWarnings(path)
         for log in chosen:

@@ -27,8 +27,9 @@ from kstore.embedded.queues.settings import MAX_UNFINISHED
 from kstore.embedded.queues.stored_queue import MAGIC, StoredQueue, read_queue
 from kstore.embedded.reading.isolation import READ_UNCOMMITTED
 from kstore.embedded.reading.places import readable_at
-from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.errors import KstoreError
+from kstore.log.dirs.contents import partitions_in
 
 
 class View(Enum):

@@ -50,6 +50,9 @@ class ArchiveStore(ReadonlyStore):
     def _partitions_of(self, topic: str) -> Sequence[int]:
         return range(self._find(topic).partition_count)
 
+    def _warn_of_absent(self, topic: str) -> None:
+        """An archive has all partitions of its topic."""
+
     def log(self, topic: str, partition: int = 0) -> ArchivedLog:
         found = self._find(topic)
         found.check_partition(partition)

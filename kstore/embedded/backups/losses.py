@@ -7,8 +7,9 @@ from itertools import pairwise
 from kstore.embedded.backups.pins import ChangedError, list_segments
 from kstore.embedded.backups.source import SourceLog
 from kstore.embedded.reading.places import stored_at
-from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import BackupError
+from kstore.log.dirs.contents import partitions_in
 from kstore.log.file_table import PARTITION_METADATA
 from kstore.log.storage.checkpoint_file import read_file
 from kstore.log.storage.directory import offset_of

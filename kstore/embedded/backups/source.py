@@ -22,8 +22,9 @@ from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.finished import first_words, readers_in
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
 from kstore.embedded.reading.cursor_file import parse_commit
-from kstore.embedded.readonly.log import ReadonlyLog, partitions_in
+from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import BackupError, CursorError, QueueError
+from kstore.log.dirs.contents import partitions_in
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.file_table import (

@@ -16,8 +16,8 @@ from typing import NamedTuple
 from kstore._native.system import calls
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.locks import try_flock
-from kstore.embedded.readonly.log import partitions_in
 from kstore.errors import BackupError
+from kstore.log.dirs.contents import partitions_in
 from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import BACKUP_FILE, LOCK_FILE, is_desktop_file
 from kstore.log.storage.checkpoint_file import fsync_directory, replace_file

@@ -32,6 +32,7 @@ from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
+from kstore.log.dirs.contents import partitions_in
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
@@ -44,7 +45,6 @@ from kstore.log.storage.cached_file import CachedFile, cached_offsets, changed_n
 from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import (
     DAMAGED_SUFFIX,
-    DIR_SUFFIXES,
     LOG_SUFFIX,
     SWAP_SUFFIX,
     DiskDirectory,
@@ -53,7 +53,7 @@ from kstore.log.storage.directory import (
     partition_dir_name,
 )
 from kstore.log.stored_end import loss_of_all_segments
-from kstore.model import LONG_MAX, METADATA_TOPIC, TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 
 # Number of times that an operation is tried if the names of the files change meanwhile.
 LOOKS = 10
@@ -417,18 +417,3 @@ def open_readonly(path: str) -> ReadonlyLog:
         raise ConfigError(f"{path} holds {len(partitions)} logs: LogStore.open({path!r}, readonly=True) opens it")
     warn_if_tail(log, TailWarnings(log._root))
     return log
-
-
-def partitions_in(path: str) -> list[TopicPartition]:
-    """The partitions in a log directory, without the metadata log."""
-    with os.scandir(path) as entries:
-        names = [entry.name for entry in entries if not entry.name.endswith(DIR_SUFFIXES) and entry.is_dir()]
-    found = (parse_partition_dir_name(name) for name in names)
-    return sorted(each for each in found if each is not None and each != TopicPartition(METADATA_TOPIC, 0))
-
-
-def has_partition(path: str, topic_partition: TopicPartition) -> bool:
-    """True if the log directory has the partition. It does not list the others."""
-    name = str(topic_partition)
-    is_valid = os.sep not in name and parse_partition_dir_name(name) == topic_partition
-    return is_valid and os.path.isdir(os.path.join(path, name))

@@ -10,9 +10,11 @@ from kstore.embedded.process.closing import Closable
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
-from kstore.embedded.readonly.log import ReadonlyLog, has_partition, partitions_in, warn_if_tail
+from kstore.embedded.readonly.absent_partitions import AbsentPartitions
+from kstore.embedded.readonly.log import ReadonlyLog, warn_if_tail
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
+from kstore.log.dirs.contents import has_partition, partitions_in
 from kstore.model import TopicPartition
 from kstore.times import Time
 
@@ -28,15 +30,17 @@ class ReadonlyStore(Closable):
         self._logs: WeakSet[ReadonlyLog] = WeakSet()
         self._is_closed = False
         self._tails = TailWarnings(self._root)
+        self._absent = AbsentPartitions(self._root)
         os.listdir(path)
         refuse_partition(path)
 
     @property
     def topics(self) -> dict[str, int]:
-        """The number of partitions in this directory, by topic."""
+        """The number of partitions in this directory, by topic. A warning names those in other directories."""
         counts: dict[str, int] = {}
         for topic_partition in self._partitions():
             counts[topic_partition.topic] = counts.get(topic_partition.topic, 0) + 1
+        self._absent.warn([*counts, *(key.topic for key in self._absent.elsewhere)])
         return counts
 
     def _partitions(self) -> list[TopicPartition]:
@@ -46,10 +50,13 @@ class ReadonlyStore(Closable):
     def _partitions_of(self, topic: str) -> Sequence[int]:
         if numbers := [each.partition for each in self._partitions() if each.topic == topic]:
             return numbers
-        raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}")
+        raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}{self._absent.hint(topic)}")
+
+    def _warn_of_absent(self, topic: str) -> None:
+        self._absent.warn([topic])
 
     def __contains__(self, topic: object) -> bool:
-        return topic in self.topics
+        return any(each.topic == topic for each in self._partitions())
 
     def __iter__(self) -> Iterator[str]:
         return iter(self.topics)
@@ -62,7 +69,8 @@ class ReadonlyStore(Closable):
         self._check()
         topic_partition = TopicPartition(topic, partition)
         if topic_partition != METADATA_PARTITION and not has_partition(self._root, topic_partition):
-            raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}")
+            hint = self._absent.hint(topic, partition)
+            raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}{hint}")
         log = ReadonlyLog(self._root, topic_partition)
         warn_if_tail(log, self._tails)
         self._logs.add(log)
@@ -80,11 +88,12 @@ class ReadonlyStore(Closable):
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
         """Returns the records of a topic for a data frame, like `LogStore.scan`. It covers only the partitions that are
-        in this directory.
+        in this directory, and logs a warning that names the others.
         """
-        ranges = topic_ranges(
-            lambda n: self.log(topic, n), self._partitions_of(topic), partitions, offset, until, self._open_all
-        )
+        known = self._partitions_of(topic)
+        if partitions is None:
+            self._warn_of_absent(topic)
+        ranges = topic_ranges(lambda n: self.log(topic, n), known, partitions, offset, until, self._open_all)
         return Scan(ranges, since, before, isolation)
 
     def _open_all(self, log_of: Callable[[int], Source], numbers: list[int]) -> Iterable[Source]:

@@ -21,7 +21,7 @@ from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.embedded.reading.key_condition import KeyCondition
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
-from kstore.embedded.readonly.log import LogInFiles, Names, partitions_in
+from kstore.embedded.readonly.log import LogInFiles, Names
 from kstore.embedded.shared.appender import Precondition
 from kstore.embedded.shared.host import SharedHost
 from kstore.embedded.shared.member_options import options_of_member
@@ -29,6 +29,7 @@ from kstore.embedded.single import ONLY, check_is_single
 from kstore.embedded.writable import WritableLog
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.config import LogConfig
+from kstore.log.dirs.contents import partitions_in
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:

@@ -177,6 +177,7 @@ class LogTable:
             producer_id_expiration_ms=self.producer_id_expiration_ms,
             now_ms=now_ms,
         )
+        load.offline.update(self.offline)  # An unfinished move of such a partition has to be kept.
         with large_loans(self.live_dirs):
             try:
                 load.run(self.dirs, self.recovery_threads)

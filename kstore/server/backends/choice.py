@@ -13,7 +13,12 @@ if TYPE_CHECKING:
 
 
 def choose_backend(
-    context: Context, *, boot_id: str | None, zookeeper: "KazooClient | None", on_failure: Callable[[str], None]
+    context: Context,
+    *,
+    boot_id: str | None,
+    zookeeper: "KazooClient | None",
+    has_all_log_dirs: bool,
+    on_failure: Callable[[str], None],
 ) -> MetadataBackend:
     """`on_failure` stops the broker."""
     is_real_cluster = context.config.controllers is not None or (context.config.zookeeper_connect and zookeeper is None)
@@ -30,4 +35,4 @@ def choose_backend(
         return ZooKeeperBackend(context, boot_id=boot_id, zookeeper=zookeeper)
     from kstore.server.backends.standalone.backend import StandaloneBackend
 
-    return StandaloneBackend(context)
+    return StandaloneBackend(context, has_all_log_dirs=has_all_log_dirs)

@@ -28,6 +28,7 @@ from kstore.server.backends.standalone.access_stores import MetadataAcls, Metada
 from kstore.server.backends.standalone.keep_mark import set_keep_mark
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
+from kstore.server.backends.standalone.one_directory import leave_other_directories
 from kstore.server.backends.standalone.quota_store import MetadataQuotas
 from kstore.server.backends.standalone.snapshot_offsets import SnapshotService
 from kstore.server.backends.standalone.topics import Topics
@@ -62,8 +63,10 @@ class StandaloneBackend(MetadataBackend):
     metadata: MetadataLog
     _topics: Topics
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, *, has_all_log_dirs: bool = True) -> None:
         self._context = context
+        self._has_all_log_dirs = has_all_log_dirs
+        self._elsewhere: Collection[TopicPartition] = ()
         self._has_logged_failure = False
 
     # --- start and end ---
@@ -71,6 +74,8 @@ class StandaloneBackend(MetadataBackend):
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
         self.metadata = open_metadata(self._context.config, logs, now_ms=self._context.clock.now_ms())
         undo.callback(self.metadata.close_handles)
+        if not self._has_all_log_dirs:
+            self._elsewhere = leave_other_directories(logs, self.metadata.image)
         self._snapshots = SnapshotService(logs, self.metadata.log_dir)
         undo.callback(self._snapshots.close)
         return self.metadata.image
@@ -89,6 +94,7 @@ class StandaloneBackend(MetadataBackend):
             on_topics_deleted=context.groups.on_topics_deleted,
             clock=context.clock,
             broker_id=context.node_id,
+            elsewhere=self._elsewhere,
         )
         context.producer_ids = ProducerIds(self._claim_producer_ids)
 
@@ -147,6 +153,9 @@ class StandaloneBackend(MetadataBackend):
 
     async def on_space_checked(self, *, has_space_again: bool) -> None:
         await self._topics.resume(has_space_again=has_space_again)
+
+    def on_log_moved(self, key: TopicPartition) -> None:
+        self._context.start_task(self._topics.note_move(key))
 
     # --- requests ---
 

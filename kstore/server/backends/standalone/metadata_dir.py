@@ -102,11 +102,6 @@ def refuse_lost_metadata(path: str, logs: LogManager) -> None:
     for log_dir in logs.live_dirs:
         found = [entry.name for entry in os.scandir(log_dir.path) if entry.is_dir() and entry.path != directory]
         partitions = [name for name in found if parse_partition_dir_name(name) is not None]
-        if partitions == ["log-0"] and read_meta_properties(log_dir.path) is None:
-            raise ConfigError(
-                f"{log_dir.path} is a single log of kstore.Log.open. Open it once with kstore.LogStore.open, which"
-                " turns it into the topic `log` that a broker can serve. Log.open refuses it from then on"
-            )
         if partitions:
             raise ConfigError(
                 f"{log_dir.path} holds {min(partitions)}, but {path} has no"

@@ -7,7 +7,7 @@ visible only after it is on disk.
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from kstore.clock import Clock
 from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
@@ -24,6 +24,7 @@ from kstore.cluster.topic_changes import (
 )
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.model import TopicPartition
+from kstore.protocol.messages.metadata_records import RemoveTopicRecord
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
@@ -55,7 +56,9 @@ class Topics(Catalog):
         on_topics_deleted: Callable[[list[str]], None],
         clock: Clock,
         broker_id: int,
+        elsewhere: Collection[TopicPartition] = (),
     ) -> None:
+        """`elsewhere` are the partitions in log directories that this process has not opened."""
         self.metadata = metadata
         self._replicas = replicas
         self._effects = effects
@@ -64,6 +67,8 @@ class Topics(Catalog):
         self._topics_deleted = on_topics_deleted
         self._clock = clock
         self._broker_id = broker_id
+        self._elsewhere = elsewhere
+        replicas.offline.update((key, replicas.logs.offline[key]) for key in elsewhere)
         self._changing = asyncio.Lock()
         # Partitions whose log directory differs from the image.
         self._moved: dict[TopicPartition, bytes] = {}
@@ -140,18 +145,29 @@ class Topics(Catalog):
             for _ in self._lead(topic, present, image, starting=True):
                 pass
 
-    async def change(self, decide: Decision) -> ClusterImage:
+    async def change(self, decide: Decision, *, on_written: Callable[[], None] = lambda: None) -> ClusterImage:
         """Writes the records that `decide` returns, waits until they are durable, and applies them.
 
-        Raises what `decide` raises.
+        `on_written` is called right before they are applied. Raises what it or `decide` raises.
         """
         async with self._changing:
             before = self.metadata.image
             await self._write(decide)
             if self.metadata.image is not before:
-                await self._apply(before, self.metadata.image)
+                try:
+                    on_written()
+                finally:
+                    await self._apply(before, self.metadata.image)
                 await self._tell_directories()
             return self.metadata.image
+
+    async def note_move(self, key: TopicPartition) -> None:
+        """Writes down the new log directory of a partition, so that a store on the old one does not create it again."""
+        async with self._changing:
+            held, partition = self._replicas.partitions.get(key), self.image.partition(key)
+            if held is not None and partition is not None:
+                self._note_directory(held, partition)
+                await self._tell_directories()
 
     async def change_configs(self, resources: Sequence[tuple[int, str]], decide: Decision) -> None:
         await self.change(decide)
@@ -159,13 +175,19 @@ class Topics(Catalog):
     async def image_with_configs(self, resources: Sequence[tuple[int, str]]) -> ClusterImage:
         return self.image
 
-    def change_now(self, decide: Decision, *, starting: bool = False) -> ClusterImage:
+    def change_now(
+        self, decide: Decision, *, starting: bool = False, on_written: Callable[[], None] = lambda: None
+    ) -> ClusterImage:
         """As `change`, or `start`, for a program without a loop: this thread waits for the disk."""
         before = ClusterImage() if starting else self.metadata.image
         self._write_now(decide)
         after = self.metadata.image
-        for _ in self._steps(before, after, starting=starting):
-            pass
+        try:
+            if after is not before:
+                on_written()
+        finally:
+            for _ in self._steps(before, after, starting=starting):
+                pass
         if after.configs is not before.configs:
             apply_configs(before, after, self._replicas, self._effects, self._config, self._reconfigure_broker)
         moved, self._moved = self._moved, {}
@@ -173,15 +195,24 @@ class Topics(Catalog):
             self._write_now(lambda image: moved_partitions(image, moved, broker_id=self._broker_id))
         return self.metadata.image
 
+    def _decide(self, decide: Decision) -> Sequence[Message]:
+        """Refuses to delete a topic with a partition in another directory, whose records would stay there."""
+        records = decide(self.image)
+        deleted = {self.name_of(each.topic_id) for each in records if isinstance(each, RemoveTopicRecord)}
+        if deleted and (kept := [key for key in self._elsewhere if key.topic in deleted]):
+            key = min(kept)
+            raise KafkaStorageError(f"{key.topic} is not deleted, because {self._replicas.missing_error(*key)}")
+        return records
+
     def _write_now(self, decide: Decision) -> None:
-        records = decide(self.metadata.image)
+        records = self._decide(decide)
         if records:
             written = self.metadata.append(records, now_ms=self._clock.now_ms())
             written.run()
             self.metadata.complete(written, now_ms=self._clock.now_ms())
 
     async def _write(self, decide: Decision) -> None:
-        records = decide(self.metadata.image)
+        records = self._decide(decide)
         if not records:
             return
         loop = asyncio.get_running_loop()
@@ -262,7 +293,7 @@ class Topics(Catalog):
         for index, partition in topic.partitions.items():
             earlier = known.get(index)
             has_new_epoch = earlier is None or earlier.leader_epoch != partition.leader_epoch
-            if partition.leader == self._broker_id and has_new_epoch:
+            if partition.leader == self._broker_id and has_new_epoch and (topic.name, index) not in self._elsewhere:
                 effects = self._replicas.become_leader(
                     TopicPartition(topic.name, index),
                     topic_id=topic.id,

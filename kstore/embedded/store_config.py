@@ -1,0 +1,43 @@
+"""The defaults of a store's topics: those that `kstore cluster config` has set for the broker of its directory.
+
+A store never removes a record because of such a default. It leaves retention and compaction to the broker, unless the
+topic itself asks for them, and keeps tombstones for at least the usual time.
+"""
+
+from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
+from kstore.embedded.standalone import config_of
+from kstore.late_imports import load
+from kstore.log.topic_keys import BROKER_SYNONYMS
+from kstore.server.backends.standalone.keep_mark import has_keep_mark
+from kstore.server.config.server_config import ServerConfig
+
+# The other keys of a broker may need its file, for example to read a password.
+KEYS = frozenset((*(key for keys in BROKER_SYNONYMS.values() for key, _ in keys), "producer.id.expiration.ms"))
+
+
+def own_config(directory: str) -> ServerConfig:
+    """The configuration before the metadata log is read. Raises ConfigError."""
+    policy = ["log.cleanup.policy="] if has_keep_mark(directory) else []
+    return config_of(directory, ["log.retention.ms=-1", *policy])
+
+
+def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -> ServerConfig:
+    stored = {
+        resource: {key: text for key, text in values.items() if key in KEYS}
+        for resource in ((BROKER_RESOURCE, ""), (BROKER_RESOURCE, str(node_id)))
+        if (values := image.configs.get(resource))
+    }
+    if not any(stored.values()):
+        return own
+    load("kstore.server.config.dynamic_config")
+    from kstore.server.config.dynamic_config import effective_config
+
+    config = effective_config(own, ClusterImage(configs=stored), node_id)
+    ours, theirs = own.default_log_config, config.default_log_config
+    keeping = {
+        "log.cleanup.policy": "delete" if ours.delete and theirs.delete else "",
+        "log.cleaner.delete.retention.ms": str(max(ours.delete_retention_ms, theirs.delete_retention_ms)),
+        "log.retention.bytes": "-1",
+        "log.retention.ms": "-1",
+    }
+    return config.with_dynamic(config.cluster, config.broker | keeping)
