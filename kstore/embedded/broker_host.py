@@ -28,12 +28,15 @@ from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_re
 from kstore.embedded.process.green_threads import refuse_green_threads
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.wakeup import Wakeup
+from kstore.embedded.topic_truncation import TopicTruncation
+from kstore.embedded.truncating import Truncation
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.app import App
+from kstore.server.backends.standalone.topics import Topics
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.requests.purgatory import FetchPurgatory
 
@@ -255,6 +258,14 @@ class BrokerHost(Guard):
 
     def flush(self, partition: Partition) -> None:
         self.run(self.app.context.flusher.flush(partition, partition.log.log_end_offset))
+
+    def truncate(self, truncation: Truncation) -> None:
+        context = self.app.context
+        if not isinstance(topics := context.topics, Topics):  # In a cluster only the controller raises epochs.
+            self.call_change(truncation.run_alone)
+            return
+        steps = TopicTruncation(truncation, context.replicas, context.effects)
+        self.run(topics.change(steps.raise_epoch, on_written=steps.truncate))
 
     def wait(
         self,

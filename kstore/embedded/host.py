@@ -26,6 +26,7 @@ from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.late_logging import log_after_steps
 from kstore.embedded.tending import MaintenanceThread, Tending
+from kstore.embedded.truncating import Truncation
 from kstore.errors import (
     KafkaStorageError,
     KstoreError,
@@ -95,6 +96,7 @@ class Host(Protocol):
         """Calls a function that closes something (`Monitor.run_to_end`). Also if the host is closed."""
 
     def flush(self, partition: Partition) -> None: ...
+    def truncate(self, truncation: Truncation) -> None: ...
     def tend(self) -> None: ...
     def compact(self, partition: Partition) -> None: ...
     def wait(
@@ -240,6 +242,9 @@ class LocalHost(HostCore, Tending):
             rolled[:] = [key for key in dict.fromkeys(rolled) if key in logs and _has_unflushed_segment(logs[key])]
 
         self.call_change(keep_unflushed)
+
+    def truncate(self, truncation: Truncation) -> None:
+        self.call_change(truncation.run_alone)
 
     def call_locked(self, function: Callable[[], Result]) -> Result:
         return self.run_locked(self._call_if_open, function)

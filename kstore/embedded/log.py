@@ -35,13 +35,12 @@ from kstore.embedded.paths.home import expand_home
 from kstore.embedded.process.closing import Parts, close_all
 from kstore.embedded.process.waiting_line import open_when_free
 from kstore.embedded.queues.queue_source import QueueSource
-from kstore.embedded.reading import reader
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
 from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.single import open_single
-from kstore.embedded.truncating import truncate_log
+from kstore.embedded.truncating import Truncation
 from kstore.embedded.writable import WritableLog, has_ended
 from kstore.errors import ClosedError, DirectoryInUseError, KafkaStorageError, NotCachedError
 from kstore.late_imports import load
@@ -410,22 +409,17 @@ class Log(WritableLog):
     def truncate_to(self, offset: int) -> int:
         """Removes the records from `offset` on, and returns the new end offset.
 
-        The whole batch that contains `offset` is removed, so the new end may be lower than `offset`. Raises
-        OffsetOutOfRangeError if the log does not contain `offset`.
+        The whole batch that contains `offset` is removed, so the new end may be lower than `offset`. In a store or a
+        `Broker`, groups that have passed the new end continue there.
+
+        Raises OffsetOutOfRangeError if the log does not contain `offset`, and InvalidTxnStateError if a transaction
+        would keep records but lose its marker.
         """
-
         offset, host = offset_of("offset", offset), self._host
-        now_ms = host.clock.now_ms()
-
-        def truncate() -> int:
-            log = self._partition.log
-            reader.check_range(self._topic_partition, offset, log.log_start_offset, log.log_end_offset)
-            truncate_log(log, offset, now_ms)
-            host.truncations[self._topic_partition].append(log.log_end_offset)
-            return log.log_end_offset
-
+        ends = host.truncations[self._topic_partition]
         try:
-            return host.call_change(truncate)
+            host.truncate(truncation := Truncation(self._partition, offset, host.clock.now_ms(), ends.append))
+            return truncation.end_offset
         finally:
             host.wake_waiters(self._partition)
 

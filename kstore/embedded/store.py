@@ -29,6 +29,8 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import find_topic
 from kstore.embedded.store_config import own_config, with_broker_defaults
+from kstore.embedded.topic_truncation import TopicTruncation
+from kstore.embedded.truncating import Truncation
 from kstore.errors import ConfigError, KstoreError
 from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
@@ -128,6 +130,10 @@ class StoreHost(LocalHost):
             # Free the space now, because the background thread may not run.
             self.call_change(self.logs.free_space_soon)
             self.run_due_work()
+
+    def truncate(self, truncation: Truncation) -> None:
+        steps = TopicTruncation(truncation, self.replicas, self._effects)
+        self.call_change(lambda: self.topics.change_now(steps.raise_epoch, on_written=steps.truncate))
 
     def _check_space(self) -> None:
         """Finds out whether the disk is full, and fills its reserve."""

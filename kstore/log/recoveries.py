@@ -137,9 +137,9 @@ def note_recovery(directory: str, end_offset: int, latest_epoch: int, *, has_los
         lower_flushed_offset(directory, end_offset)
 
 
-def note_truncation(directory: str, end_offset: int) -> None:
+def note_truncation(directory: str, end_offset: int, *, raises_epoch: bool = False) -> None:
     if known := read_recoveries(directory):
-        _add(directory, known, Kind.LOSS, end_offset, known[-1].leader_epoch)
+        _add(directory, known, Kind.LOSS, end_offset, known[-1].leader_epoch + raises_epoch)
     lower_flushed_offset(directory, end_offset)
 
 

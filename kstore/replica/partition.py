@@ -147,6 +147,14 @@ class Partition(PartitionCore):
         self.log.assign_epoch_start_offset(leader.epoch, offset)
         return LogStartAdvanced(self.topic_partition, offset), HighWatermarkAdvanced(self.topic_partition, offset)
 
+    def interrupt_term(self, since_epoch: int) -> tuple[Effect, ...]:
+        """Makes all who rely on the log read it again, because the library has changed it without them.
+
+        The partition keeps a leader throughout, because other threads take one without a leader for deleted.
+        """
+        self.require_leader(NO_EPOCH).since_epoch = since_epoch
+        return LeadershipEnded(self.topic_partition), LeadershipBegan(self.topic_partition, self.leader_epoch)
+
     def wait_for_epoch(self) -> None:
         """Refuses records until the next epoch, because the last ones of this epoch may be lost (KIP-320)."""
         self.awaits_epoch = True

@@ -137,6 +137,23 @@ def load_state(state: ProducerState, segments: Segments, offset: int, log_start_
     state.map_end_offset = offset
 
 
+def transactions_across(empty: ProducerState, segments: Segments, log_start_offset: int, offset: int) -> list[range]:
+    """The offsets of the transactions that begin before `offset`, and have their marker at or after it.
+
+    It may load the state at `offset` into `empty`. Raises OSError.
+    """
+    marker_offsets: dict[int, int] = {}
+    with suppress(CorruptRecordError, UnsupportedForMessageFormatError):  # A truncation may remove the damage.
+        for segment, header in _headers(segments, offset, LONG_MAX):
+            if read_marker(segment, header) is not None:
+                marker_offsets.setdefault(header.producer_id, header.base_offset)
+    if not marker_offsets:
+        return []
+    load_state(empty, segments, offset, log_start_offset, now_ms=0)
+    ended = [txn for txn in empty.ongoing.values() if txn.producer_id in marker_offsets]
+    return [range(txn.first_offset, marker_offsets[txn.producer_id] + 1) for txn in ended]
+
+
 def rebuild_producer_state(
     state: ProducerState, segments: Segments, log_start_offset: int, end_offset: int, *, now_ms: int
 ) -> None:

@@ -1,0 +1,129 @@
+"""Truncates a partition of a store or a `Broker`, so that groups get the new records that reuse its offsets.
+
+- The partition gets a new leader epoch. Running consumers and share groups find the truncation by it (KIP-320).
+- Committed offsets beyond the new end are moved back to it, because many clients commit no epoch.
+
+Both are durable before a record is removed, so a crash in between only repeats records.
+"""
+
+import logging
+from collections.abc import Iterator
+
+from kstore._native.batches.builder import BatchBuilder
+from kstore._native.checks.sound_part import sound_part
+from kstore._native.groups.last_records import KeptRecord
+from kstore.cluster.image import ClusterImage
+from kstore.cluster.other_directories import listed
+from kstore.cluster.standalone_election import claim
+from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.coordinator.group.records import OffsetAndMetadata, OffsetKey, offset_records, read_key, read_offset_value
+from kstore.coordinator.writes import Record
+from kstore.embedded.reading.reader import content
+from kstore.embedded.truncating import Truncation
+from kstore.errors import CorruptRecordError, UnknownTopicOrPartitionError
+from kstore.log.partition.append import COORDINATOR
+from kstore.log.partition.flush import sync_records
+from kstore.log.partition.partition_log import PartitionLog
+from kstore.model import TopicPartition
+from kstore.protocol.schema import Message
+from kstore.replica.leader import NO_EPOCH
+from kstore.replica.manager import ReplicaManager
+from kstore.replica.partition import Partition
+from kstore.server.coordinators.log_replay import RECORDS_PER_STEP, new_last_records
+from kstore.server.requests.effects import Effects
+
+logger = logging.getLogger(__name__)
+
+READ_BYTES = 1024 * 1024
+
+
+class TopicTruncation:
+    """The two steps of a change of the metadata (`Topics.change`)."""
+
+    def __init__(self, truncation: Truncation, replicas: ReplicaManager, effects: Effects) -> None:
+        self._truncation = truncation
+        self._key = truncation.partition.topic_partition
+        self._replicas = replicas
+        self._effects = effects
+
+    def raise_epoch(self, image: ClusterImage) -> list[Message]:
+        state = image.partition(self._key)
+        if state is None or self._truncation.partition.leader is None:
+            raise UnknownTopicOrPartitionError(f"{self._key} was deleted")
+        if self._truncation.find_cut() is None:
+            return []
+        return [claim(image.topics[self._key.topic].id, self._key.partition, state, self._replicas.broker_id)]
+
+    def truncate(self) -> None:
+        """The new epoch begins right afterwards. Clients of a `Broker` may have changed the log since `raise_epoch`."""
+        partition = self._truncation.partition
+        if (cut := self._truncation.find_cut()) is None:
+            return
+        self._move_groups_back(max(cut.end_offset, partition.log.log_start_offset))
+        self._truncation.run(cut, raises_epoch=True)
+        self._effects.deliver(partition.interrupt_term(partition.leader_epoch + 1))
+
+    def _move_groups_back(self, end_offset: int) -> None:
+        unread = [TopicPartition(*key) for key in self._replicas.offline if key[0] == GROUPS_TOPIC]
+        for partition in self._replicas.topics.get(GROUPS_TOPIC, {}).values():
+            try:
+                commits = list(self._commits_at(end_offset, partition.log))
+            except CorruptRecordError:
+                unread.append(partition.topic_partition)
+                continue
+            if commits:
+                self._write(partition, commits)
+        if unread:
+            logger.warning(
+                "%s: the offsets of the groups in %s cannot be read. If a group has passed offset %d, and its client"
+                " commits no leader epoch, set it back with `kstore groups reset-offsets`",
+                *(self._key, listed(unread), end_offset),
+            )
+
+    def _commits_at(self, end_offset: int, log: PartitionLog) -> Iterator[Record]:
+        """A new commit for each group of this log that has passed `end_offset`."""
+        for record in _last_records(log):
+            if record.key is None or record.value is None or record.producer_id is not None:
+                continue
+            key = read_key(record.key)
+            if isinstance(key, OffsetKey) and (key.topic, key.partition) == self._key:
+                committed = read_offset_value(record.value, record.base_offset)
+                if committed.offset > end_offset:
+                    message = "%s: group %r goes back to the truncation, offset=%d new_offset=%d"
+                    logger.info(message, self._key, key.group_id, committed.offset, end_offset)
+                    yield from offset_records(key.group_id, [(key.topic, key.partition, _at(end_offset, committed))])
+
+    def _write(self, partition: Partition, commits: list[Record]) -> None:
+        """The coordinator of a `Broker` then loads the partition again."""
+        now_ms = self._truncation.now_ms
+        try:
+            for key, value in commits:
+                builder = BatchBuilder()
+                builder.append(now_ms, key, value)
+                data = builder.build()
+                _, effects = partition.append_as_leader(
+                    data, 0, len(data), required_acks=1, now_ms=now_ms, origin=COORDINATOR
+                )
+                self._effects.deliver(effects)
+            sync_records(partition.log)
+        finally:
+            self._effects.deliver(partition.interrupt_term(partition.require_leader(NO_EPOCH).since_epoch))
+
+
+def _at(offset: int, old: OffsetAndMetadata) -> OffsetAndMetadata:
+    return OffsetAndMetadata(
+        offset, NO_EPOCH, old.metadata, old.commit_timestamp_ms, old.expire_timestamp_ms, topic_id=old.topic_id
+    )
+
+
+def _last_records(log: PartitionLog) -> Iterator[KeptRecord]:
+    """The last record of each key, as the coordinator loads them. Raises CorruptRecordError, KafkaStorageError."""
+    last, offset = new_last_records(), log.log_start_offset
+    while offset < log.log_end_offset and (data := content(log.read(offset, READ_BYTES).records)):
+        size, next_offset = sound_part(data, offset, log.log_end_offset)
+        if next_offset == offset:
+            raise CorruptRecordError(f"{log.topic_partition} is damaged at offset {offset}")
+        batches, position, offset = memoryview(data)[:size], 0, next_offset
+        while position < size:
+            position = last.take(batches, position, RECORDS_PER_STEP)
+    return filter(None, last.drain())
