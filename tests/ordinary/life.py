@@ -38,6 +38,13 @@ def no_warnings():
     refuse_warnings(warnings.take())
 
 
+def assert_intact(*paths):
+    with redirect_stdout(io.StringIO()) as output:
+        findings = verify(list(map(str, paths)), as_json=False, quiet=True)
+    assert not findings.damage, output.getvalue()
+    assert not re.search(r"lost|\[hole\]|\[damaged-end\]", output.getvalue()), output.getvalue()
+
+
 class Life:
     def __init__(self, root, kind, seed):
         self.path, self.backup, self.kept_backup = root / "data", root / "backup", root / "kept"
@@ -107,10 +114,7 @@ class Life:
                 self.check_files(self.backup)
 
     def check_files(self, path):
-        with redirect_stdout(io.StringIO()) as output:
-            findings = verify([str(path)], as_json=False, quiet=True)
-        assert not findings.damage, output.getvalue()
-        assert not re.search(r"lost|\[hole\]|\[damaged-end\]", output.getvalue()), output.getvalue()
+        assert_intact(path)
         with kstore.Log.open(path / f"{TOPIC}-0", readonly=True) as log:
             self.model.check(content_of(log))
 

@@ -153,9 +153,9 @@ class Calls:
         return end_offset
 
 
-def serve(pipe):
+def serve(pipe, new_calls):
     backend.CUT_CHECK_MS = 10  # A backup follows each step, and would wait a second for the broker.
-    calls, warnings = Calls(), Warnings()
+    calls, warnings = new_calls(), Warnings()
     logging.root.addHandler(warnings)
     while True:
         name, arguments, keywords = pipe.recv()
@@ -168,12 +168,12 @@ def serve(pipe):
 class Program:
     """`on_warnings` gets the warnings and the exception of each call."""
 
-    def __init__(self, on_warnings):
+    def __init__(self, on_warnings, new_calls=Calls):
         context = multiprocessing.get_context("forkserver")
         context.set_forkserver_preload([__name__, "pytest", "kstore.embedded.broker", "kstore.embedded.store"])
         self._on_warnings = on_warnings
         self._pipe, theirs = context.Pipe()
-        self._process = context.Process(target=serve, args=(theirs,), daemon=True)
+        self._process = context.Process(target=serve, args=(theirs, new_calls), daemon=True)
         with theirs:
             self._process.start()
 
