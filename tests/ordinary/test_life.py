@@ -28,3 +28,11 @@ def test_lives_that_fail_with_release_0_6(seed):
 def test_stores_and_brokers_take_turns_on_a_directory(seed):
     with quick_directory() as root:
         Turns(Path(root), seed).run(steps=60)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "seed", [0, 4, 6, 14, 23], ids=["second disk", "lost marker", "group skips", "default policy", "default size"]
+)
+def test_turns_that_fail_with_release_0_7(seed):
+    test_stores_and_brokers_take_turns_on_a_directory(seed)
