@@ -20,8 +20,10 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.cleaner_notes import CleanerNotes
 from tests.embedded.logs import NOW, fill, offsets, open_log
-from tests.fix_broker import batch
+from tests.fix_broker import Client, batch
+from tests.ordinary.clients import Transaction, move
 from tests.ordinary.life import no_warnings
+from tests.ordinary.owners import CONFIG
 
 KEPT = [0, 1, 2, *range(14, 30)]
 
@@ -239,3 +241,24 @@ def test_single_log_without_its_partition_is_reported(path, caplog):
     assert main(["log", "verify", str(path)]) == 1
     open_log(path).close()
     assert "records are lost" in caplog.text
+
+
+def test_compaction_of_only_the_first_batch_of_an_aborted_transaction_is_no_damage(path):
+    with kstore.Broker(path, config=CONFIG) as broker, Client(broker.port) as client:
+        broker.create("prices", cleanup_policy="compact", segment_bytes=200)
+        broker.log("prices").append(bytes(100), key="fills the first segment")
+        transaction = Transaction(client, "writer", ("prices", 0))
+        transaction.write(b"aborted", b"1")
+        transaction.write(b"aborted", b"2")
+        transaction.end(commits=False)
+        broker.log("prices").append("3", key="kept")
+        broker.log("prices").compact()
+    assert_intact(path)
+
+
+def test_move_of_a_log_that_was_never_flushed_raises_no_alarm(start_broker, tmp_path):
+    client = start_broker(overrides={"log.dirs": f"{tmp_path}/a,{tmp_path}/b"}).connect()
+    client.create_topic("orders")
+    client.produce("orders", batch(b"value"))
+    with no_warnings():
+        move(client, ("orders", 0), tmp_path / "b")

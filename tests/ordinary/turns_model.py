@@ -29,6 +29,7 @@ class PartitionModel:
         # offset -> Record, without aborted ones
         self.records = {}
         self.removable = set()
+        self._kept_ms = {}
         # The offsets of each transaction, from its first record to its marker.
         self.transactions = []
         # The first offset that the consumer group has not read, and the offsets that the share group has got.
@@ -45,6 +46,7 @@ class PartitionModel:
     def truncate(self, end_offset):
         self.records = {offset: record for offset, record in self.records.items() if offset < end_offset}
         self.transactions = [each for each in self.transactions if each.start < end_offset]
+        self._kept_ms = {offset: kept_ms for offset, kept_ms in self._kept_ms.items() if offset < end_offset}
         self.removable &= self.records.keys()
         self.delivered &= self.records.keys()
         self.position = min(self.position, end_offset)
@@ -53,9 +55,11 @@ class PartitionModel:
         """A store honours the defaults that keep records, and removes nothing because of the others."""
         inherits = self.topic == HEIR and not is_store
         if self.topic == PRICES or (inherits and defaults["log.cleanup.policy"] == "compact"):
-            tombstones_ms = max(defaults[TOMBSTONES], DAY_MS * is_store)
+            now_kept_ms = max(defaults[TOMBSTONES], DAY_MS * is_store)
             latest = {self.records[offset].key: offset for offset in sorted(self.records)}
             for offset, (key, value, time_ms) in self.records.items():
+                # The first compaction fixes the deadline of a tombstone, so a later default does not extend it.
+                tombstones_ms = self._kept_ms[offset] = min(now_kept_ms, self._kept_ms.get(offset, now_kept_ms))
                 is_obsolete = latest[key] != offset or (value is None and now_ms - time_ms >= tombstones_ms)
                 if is_obsolete and now_ms - time_ms >= defaults[LAG]:
                     self.removable.add(offset)

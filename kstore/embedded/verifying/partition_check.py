@@ -183,7 +183,8 @@ class PartitionCheck:
         for version in {version for version, _ in entries} - {0}:
             self.findings.damaged(label, "txnindex", f"an entry of version {version}, which is unknown")
         log = self.log
-        log.producers.has_gaps |= check.batches.emptied_offset > 0
+        # Compaction may have removed only the first batches of the segment, or an operator may have emptied some.
+        log.producers.has_gaps |= bool(check.batches.runs) and check.batches.complete_offset > file.base_offset
         for text in index_faults(
             (aborted for _, aborted in entries),
             check.batches.aborts,

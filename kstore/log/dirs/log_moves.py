@@ -156,6 +156,7 @@ class LogMoves:
         unflushed = future.begin_close()
         try:
             log_dir.check()
+            future.leader_epoch_cache.flush_if_space()  # Its last flush has not run, and loading expects the file.
             future.close()
             if log_dir.writeback is not None:
                 log_dir.writeback.wait_for_errors()  # the moved log has new descriptors
