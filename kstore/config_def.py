@@ -15,9 +15,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
 from string import whitespace
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, cast
 
 from kstore.errors import InvalidConfigError
+from kstore.errors.kafka_words import worded
 from kstore.late_imports import load
 
 ConfigValue: TypeAlias = str | int | float | bool | list[str] | None
@@ -62,7 +63,7 @@ class ConfigKey(NamedTuple):
         text = text.strip(SPACES)
         value = self._parse_type(text)
         if self.valid and not self._is_valid(value):
-            raise self._refusal(text)
+            raise self._refusal(text, self._words_for(value))
         return value
 
     def format(self, value: ConfigValue) -> str | None:
@@ -91,9 +92,39 @@ class ConfigKey(NamedTuple):
             return f"{'a list of' if self.type == 'list' else 'one of'} {', '.join(choices)}"
         return f"{article} {self.type}"
 
-    def _refusal(self, text: str) -> InvalidConfigError:
-        shown = "(hidden)" if self.is_sensitive else repr(text)
-        return InvalidConfigError(f"{self.name}: {shown} is not {self.expected}")
+    def _refusal(self, text: str, words: str | None = None) -> InvalidConfigError:
+        """Without Kafka's `words`, the text does not have the type of the key."""
+        if self.is_sensitive:
+            return InvalidConfigError(f"{self.name}: (hidden) is not {self.expected}")
+        is_boolean = self.type == "boolean"
+        reason = (
+            "Expected value to be either true or false" if is_boolean else f"Not a number of type {self.type.upper()}"
+        )
+        error = InvalidConfigError(f"{self.name}: {text!r} is not {self.expected}")
+        return worded(error, words or self.invalid_value(text, reason))
+
+    def invalid_value(self, value: object, reason: str) -> str:
+        """Kafka's words for a refused value (ConfigException.java)."""
+        return f"Invalid value {value} for configuration {self.name}: {reason}"
+
+    def _words_for(self, value: ConfigValue) -> str:
+        """Kafka's words for a value that has the right type, but is not valid (the validators of ConfigDef.java)."""
+        choices = self.valid.removeprefix("i:").split("|")
+        if self.valid == "@throttled":
+            pairs = "[partitionId]:[brokerId],[partitionId]:[brokerId],..."
+            reason = f"{self.name} must be the literal '*' or a list of replicas in the following format: {pairs}"
+            return self.invalid_value(f"[{', '.join(cast('list[str]', value))}]", reason)
+        if self.valid.startswith("@"):
+            return self.invalid_value(value, f"must be {self.expected}")
+        if not isinstance(value, int | float):
+            wrong = next(each for each in (value if isinstance(value, list) else [value]) if each not in choices)
+            return self.invalid_value(wrong, f"String must be one of: {', '.join(choices)}")
+        low, _, high = choices[-1].partition("..")
+        if len(choices) > 1:
+            reason = f"between {low} and {high} or equal to {choices[0]}"
+        else:
+            reason = f"at least {low}" if value < _number(low) else f"no more than {high or low}"
+        return self.invalid_value(self.format(value), f"Value must be {reason}")
 
     def _parse_type(self, text: str) -> ConfigValue:
         if bits := INTEGER_BITS.get(self.type):

@@ -8,7 +8,8 @@ may be out of sync, if each removed one has a successor in the ISR, because then
 Kafka: KafkaController.onPartitionReassignment, ControllerContext.ReplicaAssignment.
 """
 
-from collections.abc import Container, Iterable
+from collections import Counter
+from collections.abc import Container, Iterable, Sequence
 
 from kstore.cluster.image import PartitionImage
 from kstore.errors import (
@@ -18,7 +19,20 @@ from kstore.errors import (
     NoReassignmentInProgressError,
     UnknownTopicOrPartitionError,
 )
+from kstore.errors.kafka_words import worded
 from kstore.model import NO_LEADER, TopicPartition
+
+# Kafka's words for a wrong assignment, also of a new partition.
+NO_REPLICAS = "The manual partition assignment includes an empty replica list."
+
+
+def repeated_broker_words(replicas: Sequence[int]) -> str:
+    repeated = min(broker for broker, count in Counter(replicas).items() if count > 1)
+    return f"The manual partition assignment includes the broker {repeated} more than once."
+
+
+def unknown_broker_words(unknown: Sequence[int]) -> str:
+    return f"The manual partition assignment includes broker {min(unknown)}, but no such broker is registered."
 
 
 def is_reassigning(partition: PartitionImage) -> bool:
@@ -39,14 +53,20 @@ def check_target(partition: PartitionImage, target: Iterable[int], *, live: Cont
     """Validates the target replicas of a reassignment. Raises InvalidReplicaAssignmentError."""
     replicas = list(target)
     if not replicas:
-        raise InvalidReplicaAssignmentError("a partition needs at least one replica")
+        raise worded(InvalidReplicaAssignmentError("a partition needs at least one replica"), NO_REPLICAS)
     if len(set(replicas)) != len(replicas):
-        raise InvalidReplicaAssignmentError(f"the replicas {replicas} name a broker twice")
+        raise worded(
+            InvalidReplicaAssignmentError(f"the replicas {replicas} name a broker twice"),
+            repeated_broker_words(replicas),
+        )
     if any(replica < 0 for replica in replicas):
         raise InvalidReplicaAssignmentError(f"the replicas {replicas} have a negative broker id")
     dead = [replica for replica in with_target(partition, replicas).adding_replicas if replica not in live]
     if dead:
-        raise InvalidReplicaAssignmentError(f"the new replicas {dead} are on brokers that are not alive")
+        raise worded(
+            InvalidReplicaAssignmentError(f"the new replicas {dead} are on brokers that are not alive"),
+            unknown_broker_words(dead),
+        )
 
 
 def check_replication_factor(key: TopicPartition, partition: PartitionImage, target: tuple[int, ...]) -> None:

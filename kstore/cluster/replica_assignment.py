@@ -10,6 +10,7 @@ from itertools import count
 from typing import NamedTuple
 
 from kstore.errors import InvalidReplicationFactorError
+from kstore.errors.kafka_words import worded
 
 
 class Rotation(NamedTuple):
@@ -27,8 +28,13 @@ def assign_replicas(
     Raises InvalidReplicationFactorError.
     """
     if factor > len(racks):
-        raise InvalidReplicationFactorError(
-            f"the replication factor is {factor}, but the number of live brokers is {len(racks)}"
+        raise worded(
+            InvalidReplicationFactorError(
+                f"the replication factor is {factor}, but the number of live brokers is {len(racks)}"
+            ),
+            f"Unable to replicate the partition {factor} time(s): The target replication factor of {factor} cannot be"
+            f" reached because only {len(racks)} broker(s) are registered or some brokers have all their log"
+            " directories cordoned.",
         )
     known = {broker: rack for broker, rack in racks.items() if rack is not None}
     in_racks = len(known) == len(racks)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
-from kstore.cluster.reassignment import is_reassigning
+from kstore.cluster.reassignment import NO_REPLICAS, is_reassigning, repeated_broker_words, unknown_broker_words
 from kstore.cluster.records import DIRECTORIES_FROM
 from kstore.cluster.replica_assignment import Rotation, assign_replicas, start_after
 from kstore.cluster.topic_names import INTERNAL_TOPICS, TakenNames, validate_topic_name
@@ -22,6 +22,7 @@ from kstore.errors import (
     ReassignmentInProgressError,
     TopicAlreadyExistsError,
 )
+from kstore.errors.kafka_words import worded
 from kstore.model import METADATA_TOPIC, TopicPartition, random_uuid
 from kstore.protocol.messages.metadata_records import (
     ConfigRecord,
@@ -123,8 +124,12 @@ class TopicCreation:
         """
         if assignments:
             if counts != (BY_DEFAULT, BY_DEFAULT):
-                raise InvalidRequestError(
-                    "with manual assignments, the partition count and the replication factor must be -1"
+                given = "numPartitions" if counts.replication_factor == BY_DEFAULT else "replication factor"
+                raise worded(
+                    InvalidRequestError(
+                        "with manual assignments, the partition count and the replication factor must be -1"
+                    ),
+                    f"A manual partition assignment was specified, but {given} was not set to -1.",
                 )
             replicas = assigned_replicas(assignments, first=0, brokers=self._placement.brokers)
         else:
@@ -143,25 +148,32 @@ class TopicCreation:
     def check_name(self, name: str) -> None:
         """Checks that a new topic may have this name. Raises InvalidTopicError, TopicAlreadyExistsError."""
         if name in self._names:
-            raise TopicAlreadyExistsError(f"topic {name!r} already exists")
+            raise worded(TopicAlreadyExistsError(f"topic {name!r} already exists"), f"Topic '{name}' already exists.")
         validate_topic_name(name)
         if name == METADATA_TOPIC:
             raise InvalidTopicError(f"{name!r} is the metadata log itself")
         other = self._names.collision(name)
         if other is not None:
-            raise InvalidTopicError(
-                f"{name!r} and the topic {other!r} collide, because metric names replace '.' by '_'"
+            raise worded(
+                InvalidTopicError(f"{name!r} and the topic {other!r} collide, because metric names replace '.' by '_'"),
+                f"Topic '{name}' collides with existing topic: {other}",
             )
 
     def _placed(self, counts: TopicSize) -> list[tuple[int, ...]]:
         partitions, factor = counts
         if factor != BY_DEFAULT and factor <= 0:
-            raise InvalidReplicationFactorError(
-                f"a partition must have at least 1 replica, or -1 for the default; not {factor}"
+            raise worded(
+                InvalidReplicationFactorError(
+                    f"a partition must have at least 1 replica, or -1 for the default; not {factor}"
+                ),
+                "Replication factor must be larger than 0, or -1 to use the default value.",
             )
         if partitions != BY_DEFAULT and partitions <= 0:
-            raise InvalidPartitionsError(
-                f"a topic must have at least 1 partition, or -1 for the default; not {partitions}"
+            raise worded(
+                InvalidPartitionsError(
+                    f"a topic must have at least 1 partition, or -1 for the default; not {partitions}"
+                ),
+                "Number of partitions was set to an invalid non-positive value.",
             )
         count = self._defaults.partitions if partitions == BY_DEFAULT else partitions
         self._check_room(1 + count)
@@ -183,9 +195,15 @@ def grow_topic(
     known = len(topic.partitions)
     added = count - known
     if added == 0:
-        raise InvalidPartitionsError(f"topic {topic.name!r} already has {known} partition(s)")
+        raise worded(
+            InvalidPartitionsError(f"topic {topic.name!r} already has {known} partition(s)"),
+            f"Topic already has {known} partition(s).",
+        )
     if added < 0:
-        raise InvalidPartitionsError(f"topic {topic.name!r} has {known} partition(s) and cannot shrink to {count}")
+        raise worded(
+            InvalidPartitionsError(f"topic {topic.name!r} has {known} partition(s) and cannot shrink to {count}"),
+            f"The topic {topic.name} currently has {known} partition(s); {count} would not be an increase.",
+        )
     check_size(added)
     if topic.partitions.keys() != set(range(known)):
         raise InvalidPartitionsError(f"topic {topic.name!r} lacks partitions; it has {sorted(topic.partitions)}")
@@ -195,7 +213,11 @@ def grow_topic(
     if assignments is None:
         replicas = placement.more(added, topic)
     elif len(assignments) != added:
-        raise InvalidReplicaAssignmentError(f"{len(assignments)} assignment(s) for {added} new partition(s)")
+        raise worded(
+            InvalidReplicaAssignmentError(f"{len(assignments)} assignment(s) for {added} new partition(s)"),
+            f"Attempted to add {added} additional partition(s), but only {len(assignments)} assignment(s) were"
+            " specified.",
+        )
     else:
         replicas = assigned_replicas(
             {known + index: members for index, members in enumerate(assignments)},
@@ -253,8 +275,11 @@ def rewritten_configs(image: ClusterImage) -> list[ConfigRecord]:
 def check_size(records: int) -> None:
     """Raises TooManyRecordsError if a request needs more metadata records than the limit."""
     if records > MAX_RECORDS_PER_REQUEST:
-        raise TooManyRecordsError(
-            f"the request needs at least {records} metadata records; the limit is {MAX_RECORDS_PER_REQUEST}"
+        raise worded(
+            TooManyRecordsError(
+                f"the request needs at least {records} metadata records; the limit is {MAX_RECORDS_PER_REQUEST}"
+            ),
+            "Excessively large number of partitions per request.",
         )
 
 
@@ -266,22 +291,35 @@ def assigned_replicas(
     expected = range(first, first + len(assignments))
     for index, members in assignments.items():
         if not members:
-            raise InvalidReplicaAssignmentError(f"partition {index} has no replicas")
+            raise worded(InvalidReplicaAssignmentError(f"partition {index} has no replicas"), NO_REPLICAS)
         if len(set(members)) != len(members):
-            raise InvalidReplicaAssignmentError(f"partition {index} has a broker twice: {list(members)}")
+            raise worded(
+                InvalidReplicaAssignmentError(f"partition {index} has a broker twice: {list(members)}"),
+                repeated_broker_words(members),
+            )
         unknown = [member for member in members if member not in brokers]
         if unknown:
-            raise InvalidReplicaAssignmentError(f"partition {index} has unknown brokers: {unknown}")
+            raise worded(
+                InvalidReplicaAssignmentError(f"partition {index} has unknown brokers: {unknown}"),
+                unknown_broker_words(unknown),
+            )
         if factor is None:
             factor = len(members)
         if len(members) != factor:
-            raise InvalidReplicaAssignmentError(
-                f"partition {index} has {len(members)} replica(s), the others have {factor}"
+            raise worded(
+                InvalidReplicaAssignmentError(
+                    f"partition {index} has {len(members)} replica(s), the others have {factor}"
+                ),
+                f"The manual partition assignment includes a partition with {len(members)} replica(s), but this is not"
+                f" consistent with previous partitions, which have {factor} replica(s).",
             )
     missing = next((index for index in expected if index not in assignments), None)
     if missing is not None:
-        raise InvalidReplicaAssignmentError(
-            f"the assignments must start at partition {first} without a gap; {missing} is missing"
+        raise worded(
+            InvalidReplicaAssignmentError(
+                f"the assignments must start at partition {first} without a gap; {missing} is missing"
+            ),
+            "partitions should be a consecutive 0-based integer sequence",
         )
     return [tuple(assignments[index]) for index in expected]
 

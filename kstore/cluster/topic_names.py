@@ -3,8 +3,10 @@
 from collections.abc import Collection
 
 from kstore.errors import InvalidTopicError
+from kstore.errors.kafka_words import worded
 
 MAX_LENGTH = 249
+INVALID = "Topic name is invalid: "
 LEGAL = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-")
 
 GROUPS_TOPIC = "__consumer_offsets"
@@ -16,16 +18,20 @@ INTERNAL_TOPICS = frozenset({GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARE_GROUPS_TOPI
 def validate_topic_name(name: str) -> None:
     """Raises InvalidTopicError with the violated rule."""
     if not name:
-        raise InvalidTopicError("a topic's name cannot be empty")
+        raise worded(InvalidTopicError("a topic's name cannot be empty"), f"{INVALID}the empty string is not allowed")
     if name in (".", ".."):
-        raise InvalidTopicError(f"a topic cannot be called {name!r}")
+        raise worded(InvalidTopicError(f"a topic cannot be called {name!r}"), f"{INVALID}'{name}' is not allowed")
     if len(name) > MAX_LENGTH:
-        raise InvalidTopicError(
-            f"a topic's name may have at most {MAX_LENGTH} characters, {name[:32]!r}... has {len(name)}"
+        raise worded(
+            InvalidTopicError(
+                f"a topic's name may have at most {MAX_LENGTH} characters, {name[:32]!r}... has {len(name)}"
+            ),
+            f"{INVALID}the length of '{name}' is longer than the max allowed length {MAX_LENGTH}",
         )
     if not LEGAL.issuperset(name):
-        raise InvalidTopicError(
-            f"topic name {name!r} has characters other than ASCII letters, digits, '.', '_' and '-'"
+        raise worded(
+            InvalidTopicError(f"topic name {name!r} has characters other than ASCII letters, digits, '.', '_' and '-'"),
+            f"{INVALID}'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'",
         )
 
 

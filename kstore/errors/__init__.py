@@ -3,7 +3,7 @@
 An exception is raised where the fault is found, with the facts in its message. The request handler returns its `code`.
 Kafka's clients retry after errors that are `retriable` (Errors.java and the exceptions that it names).
 
-In dependency order: broker.
+In dependency order: broker, kafka_words.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -95,7 +95,7 @@ class NotCachedError(KstoreError):
 
 class KafkaError(KstoreError):
     """An error that has a code in Kafka's protocol, so that a broker can send it to a client. If the response has a
-    field for a message, that field contains `str(error)`.
+    field for a message, that field contains `str(error)`, after Kafka's own words for an ordinary mistake.
 
     You can import the subclasses that this page does not list, such as InvalidRecordError and InvalidTopicError, from
     `kstore.errors`.

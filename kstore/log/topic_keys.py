@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 
 from kstore.config_def import ConfigKey, ConfigValue
 from kstore.errors import InvalidConfigError
+from kstore.errors.kafka_words import worded
 
 STORE = "store"
 TIERS = "tiers"
@@ -143,14 +144,24 @@ def validate(
     for name, text in configs.items():
         key = TOPIC_KEYS.get(name)
         if key is None:
-            raise InvalidConfigError(f"{name}: a topic has no configuration key of this name")
+            raise worded(
+                InvalidConfigError(f"{name}: a topic has no configuration key of this name"),
+                f"Unknown topic config name: {name}",
+            )
         if text is None:
             raise InvalidConfigError(f"{name}: a topic's configuration cannot be null")
         values[name] = key.parse(text)
     least, most = values.get("min.compaction.lag.ms", 0), values.get("max.compaction.lag.ms", 1 << 63)
     if least > most:  # type: ignore[operator]
-        raise InvalidConfigError(f"min.compaction.lag.ms: {least} is more than max.compaction.lag.ms, {most}")
+        raise worded(
+            InvalidConfigError(f"min.compaction.lag.ms: {least} is more than max.compaction.lag.ms, {most}"),
+            f"conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})",
+        )
     if values.get("remote.storage.enable") and not has_store:
-        raise InvalidConfigError(
-            "remote.storage.enable: 'true' is not possible, because this broker has no remote storage"
+        raise worded(
+            InvalidConfigError(
+                "remote.storage.enable: 'true' is not possible, because this broker has no remote storage"
+            ),
+            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log"
+            " storage.",
         )

@@ -14,6 +14,7 @@ from kstore.cluster.topic_changes import TooManyRecordsError, check_size, config
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
+from kstore.errors.kafka_words import worded
 from kstore.log.topic_keys import TOPIC_KEYS
 from kstore.protocol.messages.metadata_records import ConfigRecord
 from kstore.protocol.schema import Message
@@ -61,7 +62,10 @@ async def change_configs(context: Context, wishes: Sequence[Wish], *, validate_o
         for wish in wishes:
             try:
                 if mentions[wish.resource_type, wish.name] > 1:
-                    raise InvalidRequestError(f"the resource {wish.name!r} is in the request more than once")
+                    raise worded(
+                        InvalidRequestError(f"the resource {wish.name!r} is in the request more than once"),
+                        "Each resource must appear at most once.",
+                    )
                 records.extend(decide_one(context, image, wish))
                 check_size(len(records))
                 refusals.append(None)
@@ -131,23 +135,30 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
     if wish.resource_type == TOPIC_RESOURCE:
         after = wish.after(stored, find_topic_key)
         if not wish.name:
-            raise InvalidRequestError(
-                "a topic name is required; to set a default for all topics, configure the brokers"
+            raise worded(
+                InvalidRequestError("a topic name is required; to set a default for all topics, configure the brokers"),
+                "Default topic resources are not allowed.",
             )
         validate_topic_name(wish.name)
         check_topic(touched_or(TOPIC_KEYS, after, stored), context.config)
         check_turning_off(wish.name, stored, after)
         if wish.name not in image.topics:
-            raise UnknownTopicOrPartitionError(f"there is no topic {wish.name!r}")
+            raise worded(
+                UnknownTopicOrPartitionError(f"there is no topic {wish.name!r}"),
+                f"The topic '{wish.name}' does not exist.",
+            )
     elif wish.resource_type == BROKER_RESOURCE:
-        check_broker_name(wish.name, context.node_id)
+        check_broker_name(wish.name, context.node_id, is_change=True)
         try:
             after = decide_broker(context, stored, wish)
         except ConfigError as error:
             raise InvalidRequestError(str(error)) from None
     elif wish.resource_type == GROUP_RESOURCE and context.backend.dialect.has_group_configs:
         if not wish.name:
-            raise InvalidRequestError("a group id is required; to set a default for all groups, configure the brokers")
+            raise worded(
+                InvalidRequestError("a group id is required; to set a default for all groups, configure the brokers"),
+                "Default group resources are not allowed.",
+            )
         after = wish.after(stored, GROUP_KEYS.get)
         check_group(after, stored, context.config)
     else:

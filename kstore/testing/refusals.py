@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from kstore.error_names import error_codes, error_name
+from kstore.errors.kafka_words import own_words
 from kstore.protocol.api_keys import Api, api_name
 
 MAX_KEPT, MAX_SHOWN = 1000, 5
@@ -79,7 +80,7 @@ def _errors(struct: object, topic: str | None, names: Mapping[bytes, str]) -> It
     code = getattr(struct, "error_code", 0) or getattr(struct, "partition_error_code", 0)
     if code not in ROUTINE:
         message = getattr(struct, "error_message", None)
-        yield topic, error_name(code) + (f" ({message})" if message else "")
+        yield topic, error_name(code) + (f" ({own_words(message)})" if message else "")
     for name in getattr(struct, "__slots__", ()):
         parts = getattr(struct, name)
         for part in parts if isinstance(parts, list) else ():

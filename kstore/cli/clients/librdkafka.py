@@ -20,6 +20,7 @@ from kstore.cli.clients.options import (
 from kstore.cli.clients.refusals import NO_SUCH_TOPIC, no_broker_text, security_hint
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.places import ARCHIVE_HINT
+from kstore.errors.kafka_words import own_words
 from kstore.extras import how_to_install
 
 if TYPE_CHECKING:
@@ -164,7 +165,7 @@ class Connection:
             return f"{error.str()}, so records will repeat; for a slow reader, raise -X max.poll.interval.ms"
         if error.name() == "OFFSET_NOT_AVAILABLE":
             return f"a leader does not know the offsets yet{ARCHIVE_HINT}"
-        return str(error.str())
+        return own_words(error.str())
 
     def unreachable(self) -> str:
         if self._security_error:

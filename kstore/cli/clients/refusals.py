@@ -5,6 +5,7 @@ from typing import Protocol
 from kstore import errors
 from kstore.cli.terminal.errors import CommandError
 from kstore.error_names import error_codes, error_name
+from kstore.errors.kafka_words import own_words
 
 NO_SUCH_TOPIC = "there is no such topic; `kstore topics list` shows all topics"
 UNKNOWN_TOPIC = errors.UnknownTopicOrPartitionError.code
@@ -51,7 +52,7 @@ class DeniedError(PermanentError):
 
 
 def reason(code: int, message: str | None) -> str:
-    known = REASONS.get(code)
+    known, message = REASONS.get(code), message and own_words(message)
     if known and message and message.lower().rstrip(".") != known:
         return f"{known} ({message})"
     return known or message or error_name(code)

@@ -10,6 +10,7 @@ from typing import NamedTuple, Self, cast
 
 from kstore.cluster.access.networks import is_in_network, network_of
 from kstore.errors import InvalidRequestError
+from kstore.errors.kafka_words import worded
 
 WILDCARD = "*"
 ALL_USERS = "User:*"
@@ -129,11 +130,18 @@ class Acl(NamedTuple):
             # Refuse a new TwoPhaseCommit ACL, because Kafka 3.9 could not read it. ACLs that Kafka 4 stored are kept.
             raise InvalidRequestError("kstore has no two-phase commit")
         if not name:
-            raise InvalidRequestError("the resource name is empty")
+            raise worded(InvalidRequestError("the resource name is empty"), "Invalid empty resource name")
         if resource_type is ResourceType.CLUSTER and name != CLUSTER_NAME:
-            raise InvalidRequestError(f"the cluster's resource name is {CLUSTER_NAME}, not {name[:100]!r}")
+            raise worded(
+                InvalidRequestError(f"the cluster's resource name is {CLUSTER_NAME}, not {name[:100]!r}"),
+                f"The only valid name for the CLUSTER resource is {CLUSTER_NAME}",
+            )
         if ":" not in self.principal:
-            raise InvalidRequestError(f"the principal {self.principal[:100]!r} is not of the form User:name")
+            raise worded(
+                InvalidRequestError(f"the principal {self.principal[:100]!r} is not of the form User:name"),
+                f"Could not parse principal from `{self.principal}` (no colon is present separating the principal type"
+                " from the principal name)",
+            )
         if self.has_network and network_of(self.host) is None:
             raise InvalidRequestError(f"the host {self.host[:100]!r} is not a range of the form 10.0.0.0/8 or fd00::/8")
 

@@ -67,6 +67,7 @@ from kstore.errors import (
     RebalanceInProgressError,
     UnknownMemberIdError,
 )
+from kstore.errors.kafka_words import worded
 from kstore.isolation import isolated
 
 # Reserved in a member id for the dash and the unique part.
@@ -475,7 +476,10 @@ class GroupShard:
         self._check_group_id(group_id)
         group = self.state.groups.get(group_id)
         if type(group) is not ConsumerGroup or group.is_dead:
-            raise GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol")
+            raise worded(
+                GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol"),
+                f"Group {group_id} {'not found' if group is None else 'is not a consumer group'}.",
+            )
         return describing.describe(group, self.config)
 
     def list_groups(self, states: Collection[str] = (), types: Collection[str] = ()) -> list[ListedGroup]:

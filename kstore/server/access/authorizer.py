@@ -17,6 +17,7 @@ from kstore.errors import (
     TopicAuthorizationError,
     TransactionalIdAuthorizationError,
 )
+from kstore.errors.kafka_words import worded
 from kstore.protocol.api_keys import api_name
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.server.access.actions import CLUSTER_ACTIONS, CREATE_ANY_TOPIC, CREATE_TOPIC, DESCRIBE_CLUSTER
@@ -49,10 +50,10 @@ class Authorizer:
         self._store = store
         self._log = RateLimitedLogger(logging.getLogger(LOGGER_NAME))
 
-    def acl_store(self) -> AclStore:
+    def acl_store(self, kafka_words: str = "No Authorizer is configured.") -> AclStore:
         """The store of the ACLs. Raises SecurityDisabledError if no authorizer is configured."""
         if self._store is None:
-            raise SecurityDisabledError("no authorizer is configured on the broker")
+            raise worded(SecurityDisabledError("no authorizer is configured on the broker"), kafka_words)
         return self._store
 
     def allows(self, request: Request, action: Action, name: str = CLUSTER_NAME) -> bool:

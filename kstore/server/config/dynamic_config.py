@@ -13,6 +13,7 @@ from typing import NamedTuple
 from kstore.cluster.image import ClusterImage
 from kstore.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
+from kstore.errors.kafka_words import worded, words_of
 from kstore.log.topic_keys import TOPIC_KEYS, validate
 from kstore.server.config.config_keys import find_broker_key, is_security_key, split_listener_prefix
 from kstore.server.config.endpoints import parse_endpoints, parse_protocol_map
@@ -78,7 +79,10 @@ def after_operations(
             key = find_key(name)
             if key is None or key.type != "list":
                 verb = "append to" if operation == APPEND else "subtract from"
-                raise InvalidConfigError(f"{name}: cannot {verb} it, because it is not a list")
+                raise worded(
+                    InvalidConfigError(f"{name}: cannot {verb} it, because it is not a list"),
+                    f"Can't {verb.split()[0].upper()} to key {name} because its type is not LIST.",
+                )
             result[name] = _changed_list(result.get(name, key.default), operation, value or "")
         else:
             raise InvalidRequestError(f"{name}: {operation} is not a valid operation")
@@ -95,9 +99,15 @@ def after_replacement(configs: Iterable[tuple[str, str | None]]) -> dict[str, st
 def _check_form(values: list[tuple[str, str | None]], operations: list[Operation]) -> None:
     names = [each.name for each in operations]
     if len(set(names)) != len(names):
-        raise InvalidRequestError(f"a key is given twice: {max(names, key=names.count)}")
+        raise worded(
+            InvalidRequestError(f"a key is given twice: {max(names, key=names.count)}"),
+            "Error due to duplicate config keys",
+        )
     if nulls := [name for name, value in values if value is None]:
-        raise InvalidRequestError(f"no value is given for {', '.join(nulls)}")
+        raise worded(
+            InvalidRequestError(f"no value is given for {', '.join(nulls)}"),
+            f"Null value not supported for : {', '.join(nulls)}",
+        )
 
 
 def _changed_list(current: str | None, operation: int, value: str) -> str:
@@ -125,12 +135,19 @@ def find_topic_key(name: str) -> ConfigKey | None:
     return TOPIC_KEYS.get(name)
 
 
-def check_broker_name(name: str, broker_id: int) -> None:
+def check_broker_name(name: str, broker_id: int, *, is_change: bool = False) -> None:
     """Raises InvalidRequestError unless `name` is this broker's id, or empty for all brokers."""
-    if name and not (name.isdecimal() and name.isascii() and int(name) == broker_id):
-        raise InvalidRequestError(
-            f"broker {name!r} is neither this broker's id, {broker_id}, nor empty for all brokers"
+    is_number = name.isdecimal() and name.isascii()
+    if not name or (is_number and int(name) == broker_id):
+        return
+    if is_number:
+        words = (
+            f"Unexpected broker id, expected {broker_id}{'' if is_change else ' or empty string'}, but received {name}"
         )
+    else:
+        words = f"{'Node' if is_change else 'Broker'} id must be an integer, but it is: {name}"
+    text = f"broker {name!r} is neither this broker's id, {broker_id}, nor empty for all brokers"
+    raise worded(InvalidRequestError(text), words)
 
 
 def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker: bool) -> ServerConfig:
@@ -140,7 +157,7 @@ def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker
     """
     for name, text in configs.items():
         if fault := _broker_fault(name, text, per_broker=per_broker):
-            raise InvalidRequestError(fault)
+            raise fault
     try:
         if per_broker:
             changed = config.with_dynamic(config.cluster, _with_provided_passwords(configs, config))
@@ -153,25 +170,28 @@ def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker
     return changed
 
 
-def _broker_fault(name: str, text: str, *, per_broker: bool) -> str | None:
+def _broker_fault(name: str, text: str, *, per_broker: bool) -> InvalidRequestError | None:
     key = find_broker_key(name)
+    for_each_broker = f"{name}: has to be set for each broker"
     if key is None:
         # Accept an unknown key, as Kafka does, because a plugin or a tool may read it.
         is_of_listener = split_listener_prefix(name) is not None
-        return f"{name}: has to be set for each broker" if is_of_listener and not per_broker else None
+        return InvalidRequestError(for_each_broker) if is_of_listener and not per_broker else None
     is_of_listener = name != key.name and is_security_key(name)
     if key.mode == "ro" and not is_of_listener:
-        return f"{name}: is only read when a broker starts"
+        error = InvalidRequestError(f"{name}: is only read when a broker starts")
+        return worded(error, f"Cannot update these configs dynamically: [{name}]")
     if name in ONLY_AT_START:
-        return f"{name}: kstore binds its listeners when it starts"
+        return InvalidRequestError(f"{name}: kstore binds its listeners when it starts")
     if name.startswith(STORE_KEYS):
-        return f"{name}: has to be set for one listener, as listener.name.<listener>.{name}"
+        return InvalidRequestError(f"{name}: has to be set for one listener, as listener.name.<listener>.{name}")
     if not per_broker and (key.mode == "broker" or is_of_listener):
-        return f"{name}: has to be set for each broker"
+        words = f"Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
+        return worded(InvalidRequestError(for_each_broker), words)
     try:
         key.parse(text)
     except InvalidConfigError as error:
-        return str(error)
+        return worded(InvalidRequestError(str(error)), words_of(error))
     return None
 
 
@@ -195,7 +215,7 @@ def unusable_values(image: ClusterImage, broker_id: int) -> Iterator[str]:
     for (resource_type, resource_name), configs in image.configs.items():
         if resource_type == BROKER and resource_name in ("", str(broker_id)):
             faults = (_broker_fault(name, text, per_broker=bool(resource_name)) for name, text in configs.items())
-            yield from filter(None, faults)
+            yield from map(str, filter(None, faults))
 
 
 def effective_config(

@@ -12,6 +12,7 @@ from kstore.config_def import ConfigKey, KeyValue
 from kstore.coordinator.group.config import Timing
 from kstore.coordinator.group.results import CONSUMER, SHARE
 from kstore.errors import InvalidConfigError
+from kstore.errors.kafka_words import worded
 from kstore.server.config.describe_config import (
     DYNAMIC_GROUP_CONFIG,
     ConfigEntry,
@@ -69,7 +70,14 @@ def reset_age_ms(offset_reset: str) -> int:
     """The time in a value such as `by_duration:PT1H`. Raises InvalidConfigError."""
     match = re.fullmatch(BY_DURATION, offset_reset, re.ASCII)
     if match is None:
-        raise InvalidConfigError(f"{OFFSET_RESET}: {offset_reset!r} is not earliest, latest or like by_duration:PT1H")
+        reason = (
+            f"Invalid value `{offset_reset}` for configuration {OFFSET_RESET}. The value must be either 'earliest',"
+            " 'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
+        )
+        raise worded(
+            InvalidConfigError(f"{OFFSET_RESET}: {offset_reset!r} is not earliest, latest or like by_duration:PT1H"),
+            GROUP_KEYS[OFFSET_RESET].invalid_value(offset_reset, reason),
+        )
     return round(sum(float(part) * unit_ms for part, unit_ms in zip(match.groups("0"), UNITS_MS, strict=True)))
 
 
@@ -129,13 +137,19 @@ def check_group(configs: Mapping[str, str], stored: Mapping[str, str], config: S
         if stored.get(name) == text:
             continue
         if name not in GROUP_KEYS:
-            raise InvalidConfigError(f"{name[:100]!r} is not one of the keys of a group: {', '.join(GROUP_KEYS)}")
+            raise worded(
+                InvalidConfigError(f"{name[:100]!r} is not one of the keys of a group: {', '.join(GROUP_KEYS)}"),
+                f"Unknown group config name: {name}",
+            )
         value = _parse(name, text)
         if GROUP_KEYS[name].default is None:
             bounds = _bound_keys(name)
             lowest, highest = map(config.value, bounds)
             if not lowest <= value <= highest:
-                raise InvalidConfigError(f"{name}: {value} is not in [{lowest}, {highest}] ({', '.join(bounds)})")
+                raise worded(
+                    InvalidConfigError(f"{name}: {value} is not in [{lowest}, {highest}] ({', '.join(bounds)})"),
+                    f"{name} must be in the range {lowest} to {highest} inclusive.",
+                )
     for session_ms, interval_ms, _ in (timing(each, configs, config) for each in (CONSUMER, SHARE)):
         if session_ms <= interval_ms:
             raise InvalidConfigError(

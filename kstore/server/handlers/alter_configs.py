@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from kstore._native.network.connection import Request
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import NONE, KafkaError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 from kstore.server.access.actions import ALTER_CLUSTER_CONFIGS, ALTER_GROUP_CONFIGS, ALTER_TOPIC_CONFIGS
 from kstore.server.alter_configs import FindKey, Wish, change_configs
@@ -32,7 +33,7 @@ async def alter(context: Context, request: Request, asked: AlterConfigsRequest) 
         responses=[
             AlterConfigsResponse.AlterConfigsResourceResponse(
                 error_code=NONE if refusal is None else refusal.code,
-                error_message=None if refusal is None else str(refusal),
+                error_message=None if refusal is None else client_message(refusal),
                 resource_type=wish.resource_type,
                 resource_name=wish.name,
             )

@@ -9,7 +9,8 @@ Kafka: KafkaController.processApiPartitionReassignment, AlterPartitionReassignme
 from collections.abc import Mapping
 
 from kstore._native.network.connection import Request
-from kstore.errors import NONE, KafkaError
+from kstore.errors import NONE, KafkaError, UnknownTopicOrPartitionError
+from kstore.errors.kafka_words import client_message, worded
 from kstore.model import TopicPartition
 from kstore.protocol.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
@@ -38,7 +39,11 @@ async def alter(context: Context, asked: AlterPartitionReassignmentsRequest) -> 
     try:
         results = await context.backend.reassign(targets, keeps_counts=not asked.allow_replication_factor_change)
     except KafkaError as error:
-        return AlterPartitionReassignmentsResponse(error_code=error.code, error_message=str(error))
+        return AlterPartitionReassignmentsResponse(error_code=error.code, error_message=client_message(error))
+    for (topic, index), refusal in results.items():
+        if isinstance(refusal, UnknownTopicOrPartitionError):
+            missing = f"partition {topic}:{index}" if topic in context.topics.image.topics else f"a topic named {topic}"
+            worded(refusal, f"Unable to find {missing}.")
     return AlterPartitionReassignmentsResponse(
         allow_replication_factor_change=asked.allow_replication_factor_change,
         error_message=None,
@@ -51,7 +56,7 @@ def denied(asked: AlterPartitionReassignmentsRequest, denial: KafkaError) -> Alt
         TopicPartition(topic.name, each.partition_index): denial for topic in asked.topics for each in topic.partitions
     }
     return AlterPartitionReassignmentsResponse(
-        error_code=denial.code, error_message=str(denial), responses=topic_responses(results)
+        error_code=denial.code, error_message=client_message(denial), responses=topic_responses(results)
     )
 
 
@@ -64,7 +69,7 @@ def topic_responses(
             AlterPartitionReassignmentsResponse.ReassignablePartitionResponse(
                 partition_index=key.partition,
                 error_code=NONE if refusal is None else refusal.code,
-                error_message=None if refusal is None else str(refusal),
+                error_message=None if refusal is None else client_message(refusal),
             )
         )
     return [

@@ -18,7 +18,7 @@ from kstore.protocol.messages.consumer_group_describe import ConsumerGroupDescri
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
 from kstore.server.context import Context
 from kstore.server.responses.assigned_topics import visible_topics
-from kstore.server.responses.respond import respond_in_slices
+from kstore.server.responses.respond import error_fields, respond_in_slices
 from kstore.steps import Steps
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ def answer(context: Context, request: Request, asked: ConsumerGroupDescribeReque
         try:
             group = describe(context, request, group_id)
         except KafkaError as error:
-            group = Response.DescribedGroup(group_id=group_id, error_code=error.code)
+            group = Response.DescribedGroup(group_id=group_id, **error_fields(error))
         else:
             if asked.include_authorized_operations:
                 group.authorized_operations = context.authorizer.operations(request, GROUP_ACTIONS, group_id)

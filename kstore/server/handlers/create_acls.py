@@ -10,6 +10,7 @@ from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.networks import NETWORKS_FROM
 from kstore.cluster.access.records import acl_from_fields
 from kstore.errors import KafkaError, UnsupportedVersionError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.create_acls import CreateAclsRequest, CreateAclsResponse
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
@@ -47,4 +48,4 @@ def parse(creation: CreateAclsRequest.AclCreation, metadata_version: int) -> Acl
 def result(error: KafkaError | None) -> CreateAclsResponse.AclCreationResult:
     if error is None:
         return CreateAclsResponse.AclCreationResult()
-    return CreateAclsResponse.AclCreationResult(error_code=error.code, error_message=str(error))
+    return CreateAclsResponse.AclCreationResult(error_code=error.code, error_message=client_message(error))

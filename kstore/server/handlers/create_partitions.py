@@ -11,6 +11,7 @@ from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import Placement, TooManyRecordsError, check_size, grow_topic
 from kstore.errors import NONE, InvalidRequestError, KafkaError, PartlyRefusedError, UnknownTopicOrPartitionError
+from kstore.errors.kafka_words import client_message, worded
 from kstore.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsResponse
 from kstore.protocol.schema import Message
 from kstore.server.access.actions import ALTER_TOPIC
@@ -49,7 +50,10 @@ async def create(context: Context, request: Request, asked: CreatePartitionsRequ
     except KafkaError as error:
         refusals = {topic.name: error for topic in wanted}
     repeated = [name for name, count in mentions.items() if count > 1]
-    refusals |= {name: InvalidRequestError(f"{name!r} is in the request more than once") for name in repeated}
+    refusals |= {
+        name: worded(InvalidRequestError(f"{name!r} is in the request more than once"), "Duplicate topic name.")
+        for name in repeated
+    }
     return CreatePartitionsResponse(
         results=[result(name, refusals.get(name)) for name in [*repeated, *(topic.name for topic in wanted)]]
     )
@@ -74,5 +78,5 @@ def result(name: str, refusal: KafkaError | None) -> CreatePartitionsResponse.Cr
     return CreatePartitionsResponse.CreatePartitionsTopicResult(
         name=name,
         error_code=NONE if refusal is None else refusal.code,
-        error_message=None if refusal is None else str(refusal),
+        error_message=None if refusal is None else client_message(refusal),
     )

@@ -23,6 +23,7 @@ from kstore.errors import (
     TopicAlreadyExistsError,
     TopicAuthorizationError,
 )
+from kstore.errors.kafka_words import client_message, worded
 from kstore.model import METADATA_TOPIC, ZERO_UUID
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.protocol.schema import Message
@@ -51,7 +52,7 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
         waiting = context.backend.waiting_deletions()
         for topic in wanted:
             if denial := context.authorizer.creation_denial(request, topic.name):
-                results.append(refused(topic.name, denial))
+                results.append(refused(topic.name, worded(denial, "Authorization failed.")))
             elif topic.name in waiting:
                 results.append(refused(topic.name, still_being_deleted(topic.name, waiting[topic.name])))
             else:
@@ -67,9 +68,24 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
         results[:] = [refused(topic.name, error) for topic in wanted]
     for name, count in mentions.items():
         if count > 1:
-            results.append(refused(name, InvalidRequestError(f"{name!r} appears {count} times in the request")))
+            results.append(
+                refused(
+                    name,
+                    worded(
+                        InvalidRequestError(f"{name!r} appears {count} times in the request"), "Duplicate topic name."
+                    ),
+                )
+            )
         elif name == METADATA_TOPIC:
-            results.append(refused(name, InvalidRequestError(f"{name!r} is the metadata log itself")))
+            results.append(
+                refused(
+                    name,
+                    worded(
+                        InvalidRequestError(f"{name!r} is the metadata log itself"),
+                        f"Creation of internal topic {name} is prohibited.",
+                    ),
+                )
+            )
     described = (
         [NONE, TopicAuthorizationError.code] if context.backend.dialect.denies_configs_of_denied_topics else [NONE]
     )
@@ -83,10 +99,12 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
 
 
 def still_being_deleted(name: str, reason: str) -> TopicAlreadyExistsError:
-    """Begins with Kafka's words (ZkAdminManager.createTopics)."""
-    return TopicAlreadyExistsError(
-        f"topic {name!r} is marked for deletion, and {reason}. Start that broker. If it is lost, drain it, and then"
-        " start one with its id and an empty log directory"
+    return worded(
+        TopicAlreadyExistsError(
+            f"topic {name!r} is marked for deletion, and {reason}. Start that broker. If it is lost, drain it, and then"
+            " start one with its id and an empty log directory"
+        ),
+        f"Topic '{name}' is marked for deletion.",
     )
 
 
@@ -153,7 +171,10 @@ def accept(
 def configs_of(topic: CreateTopicsRequest.CreatableTopic) -> dict[str, str]:
     nulls = [config.name for config in topic.configs if config.value is None]
     if nulls:
-        raise InvalidConfigError(f"no value is given for {', '.join(nulls)}")
+        raise worded(
+            InvalidConfigError(f"no value is given for {', '.join(nulls)}"),
+            f"Null value not supported for topic configs: {','.join(nulls)}",
+        )
     return {config.name: config.value or "" for config in topic.configs}
 
 
@@ -161,10 +182,15 @@ def assignments_of(topic: CreateTopicsRequest.CreatableTopic) -> dict[int, list[
     assignments: dict[int, list[int]] = {}
     for each in topic.assignments:
         if each.partition_index in assignments:
-            raise InvalidReplicaAssignmentError(f"partition {each.partition_index} is assigned twice")
+            raise worded(
+                InvalidReplicaAssignmentError(f"partition {each.partition_index} is assigned twice"),
+                f"Found multiple manual partition assignments for partition {each.partition_index}",
+            )
         assignments[each.partition_index] = each.broker_ids
     return assignments
 
 
 def refused(name: str, error: KafkaError) -> CreateTopicsResponse.CreatableTopicResult:
-    return CreateTopicsResponse.CreatableTopicResult(name=name, error_code=error.code, error_message=str(error))
+    return CreateTopicsResponse.CreatableTopicResult(
+        name=name, error_code=error.code, error_message=client_message(error)
+    )

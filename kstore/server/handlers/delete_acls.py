@@ -12,6 +12,7 @@ from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.records import acl_fields
 from kstore.errors import NONE, KafkaError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.delete_acls import DeleteAclsRequest, DeleteAclsResponse
 from kstore.server.access.actions import ALTER_CLUSTER
 from kstore.server.context import Context
@@ -38,7 +39,7 @@ async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -
             await sleep(0)  # let other requests run, because a filter may have to visit all ACLs
         failures = await store.remove(deleted)
     except KafkaError as error:
-        refusal = DeleteAclsResponse.DeleteAclsFilterResult(error_code=error.code, error_message=str(error))
+        refusal = DeleteAclsResponse.DeleteAclsFilterResult(error_code=error.code, error_message=client_message(error))
         return DeleteAclsResponse(filter_results=[refusal] * len(asked.filters))
     return DeleteAclsResponse(
         filter_results=[
@@ -52,5 +53,7 @@ async def delete(context: Context, request: Request, asked: DeleteAclsRequest) -
 
 def result(acl: Acl, error: KafkaError | None) -> DeleteAclsResponse.DeleteAclsMatchingAcl:
     return DeleteAclsResponse.DeleteAclsMatchingAcl(
-        error_code=error.code if error else NONE, error_message=str(error) if error else None, **acl_fields(acl)
+        error_code=error.code if error else NONE,
+        error_message=client_message(error) if error else None,
+        **acl_fields(acl),
     )

@@ -19,6 +19,7 @@ from kstore.errors import (
     UnknownTopicIdError,
     UnknownTopicOrPartitionError,
 )
+from kstore.errors.kafka_words import client_message, worded
 from kstore.model import ZERO_UUID, uuid_to_text
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
 from kstore.protocol.schema import Message
@@ -119,11 +120,20 @@ def find(image: ClusterImage, mention: Mention, count: int) -> TopicImage:
     """The topic to delete. Raises KafkaError if the request names none, or one that does not exist."""
     name, topic_id = mention
     if name is None and topic_id == ZERO_UUID:
-        raise InvalidRequestError("the request has a topic without a name or an id")
+        raise worded(
+            InvalidRequestError("the request has a topic without a name or an id"),
+            "Neither topic name nor id were specified.",
+        )
     if name is not None and topic_id != ZERO_UUID:
-        raise InvalidRequestError("give either the name or the id of a topic, not both")
+        raise worded(
+            InvalidRequestError("give either the name or the id of a topic, not both"),
+            "You may not specify both topic name and topic id.",
+        )
     if count > 1:
-        raise InvalidRequestError(f"the request names the topic {count} times")
+        raise worded(
+            InvalidRequestError(f"the request names the topic {count} times"),
+            "Duplicate topic id." if name is None else "Duplicate topic name.",
+        )
     if name is None:
         name = image.topic_names.get(topic_id)
         if name is None:
@@ -136,5 +146,5 @@ def find(image: ClusterImage, mention: Mention, count: int) -> TopicImage:
 
 def refused(mention: Mention, error: KafkaError) -> DeleteTopicsResponse.DeletableTopicResult:
     return DeleteTopicsResponse.DeletableTopicResult(
-        name=mention.name, topic_id=mention.topic_id, error_code=error.code, error_message=str(error)
+        name=mention.name, topic_id=mention.topic_id, error_code=error.code, error_message=client_message(error)
     )

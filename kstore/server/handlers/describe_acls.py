@@ -10,6 +10,7 @@ from kstore.cluster.access.acl import Acl, Pattern
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.rules import group_by_pattern
 from kstore.errors import KafkaError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER
 from kstore.server.context import Context
@@ -20,9 +21,10 @@ def handle(context: Context, request: Request) -> object:
     asked = DescribeAclsRequest.decode(request.buffer, request.position, request.limit, request.api_version)
     try:
         context.authorizer.require(request, DESCRIBE_CLUSTER)
-        rules, wanted = context.authorizer.acl_store().rules, AclFilter.from_request(asked)
+        rules = context.authorizer.acl_store("No Authorizer is configured on the broker").rules
+        wanted = AclFilter.from_request(asked)
     except KafkaError as error:
-        return respond(request, DescribeAclsResponse(error_code=error.code, error_message=str(error)))
+        return respond(request, DescribeAclsResponse(error_code=error.code, error_message=client_message(error)))
 
     def encode() -> list[DescribeAclsResponse.DescribeAclsResource]:
         found = [describe(*each) for each in group_by_pattern(rules.matching(wanted)).items()]

@@ -10,6 +10,7 @@ from kstore.cluster.access.acl import CLUSTER_NAME, Action
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.errors import InvalidRequestError, KafkaError, UnknownTopicOrPartitionError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from kstore.server.access.actions import DESCRIBE_CLUSTER_CONFIGS, DESCRIBE_GROUP_CONFIGS, DESCRIBE_TOPIC_CONFIGS
 from kstore.server.config.broker_loggers import describe_loggers
@@ -51,7 +52,7 @@ async def as_stored(context: Context, request: Request, asked: DescribeConfigsRe
             results=[
                 DescribeConfigsResponse.DescribeConfigsResult(
                     error_code=error.code,
-                    error_message=str(error),
+                    error_message=client_message(error),
                     resource_type=resource.resource_type,
                     resource_name=resource.resource_name,
                 )
@@ -77,7 +78,7 @@ def answer(
             context.authorizer.require(request, *action_for(resource))
             result.configs = configs_of(context, request, image, resource, asked)
         except KafkaError as error:
-            result.error_code, result.error_message = error.code, str(error)
+            result.error_code, result.error_message = error.code, client_message(error)
         results.append(result)
         yield
     return DescribeConfigsResponse(results=results)

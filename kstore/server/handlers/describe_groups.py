@@ -15,6 +15,7 @@ from kstore._native.groups.rows import DescribedMember
 from kstore._native.network.connection import Request
 from kstore.coordinator.group.results import CLASSIC, GroupDescription
 from kstore.errors import NONE, GroupIdNotFoundError, KafkaError
+from kstore.errors.kafka_words import client_message, worded
 from kstore.protocol.messages.describe_groups import DescribeGroupsRequest, DescribeGroupsResponse
 from kstore.protocol.schema import as_structs
 from kstore.server.access.actions import DESCRIBE_GROUP, GROUP_ACTIONS
@@ -72,5 +73,6 @@ def described(found: GroupDescription, version: int) -> GroupRow:
     dead = GroupRow(found.group_id, DEAD, found.protocol_type if found.type == CLASSIC else "")
     if version < NOT_FOUND_FROM:
         return dead
-    message = f"there is no classic group {found.group_id!r}"
-    return dead._replace(error_code=GroupIdNotFoundError.code, error_message=message)
+    words = f"Group {found.group_id} {'not found' if found.state == DEAD else 'is not a classic group'}."
+    error = worded(GroupIdNotFoundError(f"there is no classic group {found.group_id!r}"), words)
+    return dead._replace(error_code=error.code, error_message=client_message(error))

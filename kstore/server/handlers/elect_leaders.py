@@ -13,7 +13,9 @@ from kstore.errors import (
     ElectionNotNeededError,
     InvalidRequestError,
     KafkaError,
+    UnknownTopicOrPartitionError,
 )
+from kstore.errors.kafka_words import client_message, worded
 from kstore.model import TopicPartition
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
 from kstore.server.access.actions import ALTER_CLUSTER
@@ -46,11 +48,14 @@ async def elect(context: Context, request: Request, asked: ElectLeadersRequest) 
         results = {key: error for key, error in results.items() if not isinstance(error, ElectionNotNeededError)}
     by_topic: dict[str, list[ElectLeadersResponse.PartitionResult]] = {}
     for key, refusal in results.items():
+        if isinstance(refusal, UnknownTopicOrPartitionError):
+            has_topic = key.topic in context.topics.image.topics
+            worded(refusal, f"No such partition as {key}" if has_topic else f"No such topic as {key.topic}")
         by_topic.setdefault(key.topic, []).append(
             ElectLeadersResponse.PartitionResult(
                 partition_id=key.partition,
                 error_code=NONE if refusal is None else refusal.code,
-                error_message=None if refusal is None else str(refusal),
+                error_message=None if refusal is None else client_message(refusal),
             )
         )
     return ElectLeadersResponse(

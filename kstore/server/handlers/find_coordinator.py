@@ -19,6 +19,7 @@ from kstore.errors import (
     InvalidRequestError,
     KafkaError,
 )
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from kstore.server.access.actions import CLUSTER_ACTION, DESCRIBE_GROUP, DESCRIBE_TRANSACTIONAL_ID
@@ -114,7 +115,7 @@ def node_of(context: Context, request: Request, broker_id: int) -> Node | None:
 
 
 def refused(error: KafkaError) -> Node:
-    return Node(error_code=error.code, error_message=str(error))
+    return Node(error_code=error.code, error_message=client_message(error))
 
 
 def answer(request: Request, keys: Sequence[str], nodes: Sequence[Node]) -> FindCoordinatorResponse:

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from kstore._native.network.connection import Request
 from kstore.errors import NONE
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.incremental_alter_configs import (
     IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse,
@@ -35,7 +36,7 @@ async def alter(
         responses=[
             IncrementalAlterConfigsResponse.AlterConfigsResourceResponse(
                 error_code=NONE if refusal is None else refusal.code,
-                error_message=None if refusal is None else str(refusal),
+                error_message=None if refusal is None else client_message(refusal),
                 resource_type=wish.resource_type,
                 resource_name=wish.name,
             )

@@ -7,6 +7,7 @@ Kafka: KafkaController.processListPartitionReassignments, ListPartitionReassignm
 
 from kstore._native.network.connection import Request
 from kstore.errors import KafkaError
+from kstore.errors.kafka_words import client_message
 from kstore.model import TopicPartition
 from kstore.protocol.messages.list_partition_reassignments import (
     ListPartitionReassignmentsRequest,
@@ -30,7 +31,7 @@ async def answer(context: Context, asked: ListPartitionReassignmentsRequest) -> 
     try:
         found = await context.backend.reassignments()
     except KafkaError as error:
-        return ListPartitionReassignmentsResponse(error_code=error.code, error_message=str(error))
+        return ListPartitionReassignmentsResponse(error_code=error.code, error_message=client_message(error))
     wanted = None
     if asked.topics is not None:
         wanted = {TopicPartition(topic.name, index) for topic in asked.topics for index in topic.partition_indexes}
@@ -65,4 +66,6 @@ def denied(asked: ListPartitionReassignmentsRequest, denial: KafkaError) -> List
         )
         for topic in asked.topics or ()
     ]
-    return ListPartitionReassignmentsResponse(error_code=denial.code, error_message=str(denial), topics=topics)
+    return ListPartitionReassignmentsResponse(
+        error_code=denial.code, error_message=client_message(denial), topics=topics
+    )

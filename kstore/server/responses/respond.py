@@ -5,6 +5,7 @@ from typing import TypedDict
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.errors import KafkaError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.headers import encode_response_header
 from kstore.protocol.schema import Message
 from kstore.server.context import Context
@@ -25,7 +26,9 @@ class ErrorFields(TypedDict, total=False):
 
 
 def error_fields(error: KafkaError | None) -> ErrorFields:
-    return {} if error is None else {"error_code": error.code, "error_message": str(error)[:MAX_MESSAGE_LENGTH]}
+    return (
+        {} if error is None else {"error_code": error.code, "error_message": client_message(error)[:MAX_MESSAGE_LENGTH]}
+    )
 
 
 def respond(request: Request, response: Message, *, version: int | None = None) -> bytes:

@@ -28,6 +28,7 @@ from kstore.errors import (
     UnknownTopicOrPartitionError,
     error_of,
 )
+from kstore.errors.kafka_words import own_words
 from kstore.isolation import isolated, log_failure
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.protocol.api_keys import Api
@@ -239,6 +240,8 @@ class StateClient:
 
 def _result_of(part: MessageStruct) -> Result:
     if part.error_code:
-        return error_of(part.error_code, part.error_message or "the share coordinator has refused the request")
+        return error_of(
+            part.error_code, own_words(part.error_message or "") or "the share coordinator has refused the request"
+        )
     state = state_of(part)
     return state._replace(leader_epoch=UNSET) if state.leader_epoch == 0 else state  # 0 also stands for none

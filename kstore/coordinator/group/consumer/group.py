@@ -24,6 +24,7 @@ from kstore.coordinator.group.state import DEAD, EMPTY, STABLE, GroupState
 from kstore.coordinator.group.topics import PartitionId, Topics
 from kstore.coordinator.writes import Record
 from kstore.errors import UnknownMemberIdError
+from kstore.errors.kafka_words import worded
 
 Item = TypeVar("Item", bound=Hashable)
 
@@ -173,7 +174,10 @@ class ConsumerGroup(Group):
             check_instance(self.group_id, self.static_members, instance_id, member_id)
         subscription = self.subscriptions.get(member_id)
         if subscription is None:
-            raise UnknownMemberIdError(f"{self.group_id!r} has no member {member_id!r}")
+            raise worded(
+                UnknownMemberIdError(f"{self.group_id!r} has no member {member_id!r}"),
+                f"Member {member_id} is not a member of group {self.group_id}.",
+            )
         return subscription
 
     def preferred_assignor(self, offered: tuple[str, ...]) -> str:

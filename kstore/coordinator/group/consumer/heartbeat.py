@@ -39,6 +39,7 @@ from kstore.errors import (
     UnreleasedInstanceIdError,
     UnsupportedAssignorError,
 )
+from kstore.errors.kafka_words import worded
 from kstore.patterns import compile_pattern
 
 
@@ -46,7 +47,7 @@ def check_names(request: HeartbeatRequest) -> None:
     """Raises InvalidRequestError."""
     epoch = request.member_epoch
     if not request.group_id.strip(SPACES):
-        raise InvalidRequestError("the group id is empty")
+        raise worded(InvalidRequestError("the group id is empty"), "GroupId can't be empty.")
     if request.instance_id is not None and not request.instance_id.strip(SPACES):
         raise InvalidRequestError("the instance id is empty")
     if request.rack_id is not None and not request.rack_id.strip(SPACES):
@@ -71,7 +72,10 @@ def check_request(request: HeartbeatRequest, config: GroupConfig) -> None:
         raise InvalidRequestError(f"{epoch} is not a member epoch")
     if request.assignor is not None and request.assignor not in config.assignors:
         offered = ", ".join(config.assignors)
-        raise UnsupportedAssignorError(f"the assignor {request.assignor[:100]!r} is not one of {offered}")
+        raise worded(
+            UnsupportedAssignorError(f"the assignor {request.assignor[:100]!r} is not one of {offered}"),
+            f"ServerAssignor {request.assignor} is not supported. Supported assignors: {offered}.",
+        )
     if request.pattern and epoch >= JOIN_EPOCH:
         compile_pattern(request.pattern)
 
@@ -90,12 +94,20 @@ def find_group(request: HeartbeatRequest, context: DecisionContext) -> ConsumerG
     group_id = request.group_id
     group = context.state.groups.get(group_id)
     if context.is_reserved(group_id):
-        raise GroupIdNotFoundError(f"{group_id!r} is a share or streams group")
+        raise worded(
+            GroupIdNotFoundError(f"{group_id!r} is a share or streams group"),
+            f"Group {group_id} is not a consumer group.",
+        )
     if group is not None:
         group.check_not_dead()
     if not isinstance(group, ConsumerGroup):
         if request.member_epoch != JOIN_EPOCH:
-            raise GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol")
+            raise worded(
+                GroupIdNotFoundError(f"there is no group {group_id!r} of the consumer protocol"),
+                f"Consumer group {group_id} not found."
+                if group is None
+                else f"Group {group_id} is not a consumer group.",
+            )
         group = conversion.upgraded(group, context) if isinstance(group, ClassicGroup) else ConsumerGroup(group_id)
     if request.member_epoch >= JOIN_EPOCH:
         membership.check_room(group, request.member_id, request.instance_id, context)
@@ -152,7 +164,10 @@ def _check_epoch(assignment: Assignment, request: HeartbeatRequest) -> None:
         return
     is_previous = epoch == assignment.previous_epoch < assignment.epoch
     if not (is_previous and request.owned is not None and request.owned <= assignment.assigned.keys()):
-        raise FencedMemberEpochError(f"member {request.member_id!r} is at epoch {assignment.epoch}, not {epoch}")
+        raise worded(
+            FencedMemberEpochError(f"member {request.member_id!r} is at epoch {assignment.epoch}, not {epoch}"),
+            fenced_words("consumer", epoch, assignment.epoch),
+        )
 
 
 def updated_subscription(known: Subscription, request: HeartbeatRequest) -> Subscription:
@@ -183,3 +198,11 @@ def _leave(changes: Changes, request: HeartbeatRequest) -> HeartbeatResult:
         changes.put(group.assignments, member_id, waiting)
         end_wait(group, member_id, changes.context)
     return HeartbeatResult(member_id, request.member_epoch)
+
+
+def fenced_words(group_type: str, epoch: int, known_epoch: int) -> str:
+    return (
+        f"The {group_type} group member has a {'greater' if epoch > known_epoch else 'smaller'} member epoch ({epoch})"
+        f" than the one known by the group coordinator ({known_epoch}). The member must abandon all its partitions and"
+        " rejoin."
+    )

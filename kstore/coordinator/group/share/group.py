@@ -17,6 +17,7 @@ from kstore.coordinator.group.state import STABLE, GroupState
 from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Record, Ticket
 from kstore.errors import GroupIdNotFoundError
+from kstore.errors.kafka_words import worded
 
 NO_STATES = States()
 
@@ -65,9 +66,11 @@ def find_share_group(state: ShardState, group_id: str, *, may_be_new: bool) -> S
         group.check_not_dead()
         return group
     if group is not None or group_id in state.newer_groups:
-        raise GroupIdNotFoundError(f"{group_id!r} is not a share group")
+        raise worded(
+            GroupIdNotFoundError(f"{group_id!r} is not a share group"), f"Group {group_id} is not a share group."
+        )
     if not may_be_new:
-        raise GroupIdNotFoundError(f"there is no share group {group_id!r}")
+        raise worded(GroupIdNotFoundError(f"there is no share group {group_id!r}"), f"Group {group_id} not found.")
     return ShareGroup(group_id)
 
 

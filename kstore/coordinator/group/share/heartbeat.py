@@ -10,7 +10,7 @@ from functools import partial
 from kstore.coordinator.group.classic.rebalance import quote
 from kstore.coordinator.group.consumer import membership, subscriptions
 from kstore.coordinator.group.consumer.changes import Changes, renew_session
-from kstore.coordinator.group.consumer.heartbeat import check_names, updated_subscription
+from kstore.coordinator.group.consumer.heartbeat import check_names, fenced_words, updated_subscription
 from kstore.coordinator.group.consumer.member import NO_ASSIGNMENT, NO_SUBSCRIPTION, NO_TARGET, Assignment
 from kstore.coordinator.group.decision_context import DecisionContext, ShardState
 from kstore.coordinator.group.requests import JOIN_EPOCH, LEAVE_EPOCH, HeartbeatRequest
@@ -19,6 +19,7 @@ from kstore.coordinator.group.share.assignor import assign
 from kstore.coordinator.group.share.group import ShareGroup, find_share_group, install
 from kstore.coordinator.writes import Ticket
 from kstore.errors import FencedMemberEpochError, GroupMaxSizeReachedError, InvalidRequestError
+from kstore.errors.kafka_words import worded
 
 logger = logging.getLogger(__name__)
 
@@ -42,7 +43,10 @@ def find_group(request: HeartbeatRequest, state: ShardState) -> ShareGroup:
         group.validate_member(member_id)
         known = group.assignments[member_id]
         if epoch not in (LEAVE_EPOCH, known.epoch, known.previous_epoch):
-            raise FencedMemberEpochError(f"member {member_id!r} is at epoch {known.epoch}, not {epoch}")
+            raise worded(
+                FencedMemberEpochError(f"member {member_id!r} is at epoch {known.epoch}, not {epoch}"),
+                fenced_words("share", epoch, known.epoch),
+            )
     return group
 
 

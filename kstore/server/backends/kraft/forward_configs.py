@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from kstore._native.network.connection import PENDING, Request
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import KafkaError, RequestTimedOutError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages import schema
 from kstore.protocol.schema import MessageStruct
@@ -52,7 +53,7 @@ async def alter(context: Context, request: Request, asked: MessageStruct) -> Mes
     response.responses += [
         kind.AlterConfigsResourceResponse(
             error_code=refusal.code,
-            error_message=str(refusal),
+            error_message=client_message(refusal),
             resource_type=resource.resource_type,
             resource_name=resource.resource_name,
         )

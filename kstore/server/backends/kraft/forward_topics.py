@@ -2,6 +2,7 @@
 
 from kstore._native.network.connection import PENDING, Request
 from kstore.errors import InvalidConfigError, KafkaError
+from kstore.errors.kafka_words import client_message
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.server.backends.kraft import forwarding
 from kstore.server.context import Context
@@ -32,7 +33,7 @@ async def create(context: Context, request: Request, asked: CreateTopicsRequest)
             check_not_kafkas(topic.name, [each.name for each in topic.configs])
         except InvalidConfigError as error:
             refusals[topic.name] = CreateTopicsResponse.CreatableTopicResult(
-                name=topic.name, error_code=error.code, error_message=str(error)
+                name=topic.name, error_code=error.code, error_message=client_message(error)
             )
     asked.topics = [topic for topic in asked.topics if topic.name not in refusals]
     response = await forwarding.forward_changed(context, request, asked) if asked.topics else CreateTopicsResponse()

@@ -27,6 +27,7 @@ from kstore.errors import (
     TopicAlreadyExistsError,
     UnknownServerError,
 )
+from kstore.errors.kafka_words import worded
 from kstore.model import TopicPartition
 from kstore.server.backends.zookeeper.controller.executor import PlanExecutor, Responses
 from kstore.server.backends.zookeeper.controller.term import ControllerTerm
@@ -112,8 +113,9 @@ class ControllerApi:
         async def create(topic: TopicImage) -> None:
             configs = changes.configs.get((TOPIC_RESOURCE, topic.name), {})
             if not await self._broker.store.create_topic(topic, configs, self._term.controller_epoch):
-                refusals[topic.name] = TopicAlreadyExistsError(
-                    f"topic {topic.name!r} already exists or is being deleted"
+                refusals[topic.name] = worded(
+                    TopicAlreadyExistsError(f"topic {topic.name!r} already exists or is being deleted"),
+                    f"Topic '{topic.name}' already exists.",
                 )
 
         await pipelined(create, changes.created.values())
@@ -140,7 +142,9 @@ class ControllerApi:
 
             def with_new(known: TopicAssignment) -> TopicAssignment:
                 if known.partitions.keys() & new.keys():
-                    raise InvalidPartitionsError(f"the topic already has {len(known.partitions)} partitions")
+                    count = len(known.partitions)
+                    error = InvalidPartitionsError(f"the topic already has {count} partitions")
+                    raise worded(error, f"Topic already has {count} partition(s).")
                 return known._replace(partitions={**known.partitions, **new})
 
             try:
