@@ -5,10 +5,12 @@ takes a sample of the lines, `make test-slow` a larger one, and `make interrupts
 each handler. A signal needs only one line of each step that defers it.
 """
 
+import gc
 import os
 import random
 import shutil
 import signal
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
@@ -156,3 +158,24 @@ def test_disturbance_that_cannot_be_deferred_loses_no_record(
 
     for _ in disturbed_runs(directory, open_it, samples, handler, lambda call: call, choose):
         pass
+
+
+@pytest.mark.parametrize("is_reopened", [False, True])
+def test_ordinary_append_runs_no_python_code_that_a_signal_could_interrupt(tmp_path, is_reopened):
+    """Such an append does not delay signal handlers. The appends here also write entries of the indexes."""
+    options = {"index_interval_bytes": 1, "background": False}
+    if is_reopened:
+        with kstore.Log.open(tmp_path, **options) as log:
+            log.append("value")
+    calls = []
+    with kstore.Log.open(tmp_path, **options) as log:
+        log.append("value")
+        sys.setprofile(lambda frame, event, _: event == "call" and calls.append(frame.f_code.co_qualname))
+        try:
+            gc.disable()
+            for _ in range(3000):
+                log.append("value")
+        finally:
+            sys.setprofile(None)
+            gc.enable()
+    assert calls == []

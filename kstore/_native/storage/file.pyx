@@ -23,6 +23,9 @@ from kstore._native.status cimport raise_status
 from kstore._native.storage.new_files import open_file
 from kstore.errors import NotCachedError
 
+cdef extern from "Python.h":
+    bytes PyUnicode_EncodeFSDefault(object text)
+
 cdef int READ_FLAGS = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
@@ -69,7 +72,8 @@ cdef FileHandle open_handle(str path, int flags, bint wait=True):
     if wait or (uncached_directories and path.startswith(uncached_directories)):
         handle.fd = open_file(path, flags) if flags & O_CREAT else os.open(path, flags)
         return handle
-    encoded = os.fsencode(path)
+    # `os.fsencode` is Python code, so a signal handler could run there, in the middle of an append.
+    encoded = PyUnicode_EncodeFSDefault(path)
     name = encoded
     with nogil:
         fd = ks_file_open_cached(name, flags)
