@@ -4,6 +4,8 @@ A logging handler of the program may append to a log, which is refused in the mi
 of kstore's loggers, because `logging` does not apply the filters of a parent.
 
 The threads of a batch pass their records to another thread, because a handler may hold its lock and wait for the batch.
+For the same reason kstore's loggers do not take the lock of `logging`, which `dictConfig` holds while it flushes the
+handlers.
 """
 
 import logging
@@ -23,15 +25,32 @@ _hosts: WeakValueDictionary[int, Monitor] = WeakValueDictionary()
 def log_after_steps(host: Monitor) -> None:
     """From now on a record that is logged in a step of `host` reaches the handlers after that step."""
     _hosts[id(host)] = host
-    for name, logger in logging.root.manager.loggerDict.copy().items():
-        if name.startswith("kstore.") and isinstance(logger, logging.Logger):
-            logger.addFilter(_is_outside_steps)
+    avoid_lock_of_logging()
+    for logger in _own_loggers():
+        logger.addFilter(_is_outside_steps)
+
+
+def avoid_lock_of_logging() -> None:
+    """`Logger.isEnabledFor` takes that lock to fill its cache. The replacement has no cache."""
+    for logger in _own_loggers():
+        if type(logger).isEnabledFor is logging.Logger.isEnabledFor:
+            logger.isEnabledFor = partial(_is_enabled_for, logger)  # type: ignore[method-assign]
+
+
+def _own_loggers() -> list[logging.Logger]:
+    loggers = logging.root.manager.loggerDict.copy().items()
+    return [logger for name, logger in loggers if name.startswith("kstore.") and isinstance(logger, logging.Logger)]
+
+
+def _is_enabled_for(logger: logging.Logger, level: int) -> bool:
+    return not logger.disabled and level > logger.manager.disable and level >= logger.getEffectiveLevel()
 
 
 def _is_outside_steps(record: logging.LogRecord) -> bool:
-    if hasattr(record, "is_at_once"):
+    logger = logging.root.manager.loggerDict.get(record.name)  # `getLogger` takes the lock.
+    if hasattr(record, "is_at_once") or not isinstance(logger, logging.Logger):
         return True
-    handle = partial(logging.getLogger(record.name).handle, record)
+    handle = partial(logger.handle, record)
     # `valuerefs` makes a copy, so other threads may open logs meanwhile.
     hosts = [host for reference in _hosts.valuerefs() if (host := reference()) is not None]
     if any(host.postpone(handle) for host in hosts):
