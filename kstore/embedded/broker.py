@@ -2,9 +2,9 @@
 
 import logging
 import os
-import threading
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import ExitStack
+from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, cast
 
@@ -16,8 +16,9 @@ from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
+from kstore.embedded.paths.memory_directory import discard, memory_directory
 from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
+from kstore.embedded.process.exiting import call_at_exit
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.standalone import config_of, find_topic
@@ -68,7 +69,7 @@ class Broker(Closable):
             path = self.path = take(undo, memory_directory, discard) if directory is None else expand_home(directory)
             app = App(config_of(path, overrides, host=host, port=port), clock=clock, has_all_log_dirs=False)
             self._host = take(undo, lambda: BrokerHost(f"the broker over {path}", app), BrokerHost.close)
-            self._on_closed = remove_with(self, path) if directory is None else None
+            self._on_closed = partial(discard, path) if directory is None else None
             _open.add(self)
 
         open_or_undo(start)
@@ -211,7 +212,7 @@ _open: set[Broker] = set()
 
 
 def _close_all() -> None:
-    """Closes the remaining brokers at the end of the process, while threads can still be started."""
+    """Closes the remaining brokers at the end of the process."""
     for broker in list(_open):
         try:
             broker.close()
@@ -219,5 +220,4 @@ def _close_all() -> None:
             logger.exception("closing %r failed", broker)
 
 
-# Close open brokers at exit before asyncio's executors end, which a clean shutdown needs. atexit would run too late.
-threading._register_atexit(_close_all)  # type: ignore[attr-defined]
+call_at_exit(_close_all)

@@ -27,6 +27,7 @@ from kstore.embedded.compacting import Compacting
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
 from kstore.embedded.process.green_threads import refuse_green_threads
 from kstore.embedded.process.guard import Guard
+from kstore.embedded.process.late_logging import avoid_lock_of_logging
 from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.topic_truncation import TopicTruncation
 from kstore.embedded.truncating import Truncation
@@ -38,6 +39,7 @@ from kstore.replica.partition import Partition
 from kstore.server.app import App
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.descriptors import raise_descriptor_limit
+from kstore.server.lazy_threads import LazyThreads
 from kstore.server.requests.purgatory import FetchPurgatory
 
 logger = logging.getLogger(__name__)
@@ -49,6 +51,8 @@ FOR_EVER_MS = 10 * 365 * 24 * 60 * 60 * 1000
 
 # Time for running calls to end when the broker is closed. A compaction may take longer and is cancelled.
 CALLS_END_S = 5.0
+# The most threads that asyncio gives a loop by default.
+WORK_THREADS = 32
 
 
 class _Call(Generic[Result]):
@@ -88,6 +92,8 @@ class BrokerHost(Guard):
         self.warnings_given: set[str] = set()
         self.app: App
         self._loop = uvloop.new_event_loop()
+        # Python ends its own thread pools with the main thread, but the broker runs for longer.
+        self._loop.set_default_executor(LazyThreads("kstore-broker", WORK_THREADS))
         self._waiting: set[RecordWait] = set()
         self._calls: set[Future[Any]] = set()
         self._error: BaseException | None = None
@@ -127,6 +133,7 @@ class BrokerHost(Guard):
         await app.start()
         await app.tasks.tend_logs()  # starts the intervals of the background work
         self.logs = app.context.replicas.logs
+        avoid_lock_of_logging()
         self.app = app
         started()
         await app.stopping.wait()

@@ -9,7 +9,6 @@ import contextlib
 import logging
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -20,6 +19,7 @@ from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX
 from kstore.server.context import Context
+from kstore.server.lazy_threads import LazyThreads
 from kstore.server.metadata.backend import Periodic
 from kstore.server.network.listener import SWEEP_MS, Listeners
 from kstore.server.requests.disk_threads import DiskWork, resolve
@@ -68,7 +68,7 @@ class Tasks:
         self._stop = stop
         self._running: list[asyncio.Task[None]] = []
         # As many threads as there are cleanings, which log.cleaner.threads bounds; flushes have others.
-        self._cleaners = ThreadPoolExecutor(MOST_CLEANERS, thread_name_prefix="cleaner")
+        self._cleaners = LazyThreads("cleaner", MOST_CLEANERS)
         self._asleep: dict[asyncio.Task[None], None] = {}
         self._cleanings: set[asyncio.Task[None]] = set()
         # Logs whose retention has to read from the disk. Flushes do not wait for them.

@@ -2,6 +2,7 @@
 
 If the system refuses another thread (`pids.max`, `ulimit -u`), the work waits for the threads that exist. If there are
 none, it runs in the calling thread. ThreadPoolExecutor cannot do that, and its futures cost more CPU than an fsync.
+It also refuses work once the main thread has ended, which a broker inside a program outlives.
 """
 
 import logging
@@ -58,11 +59,12 @@ class LazyThreads(Executor):
     def __init__(self, name: str, count: int) -> None:
         self._name = name
         self._count = count
-        self._started = 0
+        self._threads: list[threading.Thread] = []
         self._queue = WorkQueue()
         # Has an item for each piece of work that is queued or running. A list needs no lock.
         self._unfinished: list[None] = []
         self._end_threads = weakref.finalize(self, self._queue.put, None)
+        self._end_threads.atexit = False  # An exit hook may still have to close the broker.
         self._has_warned = False
 
     @property
@@ -71,9 +73,9 @@ class LazyThreads(Executor):
 
     def start(self, work: Callable[[], object]) -> None:
         """Runs `work` without a future. It must not raise."""
-        if self._started <= len(self._unfinished) and self._started < self._count:
+        if len(self._threads) <= len(self._unfinished) and len(self._threads) < self._count:
             self._add_thread()
-        if self._started:
+        if self._threads:
             self._unfinished.append(None)
             self._queue.put(work)
         else:
@@ -91,11 +93,20 @@ class LazyThreads(Executor):
         """Cancels queued work and all later work. Does not wait for running work, because its clients are gone."""
         self._end_threads()
 
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """As `close`, but with `wait` it first lets the threads finish all work."""
+        if wait and not cancel_futures:
+            self._queue.put(None)
+            for thread in self._threads:
+                thread.join()
+        self.close()
+
     def _add_thread(self) -> None:
-        name = f"{self._name}_{self._started}"
+        name = f"{self._name}_{len(self._threads)}"
         try:
-            threading.Thread(target=_serve, args=(self._queue, self._unfinished), name=name, daemon=True).start()
-            self._started += 1
+            thread = threading.Thread(target=_serve, args=(self._queue, self._unfinished), name=name, daemon=True)
+            thread.start()
+            self._threads.append(thread)
         except RuntimeError as error:
             if not self._has_warned:
                 self._has_warned = True

@@ -252,6 +252,6 @@ def _settings(image: ClusterImage) -> object:
     return configs, {**image.features, GROUP_VERSION: 0, SHARE_VERSION: 0}, image.kept
 
 
-# Brokers run until they are closed, at the latest at exit. See `embedded/broker.py` for why this is not `atexit`.
+# Brokers run until they are closed, at the latest when the main thread ends, while their directories still exist.
 _open: set[Ephemeral] = set()
 threading._register_atexit(lambda: close_all([each.close for each in _open]))  # type: ignore[attr-defined]

@@ -27,7 +27,7 @@ def memory_directory() -> str:
 
 
 def discard(directory: str) -> None:
-    """Removes a directory that is not needed after an error."""
+    """Removes a directory that is no longer needed."""
     shutil.rmtree(directory, ignore_errors=True)
 
 
