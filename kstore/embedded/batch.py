@@ -14,6 +14,7 @@ The program's threads change the state only by single assignments and by `BatchC
 anywhere, and a signal handler may use the batch.
 """
 
+import logging
 import sys
 import threading
 import time
@@ -23,6 +24,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, Self
 
+from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.compression_types import NONE
 from kstore._native.library.batching import BatchCore, Filling, PendingCore
@@ -34,7 +36,11 @@ from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.threads import is_exiting, join, note_progress, start_thread
 from kstore.errors import KstoreError, MessageTooLargeError, ReentrantCallError
+from kstore.log.partition.append import AppendRules
+from kstore.replica.partition import Partition
 from kstore.times import Duration, seconds_of
+
+logger = logging.getLogger(__name__)
 
 # A larger batch compresses little better, and a reader of one record must read the whole batch.
 BATCH_BYTES = 128 * 1024
@@ -110,6 +116,7 @@ class Batch(BatchCore):
         write: WriteBatch,
         name: str,
         host: Monitor,
+        rules_source: Partition | AppendRules,
         *,
         linger_ms: float,
         batch_bytes: int,
@@ -125,6 +132,7 @@ class Batch(BatchCore):
         self._guard.outer = self._host = host
         self._encoder = encoder
         self._pending_type = Pending
+        self._rules_source = rules_source
         self._write = write
         self._linger_s = linger_ms / 1000
         self._largest_batch = largest_batch
@@ -145,6 +153,7 @@ class Batch(BatchCore):
         self._awaited_by_exit = 0
         self._has_ended = False
         self._error = None
+        self._is_error_reported = False
         self._writer: threading.Thread | None = None
         self._helper: threading.Thread | None = None
         # The writer and the helper wake each other here, without waking the program's threads.
@@ -165,6 +174,10 @@ class Batch(BatchCore):
             raise MessageTooLargeError(
                 f"a record makes a batch of {size} bytes, but the limit is {self._largest_batch}"
             )
+
+    def _check_record(self, rules: AppendRules, alone: BatchBuilder, now_ms: int) -> None:
+        self._check()
+        rules.check_each_record(RecordBatch(alone.build()), now_ms)
 
     def _add_rarely(self, filling: Filling, full: Filling | None) -> bool:
         if self._is_green:
@@ -249,7 +262,16 @@ class Batch(BatchCore):
 
     def _raise(self) -> None:
         if self._error is not None:
-            raise KstoreError(f"records of {self._guard.name} could not be written: {self._error}") from self._error
+            raise KstoreError(self._report_error()) from self._error
+
+    def _report_error(self) -> str:
+        self._is_error_reported = True
+        return f"records of {self._guard.name} could not be written: {self._error}"
+
+    def _log_unreported_error(self) -> None:
+        """The program may never call the batch again, and the exit hook has no caller that could get the error."""
+        if self._error is not None and not self._is_error_reported and self._has_no_writer():
+            logger.error("%s", self._report_error())
 
     # --- the writer ---
 
@@ -272,11 +294,13 @@ class Batch(BatchCore):
     def _run(self) -> None:
         while self._write_next() is not None:
             pass
+        self._log_unreported_error()
 
     def _write_here(self, last: Filling) -> None:
         """Without a writer the caller writes. A signal handler must not wait for that write."""
         while self._has_no_writer() and not last.done and not self._is_in_writer():
             filling = uninterrupted(self._write_next)
+            self._log_unreported_error()
             if filling is not None and filling.error is not None and not isinstance(filling.error, Exception):
                 raise filling.error
 
@@ -390,9 +414,7 @@ def _call(callback: Callable[[], object]) -> None:
     try:
         callback()
     except Exception:
-        import logging
-
-        logging.getLogger(__name__).exception("callback of a written batch failed")
+        logger.exception("callback of a written batch failed")
 
 
 def _before_compression(size: int) -> int:

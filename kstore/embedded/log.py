@@ -258,13 +258,13 @@ class Log(WritableLog):
 
         return append
 
-    def _batch_writer(self) -> tuple[Monitor, WriteBatch]:
+    def _batch_writer(self) -> tuple[Monitor, WriteBatch, Partition]:
         host, partition = self._owner, self._partition
 
         def write(data: bytearray, builder: BatchBuilder) -> int:
             return host.append(partition, data, host.clock.now_ms(), None, builder).first_offset
 
-        return cast("Monitor", host), write
+        return cast("Monitor", host), write, partition
 
     def _add_batch(self, batch: Batch) -> None:
         super()._add_batch(batch)

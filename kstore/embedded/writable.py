@@ -26,10 +26,12 @@ from kstore.embedded.reading.arguments import offset_of
 from kstore.errors import ClosedError, KafkaStorageError, MessageTooLargeError, RecordListTooLargeError
 from kstore.late_imports import load
 from kstore.log.config import LogConfig
+from kstore.log.partition.append import AppendRules
 from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
 from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.model import LONG_MAX
 from kstore.rate_limited_logger import RateLimitedLogger
+from kstore.replica.partition import Partition
 from kstore.times import Duration, milliseconds_of
 
 if TYPE_CHECKING:
@@ -77,8 +79,8 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _config(self) -> LogConfig: ...
 
     @abstractmethod
-    def _batch_writer(self) -> tuple[Monitor, WriteBatch]:
-        """The lock that an append needs, and a function that appends without a reference to this object."""
+    def _batch_writer(self) -> tuple[Monitor, WriteBatch, Partition | AppendRules]:
+        """The lock that an append needs, a function that appends without a reference to this object, and its rules."""
 
     @abstractmethod
     def _tend(self) -> None: ...
@@ -155,12 +157,13 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         pending.result()  # its offset
         """
         self._check()
-        config, (lock, write) = self._config, self._batch_writer()
+        config, (lock, write, rules_source) = self._config, self._batch_writer()
         batch = Batch(
             self._encoder,
             write,
             f"the log {self._topic_partition}",
             lock,
+            rules_source,
             linger_ms=milliseconds_of("linger_ms", linger_ms),
             batch_bytes=_size_of("batch_bytes", batch_bytes),
             buffer_bytes=_size_of("buffer_bytes", buffer_bytes),

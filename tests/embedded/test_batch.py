@@ -13,6 +13,8 @@ from typing import Any
 import pytest
 
 import kstore
+from kstore.errors import InvalidRecordError, InvalidTimestampError
+from tests.embedded.logs import NOW, wait_for
 
 
 @pytest.fixture
@@ -188,7 +190,7 @@ def test_failing_callback_does_not_stop_other_callbacks(log: kstore.Log, caplog:
         batch.flush()
         assert told == [1]
         assert batch.append(b"1")._filling is not pending._filling
-    assert "ZeroDivisionError" in caplog.text
+    wait_for(lambda: "ZeroDivisionError" in caplog.text)  # Another thread passes the message on.
 
 
 def test_cancelled_wait_removes_its_callback(log: kstore.Log) -> None:
@@ -276,3 +278,50 @@ def test_log_and_pending_can_be_copied(tmp_path):
     with kstore.Log.open(tmp_path) as log, log.batch() as batch:
         assert copy.copy(batch.append(b"first")).result() == 0
         assert copy.copy(log).end_offset == 1
+
+
+@pytest.mark.parametrize("options", [{}, {"shared": True}, {"compression": "lz4"}])
+@pytest.mark.parametrize(
+    ("record", "error"),
+    [
+        ({}, InvalidRecordError),
+        ({"key": "k", "timestamp_ms": NOW - 1001}, InvalidTimestampError),
+        ({"key": "k", "timestamp_ms": NOW + 2001}, InvalidTimestampError),
+    ],
+)
+def test_record_that_the_log_refuses_costs_no_other_one(tmp_path: Path, options, record, error) -> None:
+    rules = {
+        "cleanup_policy": "compact",
+        "message_timestamp_before_max_ms": 1000,
+        "message_timestamp_after_max_ms": 2000,
+    }
+    with kstore.Log.open(tmp_path, clock=kstore.ManualClock(NOW), **rules, **options) as log:
+        with log.batch(linger_ms=60_000) as batch:
+            batch.append("1", key="k", timestamp_ms=NOW - 1000)
+            with pytest.raises(error):
+                batch.append("refused", **record)
+            batch.append("2", key="k", timestamp_ms=NOW + 2000)
+            batch.append("3", key="k", timestamp_ms=-1)
+        assert [each.value for each in log] == [b"1", b"2", b"3"]
+        with pytest.raises(kstore.ClosedError):
+            batch.append("refused", **record)
+
+
+def test_open_batch_follows_the_configuration_of_its_topic(tmp_path: Path) -> None:
+    with kstore.LogStore.open(tmp_path) as store:
+        store.create("users", cleanup_policy="compact")
+        batch = store.log("users").batch()
+        with pytest.raises(InvalidRecordError):
+            batch.append("without a key")
+        store.configure("users", cleanup_policy="delete")
+        assert batch.append("without a key").result() == 0
+
+
+def test_batch_of_asyncio_refuses_a_record_at_once(tmp_path: Path) -> None:
+    async def append() -> int:
+        async with kstore.AsyncLog.open(tmp_path, cleanup_policy="compact") as log, log.batch() as batch:
+            with pytest.raises(InvalidRecordError):
+                batch.append("without a key")
+            return await batch.append("value", key="k")
+
+    assert asyncio.run(append()) == 0

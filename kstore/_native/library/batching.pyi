@@ -7,6 +7,8 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore._native.library.encoder import Encoder
 from kstore.embedded.batch import Pending
 from kstore.embedded.message import Data, Headers
+from kstore.log.partition.append import AppendRules
+from kstore.replica.partition import Partition
 from kstore.times import Time
 
 @final
@@ -30,6 +32,7 @@ class BatchCore:
     _last_pending: PendingCore | None
     _limit: int
     _pending_type: type[PendingCore]
+    _rules_source: Partition | AppendRules
 
     @property
     def _full_bytes(self) -> int: ...
@@ -50,8 +53,10 @@ class BatchCore:
         """Adds a record to the batch, which is written shortly afterwards. Returns a `Pending`, which gives the
         record's offset once it is written.
 
-        Raises KstoreError if an earlier batch could not be written, MessageTooLargeError if the record is too large,
-        and RuntimeError if the writer thread cannot be started.
+        Raises MessageTooLargeError if the record is too large, InvalidRecordError if a compacted log needs its key, and
+        InvalidTimestampError if the log does not allow its timestamp. The other records are not affected by these.
+        Raises KstoreError if an earlier batch could not be written, and RuntimeError if the writer thread cannot be
+        started.
         """
 
     # The steps that `Batch` in `embedded/batch.py` adds:
@@ -59,6 +64,10 @@ class BatchCore:
     @abstractmethod
     def _check_size(self, alone: BatchBuilder) -> None:
         """Raises MessageTooLargeError if the log would refuse this batch of one record."""
+
+    @abstractmethod
+    def _check_record(self, rules: AppendRules, alone: BatchBuilder, now_ms: int) -> None:
+        """Raises the log's error if it would refuse the key or the timestamp of this one record."""
 
     @abstractmethod
     def _add_rarely(self, filling: Filling, full: Filling | None) -> bool:

@@ -8,11 +8,13 @@ cimport cython
 from cpython.bytes cimport PyBytes_GET_SIZE
 from cpython.object cimport PyObject, PyTypeObject
 from cpython.ref cimport Py_REFCNT
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint64_t
 
 from kstore._native.batches.builder cimport BatchBuilder, HeldValues
 from kstore._native.library.encoder cimport Encoder, bytes_of, header_pairs
+from kstore._native.log.append_rules cimport AppendRulesCore
 from kstore._native.monitor cimport Monitor
+from kstore._native.replica.partition cimport PartitionCore
 
 import time
 
@@ -77,7 +79,20 @@ cdef inline Py_ssize_t batch_size_of(Filling filling) noexcept:
     return filling.builder._size + filling.builder._held_size
 
 
+cdef inline bint may_refuse(AppendRulesCore rules, bytes key, int64_t timestamp, int64_t now_ms) noexcept:
+    """False if the record needs no closer look, like `AppendRulesCore.may_refuse_records` for a batch."""
+    if key is None and rules.compact:
+        return True
+    if timestamp == now_ms or rules.log_append_time:
+        return False
+    if timestamp > now_ms:
+        return <uint64_t>timestamp - <uint64_t>now_ms > <uint64_t>rules.timestamp_after_max_ms
+    return <uint64_t>now_ms - <uint64_t>timestamp > <uint64_t>rules.timestamp_before_max_ms
+
+
 cdef class BatchCore:
+    # The rules of a shared log, or else the partition, whose rules change with the configuration of its topic.
+    cdef public object _rules_source
     cdef public Encoder _encoder
     cdef public Monitor _guard
     cdef public object _unwritten, _unbuilt
@@ -119,6 +134,11 @@ cdef class BatchCore:
             return None
         self._write_if_no_writer()
         return filling
+
+    cdef inline AppendRulesCore current_rules(self):
+        if isinstance(self._rules_source, PartitionCore):
+            return (<PartitionCore>self._rules_source).log._rules
+        return <AppendRulesCore?>self._rules_source
 
     cdef inline bint is_usable(self) noexcept:
         return self._guard.refusal is None and self._error is None
@@ -170,18 +190,22 @@ cdef class BatchCore:
     def append(self, value, *, key=None, headers=(), timestamp_ms=None, not_before=None):
         """Adds a record to the batch, which is written soon, and returns its Pending.
 
-        Raises KstoreError if an earlier batch could not be written, MessageTooLargeError, RuntimeError if the writer
-        thread cannot be started.
+        Raises KstoreError if an earlier batch could not be written, RuntimeError if the writer thread cannot be
+        started, and the errors of `_check_size` and `_check_record`.
         """
         cdef Filling filling
         cdef bint is_kept = type(value) is bytes and Py_REFCNT(value) > CALL_REFERENCES
         self._kept_in_a_row = self._kept_in_a_row + 1 if is_kept and size_of(value) >= SMALLEST_KEPT_BYTES else 0
         cdef bint holds = self._kept_in_a_row >= KEPT_IN_A_ROW
-        cdef int64_t timestamp = self._encoder.timestamp_of(timestamp_ms, self._encoder.now_ms())
+        cdef int64_t now_ms = self._encoder.now_ms()
+        cdef int64_t timestamp = self._encoder.timestamp_of(timestamp_ms, now_ms)
         cdef bytes key_bytes = bytes_of("key", key), value_bytes = bytes_of("value", value)
         if not_before is not None:
-            headers = delayed_headers(headers, not_before, self._encoder.now_ms())
+            headers = delayed_headers(headers, not_before, now_ms)
         cdef list pairs = header_pairs(headers)
+        cdef AppendRulesCore rules = self.current_rules()
+        if may_refuse(rules, key_bytes, timestamp, now_ms):
+            self._check_record(rules, self.builder_with(timestamp, key_bytes, None, None), now_ms)
         cdef Py_ssize_t size = RECORD_OVERHEAD + size_of(key_bytes) + size_of(value_bytes)
         if pairs is not None:
             for name, content in pairs:

@@ -30,6 +30,7 @@ from kstore.embedded.writable import WritableLog
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.contents import partitions_in
+from kstore.log.partition.append import AppendRules
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
@@ -90,9 +91,9 @@ class SharedLog(WritableLog, LogInFiles):
     def _may_wait(self) -> bool:
         return self._config.flush_messages != LONG_MAX
 
-    def _batch_writer(self) -> tuple[Monitor, WriteBatch]:
+    def _batch_writer(self) -> tuple[Monitor, WriteBatch, AppendRules]:
         host = self._host
-        return host, lambda data, builder: host.append(data, host.clock.now_ms(), None, builder)
+        return host, lambda data, builder: host.append(data, host.clock.now_ms(), None, builder), host._rules
 
     def _conditional_append(self) -> Callable[[Message, KeyCondition], int]:
         def append(message: Message, condition: KeyCondition) -> int:

@@ -1,5 +1,7 @@
 """A program ends, wherever it closes its log (guarantee 9.11). `make test-python` runs this on other versions."""
 
+from pathlib import Path
+
 import pytest
 
 import kstore
@@ -164,3 +166,60 @@ with log, log.batch() as batch:
 @pytest.mark.parametrize("shared", [True, False])
 def test_green_threads_and_signal_handlers_append(tmp_path, shared):
     assert run_program(OPEN + GREEN_THREADS, tmp_path, shared).returncode == 0
+
+
+FAILING = """
+def open_batch():
+    batch = open_log().batch(linger_ms=60_000)
+    batch._write = lambda *_: os.write(-1, b"")
+    return batch
+"""
+FAILURES = {
+    "at the exit": ('open_batch().append("1")', 1),
+    "before the exit": ('(batch := open_batch()).append("1"); batch._drain()', 1),
+    "in a late hook": ('atexit.register(lambda: batch.append("1")); batch = open_batch()', 1),
+    "under gevent": ('from gevent import monkey; monkey.patch_all(); open_batch().append("1")', 1),
+    "that the program knows": ('(b := open_batch()).append("1")\ntry: b.flush()\nexcept kstore.KstoreError: pass', 0),
+}
+
+
+@pytest.mark.parametrize("name", FAILURES)
+def test_failed_batch_is_reported_once(tmp_path, name):
+    source, count = FAILURES[name]
+    assert run_program(OPEN + FAILING + source, tmp_path, False).stderr.count("could not be written") == count
+
+
+BROKER = """
+import atexit, multiprocessing, sys, threading, kstore
+def serve():
+    broker = kstore.Broker(sys.argv[1] or None)
+    def work():
+        threading.main_thread().join()
+        broker.create("users", cleanup_policy="compact")
+        (log := broker.log("users")).append("1", key="k")
+        log.compact()
+        log.batch(linger_ms=60_000).append("2", key="k")
+        print(broker.path, flush=True)
+    return work
+"""
+LATE_USERS = {
+    "thread": "threading.Thread(target=serve()).start()",
+    "exit hook": "work = serve(); threading.main_thread().join = lambda: None; atexit.register(work)",
+    "thread of a child": """
+child = multiprocessing.get_context("fork").Process(target=lambda: threading.Thread(target=serve()).start())
+child.start()
+""",
+}
+
+
+@pytest.mark.parametrize("name", LATE_USERS)
+def test_broker_outlives_the_main_thread_and_then_closes_cleanly(tmp_path, name):
+    assert run_program(BROKER + LATE_USERS[name], tmp_path).returncode == 0
+    assert (tmp_path / ".kafka_cleanshutdown").exists()
+    assert [record.value for record in kstore.Log.open(tmp_path / "users-0", readonly=True)] == [b"1", b"2"]
+
+
+def test_directory_in_memory_outlives_the_exit_hooks_of_the_program():
+    done = run_program(BROKER + LATE_USERS["exit hook"], "")
+    assert done.stdout
+    assert (done.stderr, Path(done.stdout.strip()).exists()) == ("", False)
