@@ -67,8 +67,13 @@ class State(NamedTuple):
 
 def state_of(queue: StoredQueue, onlooker: Worker) -> State:
     """The jobs of workers that have ended count as waiting, until the next `take` releases them by its options."""
-    gone = {*onlooker.gone(queue.deliveries.owners()), *onlooker.abandoned}
+    gone = gone_owners(onlooker, queue.deliveries.owners())
     return State(queue.deliveries.snapshot(), queue.deliveries.end_offset, len(queue.failed), gone)
+
+
+def gone_owners(onlooker: Worker, owners: set[int]) -> set[int]:
+    """Those of `owners` whose worker has ended, or whose job the onlooker's program has dropped."""
+    return {*onlooker.gone(owners), *owners.intersection(onlooker.abandoned)}
 
 
 def not_before_ms(record: Record) -> int:

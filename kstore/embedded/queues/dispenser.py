@@ -9,13 +9,24 @@ from contextlib import suppress
 from time import monotonic
 
 from kstore._native.batches.record import Record
-from kstore._native.queues.deliveries import ACCEPT, ACKNOWLEDGED, ARCHIVED, AVAILABLE, RELEASE, RENEW, Change, merged
+from kstore._native.queues.deliveries import (
+    ACCEPT,
+    ACKNOWLEDGED,
+    ACQUIRED,
+    ARCHIVED,
+    AVAILABLE,
+    RELEASE,
+    RENEW,
+    Change,
+    merged,
+)
 from kstore._native.queues.journal import last_record
 from kstore._native.queues.workers import Lease
 from kstore.clock import Clock
 from kstore.embedded.queues.counting import (
     State,
     awaits_retry,
+    gone_owners,
     is_delayed,
     missing_ranges,
     not_before_ms,
@@ -227,24 +238,30 @@ class Dispenser:
                 self._file.apply([Change(offset, offset, AVAILABLE, status.count, status.cause)])
 
     def discard(self, offsets: Collection[int]) -> None:
-        file, running = self._file, self._running()
+        file = self._file
         for offset in offsets:
             if offset in file.failed or is_delayed(file, self._log, offset):
                 continue
-            if offset in running or not file.is_unfinished(offset) or not is_damaged(self._log, offset):
+            if self._is_running(offset) or not file.is_unfinished(offset) or not is_damaged(self._log, offset):
                 raise ValueError(f"{file.name} has no failed job at offset {offset}, and no delayed or damaged one")
         self.cancel(offsets)
 
     def cancel(self, offsets: Collection[int]) -> int:
         """Gives up jobs of any kind, except running and finished ones. Returns their number."""
-        file, running = self._file, self._running()
-        jobs = {each for each in offsets if each in file.failed or (file.is_unfinished(each) and each not in running)}
+        file = self._file
+        jobs = {
+            each for each in offsets if each in file.failed or (file.is_unfinished(each) and not self._is_running(each))
+        }
         try:
             self._read_ahead(jobs)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
         self._set_state(jobs, ACKNOWLEDGED)
         return len(jobs)
+
+    def _is_running(self, offset: int) -> bool:
+        status = self._file.deliveries.status_of(offset)
+        return status is not None and status.state == ACQUIRED and not gone_owners(self._file.worker, {status.owner})
 
     def _running(self) -> dict[int, Change]:
         return state_of(self._file, self._file.worker).running
@@ -269,7 +286,10 @@ class Dispenser:
 
     def _set_state(self, offsets: Collection[int], state: int) -> None:
         self._file.apply(merged(Change(offset, offset, state) for offset in sorted(offsets)))
-        self._file.errors.add(offsets if state == AVAILABLE else (), None, self._needs_error)
+        if state == AVAILABLE:
+            self._file.errors.add(offsets, None, self._needs_error)
+        else:
+            self._file.errors.forget(len(offsets), self._needs_error)
 
     # --- a log that has lost records ---
 

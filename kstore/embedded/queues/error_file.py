@@ -28,6 +28,8 @@ from kstore.log.storage.directory import ERRORS_SUFFIX
 MAX_TEXT_BYTES = 300
 # Lines of jobs that have left the list are removed when the file has grown by so much, and has doubled.
 SLACK_BYTES = 16 * 1024
+# A file of this size is rewritten as quickly as an empty one.
+SMALL_BYTES = 1024
 # The bytes of the directory below this one are the numbers of workers.
 FIRST_QUEUE_BYTE = 2**31
 # Each line is written with a newline before it, so that it does not continue a torn one.
@@ -52,6 +54,8 @@ class ErrorFile:
         self._path = queue_path + ERRORS_SUFFIX
         self._presence: FileHandle | None = None
         self._largest_size = SLACK_BYTES
+        # The number of jobs that may still be given up before their lines are removed.
+        self._spare_lines = 0
 
     # --- texts ---
 
@@ -74,11 +78,20 @@ class ErrorFile:
         descriptor, encoded = self._presence.fd, _as_json(text)
         lines = b"".join([LINE_FORMAT % (offset, encoded) for offset in offsets])
         try:
-            if (size := os.lseek(descriptor, 0, os.SEEK_END)) > (self._largest_size if lines else 0):
+            if (size := os.lseek(descriptor, 0, os.SEEK_END)) > self._largest_size:
                 size = self._remove_lines(descriptor, is_needed)
             os.pwrite(descriptor, lines, size)
         except OSError:
             return
+
+    def forget(self, count: int, is_needed: Callable[[int], bool]) -> None:
+        """Removes the texts of `count` jobs that were given up. A large file waits until half of it is obsolete."""
+        self._spare_lines -= count
+        if self._presence is not None:
+            with suppress(OSError):
+                size = os.lseek(self._presence.fd, 0, os.SEEK_END)
+                if size and (size <= SMALL_BYTES or self._spare_lines <= 0):
+                    self._remove_lines(self._presence.fd, is_needed)
 
     def _remove_lines(self, descriptor: int, is_needed: Callable[[int], bool]) -> int:
         """Returns the size of the rest."""
@@ -87,6 +100,7 @@ class ErrorFile:
         size = os.pwrite(descriptor, b"".join(kept), 0)
         os.ftruncate(descriptor, size)
         self._largest_size = 2 * size + SLACK_BYTES
+        self._spare_lines = len(kept) // 2
         return size
 
     # --- workers ---

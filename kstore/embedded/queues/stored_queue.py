@@ -46,6 +46,7 @@ class StoredQueue(JournalCore):
         self._log_name = str(log._topic_partition).encode()
         self._new_deliveries = new_deliveries
         self._header_size = 0
+        self._needed_offset = -1
 
     def parse(self, start: bytes, read_all: Callable[[], bytes]) -> bool:
         """Loads the state. False if it ends at a damaged entry. Raises QueueError for the `start` of another file."""
@@ -60,7 +61,7 @@ class StoredQueue(JournalCore):
                 f"{self.path} is a queue of {header[2].decode()}, not of {self._log_name.decode()}: choose another"
                 f" file. `kstore log queues {quote(self._log.path)}` lists the queues of this log"
             )
-        self._header_size = header.end()
+        self._header_size, self._needed_offset = header.end(), -1
         return self.begin(self._new_deliveries(int(header[3])), read_all(), header.end(), int(header[4]))
 
     def command(self, verb: str, options: str) -> str:
@@ -68,7 +69,10 @@ class StoredQueue(JournalCore):
 
     @property
     def needed_offset(self) -> int:
-        return min([self.deliveries.start_offset, *self.failed])
+        """Only a reset lowers it, which loads the state again. So it stays at a failed job until that job leaves."""
+        if self._needed_offset not in self.failed:
+            self._needed_offset = min([self.deliveries.start_offset, *self.failed])
+        return self._needed_offset
 
     @property
     def place(self) -> Place:
