@@ -46,6 +46,7 @@ from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import (
     DAMAGED_SUFFIX,
     LOG_SUFFIX,
+    SNAPSHOT_SUFFIX,
     SWAP_SUFFIX,
     DiskDirectory,
     offset_of,
@@ -74,6 +75,8 @@ class Names(NamedTuple):
     is_atomic: bool
     # The files that repairs have left.
     damaged: set[str]
+    # The offsets of the producer snapshots, in ascending order.
+    snapshots: list[int]
 
     def between(self, offset: int, last_base: int) -> object:
         """The first base offset, and the files from the one with `offset` to the one at `last_base`."""
@@ -226,7 +229,7 @@ class LogInFiles(QueueSource, Closable):
         end_offset = bases[-1] if bases else 0
         try:
             if is_stable and len(bases) > 1:  # No transaction has records before the only segment.
-                scan = TransactionScan(self, self._path, LONG_MAX)
+                scan = self._transaction_scan(LONG_MAX)
                 end_offset = self._look(lambda _: scan.stable_offset_before(end_offset))
             limits = byte_of(name, END, min(end_offset, until)), byte_of(name, CLEAN, clean_offset)
             locks = ByteLocks(self._root, limits)
@@ -302,7 +305,10 @@ class LogInFiles(QueueSource, Closable):
         return self._look(look)
 
     def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
-        return TransactionScan(self, self._path, end_offset).find_committed
+        return self._transaction_scan(end_offset).find_committed
+
+    def _transaction_scan(self, end_offset: int) -> TransactionScan:
+        return TransactionScan(self, self._path, end_offset, lambda: self._names().snapshots)
 
     def _truncation_watch(self, offset: int) -> TruncationWatch:
         return ChangedBatches(self._topic_partition, self._fetch, self._bounds, offset)
@@ -388,7 +394,7 @@ def _list_segments(directory: str) -> Names:
     except FileNotFoundError:
         raise UnknownTopicOrPartitionError(f"there is no {directory}") from None
     files: dict[int, tuple[str, int]] = {}
-    damaged = set()
+    damaged, snapshots = set(), set()
     for entry in listed:
         if entry.name.endswith(LOG_SUFFIX):
             files[offset_of(entry.name)] = "", entry.inode()
@@ -397,8 +403,10 @@ def _list_segments(directory: str) -> Names:
             files.setdefault(offset_of(entry.name), (SWAP_SUFFIX, entry.inode()))
         elif entry.name.endswith(DAMAGED_SUFFIX):
             damaged.add(entry.name)
+        elif entry.name.endswith(SNAPSHOT_SUFFIX):
+            snapshots.add(offset_of(entry.name))
     files.pop(-1, None)
-    return Names(sorted(files), files, len(listed) < ENTRIES_AT_ONCE, damaged)
+    return Names(sorted(files), files, len(listed) < ENTRIES_AT_ONCE, damaged, sorted(snapshots - {-1}))
 
 
 def open_readonly(path: str) -> ReadonlyLog:

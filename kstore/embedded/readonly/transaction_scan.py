@@ -5,6 +5,8 @@ do, because its file gets an entry later than the log gets the marker, and becau
 after the other.
 """
 
+from collections.abc import Callable
+
 from kstore._native.batches.batch import RecordBatch
 from kstore.embedded.reading.isolation import VisibleRange
 from kstore.embedded.reading.progress import Progress
@@ -15,7 +17,9 @@ from kstore.log.producers.producer_state import ProducerState
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.log.storage.directory import DiskDirectory
 
-# Records per step of the scan. The reader gets its first records after one step.
+# The most records in a step of the scan. The reader gets its first records after one step, and may want only a few. So
+# the first step has STEP_FACTOR records, and each later one so many times as many.
+STEP_FACTOR = 8
 RECORDS_PER_SCAN = 100_000
 
 
@@ -31,19 +35,23 @@ class ReadonlyDirectory(DiskDirectory):
 class TransactionScan:
     """Finds open and aborted transactions for one reader, whose offsets only increase.
 
-    A transaction whose marker is not below `end_offset` counts as open.
+    A transaction whose marker is not below `end_offset` counts as open. `list_snapshots` returns the offsets of the
+    producer snapshots in ascending order.
     """
 
-    def __init__(self, log: Source, directory: str, end_offset: int) -> None:
+    def __init__(self, log: Source, directory: str, end_offset: int, list_snapshots: Callable[[], list[int]]) -> None:
         self._log = log
+        self._list_snapshots = list_snapshots
         self._directory = directory
         self._end_offset = end_offset
+        self._step = 1
         self._state: ProducerState | None = None  # of the batches that were scanned
         self._aborted: list[AbortedTxn] = []
 
     def find_committed(self, offset: int, until: int) -> VisibleRange:
+        self._step = min(self._step * STEP_FACTOR, RECORDS_PER_SCAN)
         try:
-            state = self._scan(offset, min(until, offset + RECORDS_PER_SCAN))
+            state = self._scan(offset, min(until, offset + self._step))
         except OffsetOutOfRangeError:
             if offset < self._log._bounds()[0]:
                 raise
@@ -84,7 +92,8 @@ class TransactionScan:
         state.map_end_offset = progress.offset
 
     def _load(self, offset: int, start_offset: int) -> ProducerState:
-        state = ProducerState(self._log._topic_partition, ReadonlyDirectory(self._directory))
+        state = ProducerState(self._log._topic_partition, ReadonlyDirectory(self._directory), names=[])
+        state.snapshots.offsets += self._list_snapshots()
         state.load_before(offset, start_offset, now_ms=0)  # so that no producer has expired
         return state
 

@@ -156,3 +156,17 @@ def test_views_agree_after_a_kill_at_each_step(writers, tmp_path):
             history.shown += 1
             history.look()
     assert step >= 5 * APPENDS
+
+
+def test_change_of_a_table_does_not_list_the_segments(tmp_path, monkeypatch):
+    monkeypatch.setattr("kstore.log.storage.cached_file.is_settled", lambda _: True)
+    with open_log(tmp_path, segment_bytes=300) as log:
+        for number in range(5):
+            log.append("x" * 200, key=str(number))
+    with kstore.Log.open(tmp_path, shared=True, background=False) as log:
+        (table := log.table()).put("ann", "1", replaces=None)
+        table.latest("ann")  # A listing is kept once two looks agree.
+        with monkeypatch.context() as patch:
+            patch.delattr("os.listdir"), patch.delattr("os.scandir")
+            table.put("ann", "2", replaces=table.latest("ann"))
+        assert table["ann"] == b"2"
