@@ -8,6 +8,7 @@ topics     scenarios: partitions, topics
 logs       scenarios: producers, segments, aborted transactions
 clients    scenarios: groups, members, ACLs, connections
 library    scenarios of the library
+calls      scenarios of the library: each public call, with many segments or failed jobs
 check      runs the scenarios at both sizes
 churn      memory while clients come and go
 """

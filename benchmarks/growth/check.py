@@ -8,13 +8,14 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
-from benchmarks.growth import clients, library, logs, shares, topics
+from benchmarks.growth import calls, clients, library, logs, shares, topics
 from benchmarks.growth.site import BACK_ENDS, allow_all_open_files, kstore_version, settings_of, started
 from benchmarks.growth.verdict import FACTOR, Cost, Round, faults, means, medians, run_rounds
 
 SCENARIOS = topics.SCENARIOS | logs.SCENARIOS | clients.SCENARIOS | shares.SCENARIOS
+LIBRARY_SCENARIOS = library.SCENARIOS | calls.SCENARIOS
 LIBRARY = "library"
-CHOICES = {"only": tuple(SCENARIOS | library.SCENARIOS), "on": (*BACK_ENDS, LIBRARY)}
+CHOICES = {"only": tuple(SCENARIOS | LIBRARY_SCENARIOS), "on": (*BACK_ENDS, LIBRARY)}
 # A disk adds costs that are not kstore's: ext4 without a journal searches recently deleted inodes for each file.
 MEMORY = "/dev/shm"
 HEADER = f"{'':34}{'CPU s':>8}{'CPU s':>9}{'ratio':>7}{'elapsed s':>11}{'silent ms':>11}"
@@ -31,7 +32,7 @@ def run_brokers(back_end: str, version: str, name: str, directory: Path, size: i
 
 def run_library(name: str, directory: Path, size: int) -> dict[str, Cost]:
     program = library.Program(directory)
-    library.SCENARIOS[name].run(program, size)
+    LIBRARY_SCENARIOS[name].run(program, size)
     return program.costs
 
 
@@ -79,7 +80,7 @@ def main(
     version = kstore_version(checkout)
     failed = []
     for place in on:
-        scenarios = library.SCENARIOS if place == LIBRARY else SCENARIOS
+        scenarios = LIBRARY_SCENARIOS if place == LIBRARY else SCENARIOS
         for name in [name for name in only if name in scenarios]:
             run = partial(run_library, name) if place == LIBRARY else partial(run_brokers, place, version, name)
             run_round = partial(run_for_equal_times if place == LIBRARY else run_pair, run)
