@@ -184,10 +184,11 @@ def failed_jobs(program: Program, size: int) -> None:
         measure_each(program, size, {"discard a delayed job": lambda number: queue.discard(2 * size + number)})
 
 
+# Both sizes have more segments than the 64 whose positions a reader remembers.
 SCENARIOS = {
-    "aged-log": LibraryScenario(aged_log, 50),
-    "aged-shared-log": LibraryScenario(partial(aged_log, shared=True), 50),
-    "aged-readonly-log": LibraryScenario(partial(aged_log, readonly=True), 50),
-    "aged-compacted-log": LibraryScenario(compacted_log, 50),
+    "aged-log": LibraryScenario(aged_log, 100),
+    "aged-shared-log": LibraryScenario(partial(aged_log, shared=True), 100),
+    "aged-readonly-log": LibraryScenario(partial(aged_log, readonly=True), 100),
+    "aged-compacted-log": LibraryScenario(compacted_log, 100),
     "failed-jobs": LibraryScenario(failed_jobs, 1000),
 }
