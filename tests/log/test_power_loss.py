@@ -50,6 +50,23 @@ def test_aborted_transactions_below_the_recovery_point_survive() -> None:
     assert [txn.first_offset for txn in again.collect_aborted_transactions(0, 3)] == [1]
 
 
+@pytest.mark.parametrize("lost", ["the end of the transaction index", "the offset index"])
+def test_flushed_aborts_survive_a_second_power_loss_after_their_index_was_rebuilt(lost: str) -> None:
+    log = MemoryLog.create(TP, LogConfig(), now_ms=NOW)
+    append(log, batch(producer_id=7, producer_epoch=0, base_sequence=0, transactional=True))
+    append(log, marker(7), origin="coordinator")
+    log.flush(now_ms=NOW)
+    if lost == "the offset index":
+        log.memory.delete("00000000000000000000.index")
+    else:
+        log.memory.files["00000000000000000000.txnindex"].data += b"torn"
+    log.memory.sync_all()
+    log = log.crash(now_ms=NOW)
+    log.memory.sync()
+    again = log.crash(now_ms=NOW)
+    assert [txn.first_offset for txn in again.collect_aborted_transactions(0, 2)] == [0]
+
+
 @pytest.mark.parametrize("flushed_again", [False, True])
 def test_indexes_of_a_segment_that_was_sealed_where_a_flush_had_ended_survive(flushed_again: bool) -> None:
     config = LogConfig(segment_bytes=4 * SIZE, index_interval_bytes=1)

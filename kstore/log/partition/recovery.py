@@ -201,7 +201,7 @@ class Recovery:
 
         Returns the number of bytes behind the last valid batch, and the offset after that batch.
         """
-        position = segment.prepare_recovery(from_offset)
+        position = segment.prepare_recovery(from_offset, self.recovery_point)
         if has_failed(self.log_dir.path):
             restore_lost_pages(f"{self.directory.path}/{segment.file_names()[0]}", position)
         checked = segment.records.check(position)

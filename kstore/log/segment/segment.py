@@ -153,7 +153,7 @@ class Segment(SegmentFiles):
 
     # --- recovery ---
 
-    def prepare_recovery(self, from_offset: int) -> int:
+    def prepare_recovery(self, from_offset: int, recovery_point: int) -> int:
         """Removes index entries from `from_offset` on, or all of them if the indexes are invalid.
 
         Returns the position from which the batches must be read and indexed again.
@@ -175,6 +175,8 @@ class Segment(SegmentFiles):
         self.reset_indexes()
         if from_offset > self.base_offset:
             self.txn_index.truncate_to(from_offset)
+        elif recovery_point > self.base_offset:
+            self.txn_index.begin_again()  # After another crash, recovery would trust the entries below that point.
         else:
             self.txn_index.reset()
         return 0

@@ -44,6 +44,8 @@ class TxnIndexStore(Protocol):
 
     def truncate_file(self, name: str, size: int) -> None: ...
 
+    def replace_file(self, name: str, content: bytes) -> None: ...
+
     def delete(self, name: str) -> bool: ...
 
 
@@ -54,7 +56,16 @@ class TransactionIndex:
     its marker and readers need it.
     """
 
-    __slots__ = ("_entries", "_store", "_torn_bytes", "_written", "base_offset", "may_have_file", "name")
+    __slots__ = (
+        "_entries",
+        "_is_outdated",
+        "_store",
+        "_torn_bytes",
+        "_written",
+        "base_offset",
+        "may_have_file",
+        "name",
+    )
 
     def __init__(self, store: TxnIndexStore, name: str, base_offset: int, *, exists: bool) -> None:
         self._store = store
@@ -65,6 +76,8 @@ class TransactionIndex:
         self._entries: list[AbortedTxn] | None = None if exists else []
         self._written = 0
         self._torn_bytes = 0
+        # True from `begin_again` until a flush has replaced the file.
+        self._is_outdated = False
 
     def copy(self) -> "TransactionIndex":
         """A copy for another thread, without later entries."""
@@ -91,17 +104,24 @@ class TransactionIndex:
             if entries and entries[-1].last_offset >= txn.last_offset:
                 raise ValueError(f"aborted transaction {txn} is not after {entries[-1]} in {self.name}")
             entries.append(txn)
-        self.flush()
+        if not self._is_outdated:
+            self.flush()
 
     def flush(self) -> None:
         """Writes entries that are only in memory to the file."""
         entries = self._entries
-        if entries is None or self._written == len(entries):
+        if entries is None or self.is_written:
+            return
+        if not entries:
+            self.reset()
             return
         content = b"".join(ENTRY.pack(VERSION, *txn) for txn in entries[self._written :])
         self.may_have_file = True
-        self._store.append_file(self.name, content, self._written * ENTRY.size)
-        self._written = len(entries)
+        if self._is_outdated:
+            self._store.replace_file(self.name, content)
+        else:
+            self._store.append_file(self.name, content, self._written * ENTRY.size)
+        self._written, self._is_outdated = len(entries), False
 
     def collect(self, fetch_offset: int, upper_bound_offset: int) -> tuple[list[AbortedTxn], bool]:
         """The aborted transactions that overlap [fetch_offset, upper_bound_offset), and True if later segments have no
@@ -129,7 +149,11 @@ class TransactionIndex:
     def reset(self) -> None:
         self._store.delete(self.name)
         self.may_have_file = False
-        self._entries = []
+        self.begin_again()
+
+    def begin_again(self) -> None:
+        """Drops the entries. The file stays until a flush replaces it as a whole, so no crash leaves a part of it."""
+        self._entries, self._is_outdated = [], self.may_have_file
         self._written = self._torn_bytes = 0
 
     def sanity_check(self) -> None:
@@ -151,7 +175,7 @@ class TransactionIndex:
 
     @property
     def is_written(self) -> bool:
-        return self._entries is None or self._written == len(self._entries)
+        return self._entries is None or (self._written == len(self._entries) and not self._is_outdated)
 
     @property
     def exists(self) -> bool:
