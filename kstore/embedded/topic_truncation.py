@@ -20,7 +20,7 @@ from kstore.coordinator.group.records import OffsetAndMetadata, OffsetKey, offse
 from kstore.coordinator.writes import Record
 from kstore.embedded.reading.reader import content
 from kstore.embedded.truncating import Truncation
-from kstore.errors import CorruptRecordError, UnknownTopicOrPartitionError
+from kstore.errors import CorruptRecordError, InvalidTxnStateError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.flush import sync_records
 from kstore.log.partition.partition_log import PartitionLog
@@ -61,16 +61,18 @@ class TopicTruncation:
             return
         self._move_groups_back(max(cut.end_offset, partition.log.log_start_offset))
         self._truncation.run(cut, raises_epoch=True)
+        # Requests that began under an earlier epoch must not go on in the changed log.
         self._effects.deliver(partition.interrupt_term(partition.leader_epoch + 1))
 
     def _move_groups_back(self, end_offset: int) -> None:
         unread = [TopicPartition(*key) for key in self._replicas.offline if key[0] == GROUPS_TOPIC]
+        wanted: dict[Partition, list[Record]] = {}
         for partition in self._replicas.topics.get(GROUPS_TOPIC, {}).values():
             try:
-                commits = list(self._commits_at(end_offset, partition.log))
+                wanted[partition] = list(self._commits_at(end_offset, partition.log))
             except CorruptRecordError:
                 unread.append(partition.topic_partition)
-                continue
+        for partition, commits in wanted.items():
             if commits:
                 self._write(partition, commits)
         if unread:
@@ -81,13 +83,18 @@ class TopicTruncation:
             )
 
     def _commits_at(self, end_offset: int, log: PartitionLog) -> Iterator[Record]:
-        """A new commit for each group of this log that has passed `end_offset`."""
+        """A new commit for each group of this log that has passed `end_offset`. Raises InvalidTxnStateError."""
         for record in _last_records(log):
-            if record.key is None or record.value is None or record.producer_id is not None:
+            if record.key is None or record.value is None:
                 continue
             key = read_key(record.key)
             if isinstance(key, OffsetKey) and (key.topic, key.partition) == self._key:
                 committed = read_offset_value(record.value, record.base_offset)
+                if committed.offset > end_offset and record.producer_id is not None:
+                    raise InvalidTxnStateError(
+                        f"{self._key} is not truncated, because an open transaction is about to commit its offset"
+                        f" {committed.offset} for the group {key.group_id!r}. Try again when the transaction has ended"
+                    )
                 if committed.offset > end_offset:
                     message = "%s: group %r goes back to the truncation, offset=%d new_offset=%d"
                     logger.info(message, self._key, key.group_id, committed.offset, end_offset)
@@ -107,6 +114,7 @@ class TopicTruncation:
                 self._effects.deliver(effects)
             sync_records(partition.log)
         finally:
+            # This log has only grown, so requests that wait for it stay valid.
             self._effects.deliver(partition.interrupt_term(partition.require_leader(NO_EPOCH).since_epoch))
 
 

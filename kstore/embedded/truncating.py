@@ -50,24 +50,28 @@ class Truncation:
             found = segment.translate_offset(offset)
             end_offset = offset if found is None else min(offset, found.base_offset)
             last = segment.batch_before(end_offset)
-            is_full = end_offset < log.log_start_offset or self._splits_deleted_transaction(log, end_offset)
+            split = _split_at(log, end_offset) if end_offset >= log.log_start_offset else []
+            if split and end_offset > log.log_start_offset:
+                raise self._refusal(split)
         except OSError as error:
             raise log.log_dir.io_error(f"looking up offset {offset} of {log.topic_partition}", error) from error
+        # If retention has deleted the first records of a split transaction, its state has to go with the whole log.
+        is_full = end_offset < log.log_start_offset or bool(split)
         return Cut(end_offset, segment.base_offset if last is None else last.last_offset + 1, is_full)
 
-    def _splits_deleted_transaction(self, log: PartitionLog, end_offset: int) -> bool:
-        """Raises InvalidTxnStateError if records of such a transaction would remain."""
-        producers = ProducerState(log.topic_partition, log.directory)
-        split = transactions_across(producers, log.segments, log.log_start_offset, end_offset)
-        if split and end_offset > log.log_start_offset:
-            first_offset = max(min(each.start for each in split), log.log_start_offset)
-            marker_offset = max(each[-1] for each in split)
-            raise InvalidTxnStateError(
-                f"{log.topic_partition} is not truncated to offset {self._offset}, because a transaction would lose its"
-                f" marker at offset {marker_offset}, and would hide all later records. Truncate to {marker_offset + 1}"
-                f" to keep the transaction, or to {first_offset} to remove it"
-            )
-        return bool(split)
+    def _refusal(self, split: list[range]) -> InvalidTxnStateError:
+        """Transactions overlap, so the nearest offsets that split none may be several transactions away."""
+        log, above, below = self.partition.log, split, split
+        higher = lower = self._offset
+        while above:
+            above = _split_at(log, higher := max(each.stop for each in above))
+        while below and lower > log.log_start_offset:
+            below = _split_at(log, lower := max(min(each.start for each in below), log.log_start_offset))
+        return InvalidTxnStateError(
+            f"{log.topic_partition} is not truncated to offset {self._offset}, because a transaction would lose its"
+            f" marker at offset {split[0][-1]}, and would hide all later records. Truncate to {higher} to keep the"
+            f" transaction, or to {lower} to remove it"
+        )
 
     def run(self, cut: Cut | None, *, raises_epoch: bool = False) -> None:
         if cut is None:
@@ -90,3 +94,8 @@ class Truncation:
     def run_alone(self) -> None:
         """For a log without a metadata log of its own."""
         self.run(self.find_cut())
+
+
+def _split_at(log: PartitionLog, offset: int) -> list[range]:
+    producers = ProducerState(log.topic_partition, log.directory)
+    return transactions_across(producers, log.segments, log.log_start_offset, offset)

@@ -7,10 +7,12 @@ from confluent_kafka import Consumer
 
 import kstore
 from kstore.errors import InvalidTxnStateError
+from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from tests.fix_broker import Client
 from tests.ordinary import clients
 from tests.ordinary.owners import CONFIG
 from tests.server.shares.share_clients import ACCEPT, Queue, wait
+from tests.server.transactions.test_transactions import TransactionalProducer, commit_offset
 
 KEY = "orders", 0
 
@@ -106,6 +108,18 @@ def test_share_group_gets_the_new_records(scene):
     queue.close()
 
 
+def test_truncation_waits_for_a_transaction_that_commits_a_later_offset(scene):
+    append(scene.broker.log("orders"), 5)
+    clients.commit(scene.client, "g", KEY, 1)
+    producer = TransactionalProducer(scene.client)
+    assert scene.client.ask(AddOffsetsToTxnRequest(group_id="g", **producer.identity), 4).error_code == 0
+    assert commit_offset(producer, "g", 4) == 0
+    with scene.library() as log:
+        with pytest.raises(InvalidTxnStateError, match="about to commit its offset 4 for the group 'g'"):
+            log.truncate_to(2)
+        assert (log.append("new"), log.truncate_to(4)) == (5, 4)
+
+
 @pytest.mark.parametrize("commits", [True, False])
 def test_truncation_never_separates_a_transaction_from_its_marker(scene, commits):
     scene.broker.log("orders").append("before")
@@ -115,9 +129,8 @@ def test_truncation_never_separates_a_transaction_from_its_marker(scene, commits
     with scene.library() as log:
         log.append("after")
         values = committed_values(log)
-        advice = {2: (5, 1), 3: (6, 1), 4: (6, 1), 5: (6, 2)}
-        for offset, (higher, lower) in advice.items():
-            with pytest.raises(InvalidTxnStateError, match=f"to {higher} to keep the transaction, or to {lower} to"):
+        for offset in (2, 3, 4, 5):
+            with pytest.raises(InvalidTxnStateError, match="to 6 to keep the transaction, or to 1 to"):
                 log.truncate_to(offset)
         assert committed_values(log) == values
         for offset, kept in ((6, values[:-1]), (1, [b"before"])):

@@ -140,18 +140,20 @@ def load_state(state: ProducerState, segments: Segments, offset: int, log_start_
 def transactions_across(empty: ProducerState, segments: Segments, log_start_offset: int, offset: int) -> list[range]:
     """The offsets of the transactions that begin before `offset`, and have their marker at or after it.
 
-    It may load the state at `offset` into `empty`. Raises OSError.
+    It loads the state at `offset` into `empty`. Raises OSError.
     """
-    marker_offsets: dict[int, int] = {}
-    with suppress(CorruptRecordError, UnsupportedForMessageFormatError):  # A truncation may remove the damage.
-        for segment, header in _headers(segments, offset, LONG_MAX):
-            if read_marker(segment, header) is not None:
-                marker_offsets.setdefault(header.producer_id, header.base_offset)
-    if not marker_offsets:
-        return []
     load_state(empty, segments, offset, log_start_offset, now_ms=0)
-    ended = [txn for txn in empty.ongoing.values() if txn.producer_id in marker_offsets]
-    return [range(txn.first_offset, marker_offsets[txn.producer_id] + 1) for txn in ended]
+    first_offsets = {txn.producer_id: txn.first_offset for txn in empty.ongoing.values()}
+    found: list[range] = []
+    for segment, _, headers in _scans(segments, offset, LONG_MAX):
+        with suppress(CorruptRecordError, UnsupportedForMessageFormatError):  # A truncation may remove the damage.
+            for header in headers:
+                if not first_offsets:
+                    return found
+                is_awaited = header.base_offset >= offset and header.producer_id in first_offsets
+                if is_awaited and read_marker(segment, header) is not None:
+                    found.append(range(first_offsets.pop(header.producer_id), header.base_offset + 1))
+    return found
 
 
 def rebuild_producer_state(
