@@ -1,7 +1,7 @@
 """The defaults of a store's topics: those that `kstore cluster config` has set for the broker of its directory.
 
 A store never removes a record because of such a default. It leaves retention and compaction to the broker, unless the
-topic itself asks for them, and keeps tombstones for at least the usual time.
+topic itself asks for them. Then it rolls, compacts and drops tombstones no earlier than with Kafka's own defaults.
 """
 
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
@@ -13,6 +13,14 @@ from kstore.server.config.server_config import ServerConfig
 
 # The other keys of a broker may need its file, for example to read a password.
 KEYS = frozenset((*(key for keys in BROKER_SYNONYMS.values() for key, _ in keys), "producer.id.expiration.ms"))
+KEEP_MORE_IF_HIGHER = (
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "min.cleanable.dirty.ratio",
+    "segment.bytes",
+    "segment.index.bytes",
+    "segment.ms",
+)
 
 
 def own_config(directory: str) -> ServerConfig:
@@ -36,8 +44,9 @@ def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -
     ours, theirs = own.default_log_config, config.default_log_config
     keeping = {
         "log.cleanup.policy": "delete" if ours.delete and theirs.delete else "",
-        "log.cleaner.delete.retention.ms": str(max(ours.delete_retention_ms, theirs.delete_retention_ms)),
         "log.retention.bytes": "-1",
         "log.retention.ms": "-1",
     }
+    for name in KEEP_MORE_IF_HIGHER:
+        keeping[BROKER_SYNONYMS[name][0][0]] = str(max(each.topic_defaults[name] for each in (own, config)))
     return config.with_dynamic(config.cluster, config.broker | keeping)

@@ -70,6 +70,16 @@ def test_store_removes_nothing_because_of_a_default(tmp_path, clock, defaults, o
     assert values_after(60, tmp_path, clock, [b"1", b"2", b"3"] * 3) == [b"1", b"2", b"3"] * 3
 
 
+@pytest.mark.parametrize("key", ["log.cleaner.max.compaction.lag.ms", "log.roll.ms"])
+def test_store_compacts_no_earlier_because_of_a_default(tmp_path, clock, key):
+    with kstore.Broker(tmp_path, clock=clock) as broker, Client(broker.port) as client:
+        assert configure(client, "", {key: 60_000}, resource_type=BROKER_RESOURCE) == "NONE"
+        broker.create("prices", cleanup_policy="compact")
+    for value in (b"1", b"2", b"3"):
+        values = values_after(1, tmp_path, clock, [value])
+    assert values == [b"1", b"2", b"3"]
+
+
 def test_store_honours_the_other_defaults(tmp_path, clock):
     prepare(tmp_path, clock, {"message.max.bytes": 3_000_000, "log.flush.interval.messages": 1})
     with kstore.LogStore.open(tmp_path) as store:
