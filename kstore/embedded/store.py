@@ -47,6 +47,7 @@ from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered
 from kstore.server.metadata.catalog import Decision, log_config, reconfigured_partitions
+from kstore.server.metadata.lost_logs import log_lost, lost_logs
 from kstore.server.requests.effects import Effects
 from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.times import Time
@@ -76,6 +77,7 @@ class StoreHost(LocalHost):
         logs.reconfigure(log_config(self.config, {}), producer_id_expiration_ms=self.config.producer_id_expiration_ms)
         elsewhere = leave_other_directories(logs, image)
         logs.load_all(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
+        log_lost(lost_logs(logs, image.topics.values()))
         self.replicas = ReplicaManager(logs, broker_id=logs.node_id)
         self._effects = Effects(
             ProducePurgatory(_NoTimers()),

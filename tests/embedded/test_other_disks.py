@@ -117,12 +117,13 @@ def test_backup_of_both_disks_opens_with_all_partitions(disks, tmp_path, caplog)
     assert not warnings_in(caplog)
 
 
-def test_store_still_creates_a_lost_partition_of_its_only_disk(tmp_path):
+def test_store_still_creates_a_lost_partition_of_its_only_disk(tmp_path, caplog):
     with kstore.LogStore.open(tmp_path / "data") as store:
         store.create("orders", partitions=2)
     shutil.rmtree(tmp_path / "data/orders-1")
     with kstore.LogStore.open(tmp_path / "data") as store:
         assert store.log("orders", 1).append(b"value") == 0
+    assert "their records are lost here, count=1: orders-1" in caplog.text
 
 
 @pytest.mark.parametrize(("disk", "absent"), [("a", 1), ("b", 0)])

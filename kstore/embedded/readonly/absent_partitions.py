@@ -55,7 +55,7 @@ class AbsentPartitions:
         # With ZooKeeper no directory has a metadata log, so there its absence is no sign of a second directory.
         is_further_disk = self._owner is not None and self._owner.version > 0 and not self._has_metadata
         if absent:
-            more = "" if self._has_metadata else ", and later partitions may be too"
+            more = "" if self._has_metadata else " or on another broker, and later partitions may be too"
             logger.warning("%s lacks %s, which must be in another log directory%s", self._root, listed(absent), more)
         elif new and is_further_disk:
             logger.warning(
