@@ -1,5 +1,6 @@
 """A broker in this process, with an event loop in its own thread. Its data is in a directory or in memory."""
 
+import atexit
 import logging
 import os
 from collections.abc import Callable, Iterable, Mapping
@@ -73,6 +74,9 @@ class Broker(Closable):
             _open.add(self)
 
         open_or_undo(start)
+        # Exit hooks run in reverse order, and an earlier one may remove the directory.
+        atexit.unregister(_close_all)
+        atexit.register(_close_all)
 
     @property
     def clock(self) -> Clock:

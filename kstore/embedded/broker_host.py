@@ -93,7 +93,8 @@ class BrokerHost(Guard):
         self.app: App
         self._loop = uvloop.new_event_loop()
         # Python ends its own thread pools with the main thread, but the broker runs for longer.
-        self._loop.set_default_executor(LazyThreads("kstore-broker", WORK_THREADS))
+        self._workers = LazyThreads("kstore-broker", WORK_THREADS)
+        self._loop.set_default_executor(self._workers)
         self._waiting: set[RecordWait] = set()
         self._calls: set[Future[Any]] = set()
         self._error: BaseException | None = None
@@ -124,7 +125,7 @@ class BrokerHost(Guard):
         self._stopped(self._error)
         # Run the calls that were made before.
         self._loop.run_until_complete(sleep(0))
-        self._loop.run_until_complete(self._loop.shutdown_default_executor())
+        self._workers.shutdown()  # The loop would start a thread for it, which Python 3.12 refuses in an exit hook.
         self._loop.close()
         if not hasattr(self, "app"):
             started()

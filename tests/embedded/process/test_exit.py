@@ -223,3 +223,9 @@ def test_directory_in_memory_outlives_the_exit_hooks_of_the_program():
     done = run_program(BROKER + LATE_USERS["exit hook"], "")
     assert done.stdout
     assert (done.stderr, Path(done.stdout.strip()).exists()) == ("", False)
+
+
+def test_broker_closes_before_an_earlier_exit_hook_removes_its_directory():
+    program = "import tempfile; from kstore import Broker; top = tempfile.TemporaryDirectory(); Broker(top.name)"
+    done = run_program(program)
+    assert (done.returncode, done.stderr) == (0, "")
