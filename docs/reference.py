@@ -133,7 +133,7 @@ def members(owner: griffe.Class) -> Iterator[tuple[str, griffe.Object]]:
         member = all_members[name]
         if name == "__init__" and owner.name in CREATED:
             yield owner.name, member
-        elif name in ("code", "retriable") and owner.name != "KafkaError":
+        elif name in ("code", "retriable") and owner.name.endswith("Error") and owner.name != "KafkaError":
             continue  # `describe_error` gives their values.
         elif name in ("__getitem__", "__iter__") and member.docstring:
             yield name, member
