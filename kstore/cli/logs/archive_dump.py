@@ -2,11 +2,11 @@
 
 from kstore.cli.logs.archives import Archives
 from kstore.cli.logs.dump import Dump
-from kstore.cli.logs.files import OTHER, SEGMENT, LogFile
 from kstore.cli.logs.rows import BATCH_TITLE
 from kstore.cli.terminal.output import warn
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.embedded.archives.walking import Walk, is_still_listed, walk_objects
+from kstore.embedded.verifying.files import OTHER, SEGMENT, LogFile
 from kstore.log.segment.batch_walk import Damage
 from kstore.model import TopicPartition
 from kstore.remote.envelope import DamagedArchiveError

@@ -17,16 +17,6 @@ from typing import NamedTuple, TextIO
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.files import (
-    KRAFT_SNAPSHOT,
-    OFFSET_INDEX,
-    SEGMENT,
-    TIME_INDEX,
-    LogFile,
-    describe_file,
-    directory_names,
-    is_partition_dir,
-)
 from kstore.cli.logs.rows import (
     BATCH_TITLE,
     batch_line,
@@ -39,6 +29,16 @@ from kstore.cli.logs.rows import (
 from kstore.cli.logs.small_files import ROWS
 from kstore.cli.terminal.output import encode_json, heading, size_text, timestamp_text, warn
 from kstore.cli.values.internal_topics import decode, decoder_of
+from kstore.embedded.verifying.files import (
+    KRAFT_SNAPSHOT,
+    OFFSET_INDEX,
+    SEGMENT,
+    TIME_INDEX,
+    LogFile,
+    describe_file,
+    directory_names,
+    is_partition_dir,
+)
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
 from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk

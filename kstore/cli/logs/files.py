@@ -1,149 +1,19 @@
-"""Recognizes the files of a log directory by their names.
-
-    <log directory>/                 meta.properties, checkpoints, bootstrap.checkpoint
-        <topic>-<partition>/         segments, indexes, snapshots, leader-epoch-checkpoint, partition.metadata
-        <topic>-<n>.<id>-delete/     partitions being deleted (-delete), moved in (-future) or stray (-stray)
-
-A path on the command line may be a log directory, a partition's directory or one file.
-"""
+"""Finds the files that a path on the command line names: a log directory, a partition's directory or one file."""
 
 import os
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from kstore.cli.terminal.errors import UsageError
-from kstore.log.file_table import (
-    BOOTSTRAP_CHECKPOINT,
-    CLEAN_SHUTDOWN_FILE,
-    CLEANER_OFFSET_CHECKPOINT,
-    HIGH_WATERMARK_CHECKPOINT,
-    INCARNATION_FILE,
-    LEADER_EPOCH_CHECKPOINT,
-    LOG_START_OFFSET_CHECKPOINT,
-    META_PROPERTIES,
-    PARTITION_METADATA,
-    QUORUM_STATE,
-    RECOVERY_POINT_CHECKPOINT,
-    is_desktop_file,
+from kstore.embedded.verifying.files import (
+    LogFile,
+    describe_file,
+    directory_names,
+    file_names,
+    is_log_dir,
+    is_partition_dir,
+    partition_files,
 )
-from kstore.log.storage.directory import (
-    CLEANED_SUFFIX,
-    DAMAGED_SUFFIX,
-    DELETED_SUFFIX,
-    LOG_SUFFIX,
-    OFFSET_INDEX_SUFFIX,
-    SNAPSHOT_SUFFIX,
-    SWAP_SUFFIX,
-    TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
-    offset_of,
-    parse_partition_dir_name,
-)
-from kstore.model import TopicPartition
-
-KRAFT_SNAPSHOT_SUFFIX = ".checkpoint"
-
-# Kinds of files, with the names for `--only`.
-SEGMENT = "log"
-OFFSET_INDEX = "index"
-TIME_INDEX = "timeindex"
-TXN_INDEX = "txnindex"
-PRODUCER_SNAPSHOT = "snapshot"
-KRAFT_SNAPSHOT = "checkpoint"
-LEADER_EPOCHS = "epochs"
-OFFSETS = "offsets"
-PROPERTIES = "properties"
-OTHER = "other"
-
-KINDS = {
-    LOG_SUFFIX: SEGMENT,
-    OFFSET_INDEX_SUFFIX: OFFSET_INDEX,
-    TIME_INDEX_SUFFIX: TIME_INDEX,
-    TXN_INDEX_SUFFIX: TXN_INDEX,
-    SNAPSHOT_SUFFIX: PRODUCER_SNAPSHOT,
-    KRAFT_SNAPSHOT_SUFFIX: KRAFT_SNAPSHOT,
-}
-KINDS_BY_NAME = {
-    LEADER_EPOCH_CHECKPOINT: LEADER_EPOCHS,
-    RECOVERY_POINT_CHECKPOINT: OFFSETS,
-    LOG_START_OFFSET_CHECKPOINT: OFFSETS,
-    HIGH_WATERMARK_CHECKPOINT: OFFSETS,
-    CLEANER_OFFSET_CHECKPOINT: OFFSETS,
-    META_PROPERTIES: PROPERTIES,
-    PARTITION_METADATA: PROPERTIES,
-    QUORUM_STATE: PROPERTIES,
-    CLEAN_SHUTDOWN_FILE: OTHER,
-    INCARNATION_FILE: PROPERTIES,
-    BOOTSTRAP_CHECKPOINT: KRAFT_SNAPSHOT,
-}
-ALL_KINDS = (*dict.fromkeys((*KINDS.values(), *KINDS_BY_NAME.values())),)
-# Suffixes of rewritten and deleted files (LogFileUtils.java), and of a damaged end that was set aside.
-STATES = (DELETED_SUFFIX, CLEANED_SUFFIX, SWAP_SUFFIX, DAMAGED_SUFFIX)
-
-
-class LogFile(NamedTuple):
-    """One file: its path, its name in the output, and the parts of its name."""
-
-    path: str
-    label: str
-    kind: str
-    base_offset: int  # -1 if the name has none
-    state: str  # "" or one of STATES
-    partition: TopicPartition | None
-
-
-def describe_file(path: str, label: str, partition: TopicPartition | None = None) -> LogFile:
-    """Describes the file at `path` by its name."""
-    name = os.path.basename(path)
-    state = next((suffix for suffix in STATES if name.endswith(suffix)), "")
-    plain = name.removesuffix(state)
-    kind = KINDS_BY_NAME.get(plain)
-    base_offset = offset_of(plain)
-    if kind is None:
-        kind = KINDS.get(os.path.splitext(plain)[1], OTHER)
-        if kind == KRAFT_SNAPSHOT:
-            digits = plain.split("-", 1)[0]
-            base_offset = int(digits) if digits.isdecimal() and digits.isascii() else -1
-        if base_offset < 0:
-            kind = OTHER
-    return LogFile(path, label, kind, base_offset, state, partition)
-
-
-def file_names(directory: str) -> list[str]:
-    with os.scandir(directory) as entries:
-        names = [entry.name for entry in entries if not entry.is_dir(follow_symlinks=False)]
-    return sorted(name for name in names if not is_desktop_file(name))
-
-
-def directory_names(directory: str) -> list[str]:
-    """The partition directories in `directory`, ordered by topic and partition."""
-    with os.scandir(directory) as entries:
-        names = [entry.name for entry in entries if entry.is_dir()]
-    found = [(partition, name) for name in names if (partition := parse_partition_dir_name(name)) is not None]
-    return [name for _, name in sorted(found)]
-
-
-def is_partition_dir(path: str) -> bool:
-    """True for a partition's directory. A log directory may have such a name too, but contains partitions or
-    meta.properties."""
-    if parse_partition_dir_name(os.path.basename(os.path.realpath(path))) is None:
-        return False
-    return not directory_names(path) and META_PROPERTIES not in file_names(path)
-
-
-def is_log_dir(path: str) -> bool:
-    return bool(directory_names(path)) or any(name in KINDS_BY_NAME for name in file_names(path))
-
-
-def partition_files(directory: str, prefix: str = "") -> list[LogFile]:
-    """The files of a partition, ordered by segment."""
-    partition = parse_partition_dir_name(os.path.basename(os.path.realpath(directory)))
-    files = [
-        describe_file(os.path.join(directory, name), os.path.join(prefix, name), partition)
-        for name in file_names(directory)
-    ]
-    order = {kind: number for number, kind in enumerate(ALL_KINDS)}
-    return sorted(files, key=lambda file: (file.base_offset, order[file.kind], file.label))
+from kstore.log.storage.directory import parse_partition_dir_name
 
 
 def find_files(path: str) -> Iterator[LogFile]:

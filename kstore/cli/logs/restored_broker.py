@@ -16,11 +16,11 @@ from kstore.cli.clients.refusals import reason
 from kstore.cli.clients.survey import Survey
 from kstore.cli.figures.configs import read_topic_configs
 from kstore.cli.figures.moves import list_moves
-from kstore.cli.logs.files import directory_names
 from kstore.cli.logs.repair.stored import StoredLog, stored_logs
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text
 from kstore.cluster.topic_names import INTERNAL_TOPICS
+from kstore.embedded.verifying.files import directory_names
 from kstore.errors import UnknownTopicOrPartitionError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties

@@ -6,8 +6,7 @@ A damaged file yields the rows before the damage, then raises CorruptRecordError
 import json
 from collections.abc import Callable, Iterator
 
-from kstore.cli.logs.files import LogFile
-from kstore.embedded.verifying.files import read_small_file, txn_index_entries
+from kstore.embedded.verifying.files import LogFile, read_small_file, txn_index_entries
 from kstore.errors import CorruptRecordError
 from kstore.log.checks.entries import OFFSET_ENTRY, TIME_ENTRY, index_entries
 from kstore.log.dirs.meta_properties import parse_properties

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kstore.cli.logs.dump import Dump, DumpOptions
-from kstore.cli.logs.files import describe_file
+from kstore.embedded.verifying.files import describe_file
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import INCARNATION_FILE

@@ -8,8 +8,8 @@ from functools import cached_property
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.files import directory_names, is_partition_dir
 from kstore.embedded.verifying.directory_check import DirectoriesCheck
+from kstore.embedded.verifying.files import directory_names, is_partition_dir
 from kstore.embedded.verifying.findings import Findings
 from kstore.embedded.verifying.metadata_check import is_compacted
 from kstore.embedded.verifying.progress import SilentProgress
