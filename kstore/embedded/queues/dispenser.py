@@ -289,7 +289,7 @@ class Dispenser:
         if state == AVAILABLE:
             self._file.errors.add(offsets, None, self._needs_error)
         else:
-            self._file.errors.forget(len(offsets), self._needs_error)
+            self._file.errors.forget(offsets, self._needs_error)
 
     # --- a log that has lost records ---
 

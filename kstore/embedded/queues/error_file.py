@@ -13,7 +13,7 @@ import fcntl
 import json
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import lru_cache
 from shlex import quote
@@ -48,6 +48,27 @@ def text_of(error: BaseException | str | None) -> str | None:
     return error and error.encode(errors="replace")[:MAX_TEXT_BYTES].decode(errors="ignore")
 
 
+class LinePositions:
+    """Finds the lines of a job without reading the whole file each time."""
+
+    def __init__(self) -> None:
+        self._spans: dict[int, list[tuple[int, int]]] = {}
+        # The end of the known part of the file, and its last bytes. They show whether another process has rewritten it.
+        self._end, self._last = 0, b""
+
+    def blank(self, descriptor: int, size: int, offsets: Iterable[int]) -> None:
+        """Overwrites their lines with spaces. Raises OSError."""
+        if os.pread(descriptor, len(self._last), self._end - len(self._last)) != self._last:
+            self._spans, self._end = {}, 0
+        for line in WHOLE_LINE.finditer(os.pread(descriptor, size - self._end, self._end)):
+            self._spans.setdefault(int(line[1]), []).append((self._end + line.start(), len(line[0])))
+        for offset in offsets:
+            for position, length in self._spans.pop(offset, ()):
+                if os.pread(descriptor, length, position).startswith(b"[%d, " % offset):
+                    os.pwrite(descriptor, b" " * length, position)
+        self._end, self._last = size, os.pread(descriptor, SMALL_BYTES, size - SMALL_BYTES)
+
+
 class ErrorFile:
     def __init__(self, queue_path: str) -> None:
         self._queue_path = queue_path
@@ -56,6 +77,7 @@ class ErrorFile:
         self._largest_size = SLACK_BYTES
         # The number of jobs that may still be given up before their lines are removed.
         self._spare_lines = 0
+        self._lines = LinePositions()
 
     # --- texts ---
 
@@ -84,14 +106,17 @@ class ErrorFile:
         except OSError:
             return
 
-    def forget(self, count: int, is_needed: Callable[[int], bool]) -> None:
-        """Removes the texts of `count` jobs that were given up. A large file waits until half of it is obsolete."""
-        self._spare_lines -= count
-        if self._presence is not None:
-            with suppress(OSError):
-                size = os.lseek(self._presence.fd, 0, os.SEEK_END)
-                if size and (size <= SMALL_BYTES or self._spare_lines <= 0):
-                    self._remove_lines(self._presence.fd, is_needed)
+    def forget(self, offsets: Collection[int], is_needed: Callable[[int], bool]) -> None:
+        """Removes the texts of jobs that were given up. A large file is rewritten only when half of it is obsolete."""
+        self._spare_lines -= len(offsets)
+        if self._presence is None:
+            return
+        with suppress(OSError):
+            size = os.lseek(descriptor := self._presence.fd, 0, os.SEEK_END)
+            if size > SMALL_BYTES and self._spare_lines > 0:
+                self._lines.blank(descriptor, size, offsets)
+            elif size:
+                self._remove_lines(descriptor, is_needed)
 
     def _remove_lines(self, descriptor: int, is_needed: Callable[[int], bool]) -> int:
         """Returns the size of the rest."""
@@ -100,7 +125,7 @@ class ErrorFile:
         size = os.pwrite(descriptor, b"".join(kept), 0)
         os.ftruncate(descriptor, size)
         self._largest_size = 2 * size + SLACK_BYTES
-        self._spare_lines = len(kept) // 2
+        self._spare_lines, self._lines = len(kept) // 2, LinePositions()
         return size
 
     # --- workers ---

@@ -22,6 +22,17 @@ def test_discarding_one_by_one_rarely_rewrites_the_errors(monkeypatch):
         assert Path(f"{queue.path}+errors.queue").read_bytes() == b""
 
 
+def test_text_of_a_discarded_job_leaves_the_file_immediately(writer):
+    fill(writer, 100)
+    with writer.queue("mailer") as queue, writer.queue("mailer") as other:
+        for job in queue:
+            job.reject(f"no mailbox for person {job.offset}.")
+        for offset in range(100):
+            (other if offset % 3 else queue).discard(offset)
+            content = Path(f"{queue.path}+errors.queue").read_text()
+            assert [each for each in range(100) if f"person {each}." in content] == list(range(offset + 1, 100))
+
+
 def test_offset_follows_the_first_failed_job_of_all_workers(writer):
     fill(writer, 4)
     with writer.queue("mailer") as queue, writer.queue("mailer") as other:
