@@ -15,8 +15,7 @@ def test_intact_single_log_and_its_backup_have_no_findings(tmp_path, shared, cou
         fill(log, count)
         log.cursor("reader").commit()
         log.queue("worker").take(timeout_s=0)
-        # A new log writes the file with its epochs later.
-        assert {finding.code for finding in kstore.verify(tmp_path / "events")} <= {"missing"}
+        assert kstore.verify(tmp_path / "events") == []
         kstore.backup(tmp_path / "events", tmp_path / "backup")
     assert kstore.verify(tmp_path / "events") == kstore.verify(tmp_path / "backup") == kstore.verify(log.path) == []
 
