@@ -74,9 +74,8 @@ class Broker(Closable):
             _open.add(self)
 
         open_or_undo(start)
-        # Exit hooks run in reverse order, and an earlier one may remove the directory.
-        atexit.unregister(_close_all)
-        atexit.register(_close_all)
+        # Exit hooks run in reverse order, and one that is older than this broker may remove its directory.
+        atexit.register(self._close_at_exit)
 
     @property
     def clock(self) -> Clock:
@@ -198,7 +197,14 @@ class Broker(Closable):
         """
         self._host.run_to_end(self._close)
 
+    def _close_at_exit(self) -> None:
+        try:
+            self.close()
+        except Exception:
+            logger.exception("closing %r failed", self)
+
     def _close(self) -> None:
+        atexit.unregister(self._close_at_exit)
         closes: list[Callable[[], object]] = [self._host.close]
         if self._on_closed is not None and not self._host.is_forked:
             closes.append(self._on_closed)
@@ -216,12 +222,9 @@ _open: set[Broker] = set()
 
 
 def _close_all() -> None:
-    """Closes the remaining brokers at the end of the process."""
+    """Closes the brokers whose own hook does not run: those of a forked child, and those that an exit hook creates."""
     for broker in list(_open):
-        try:
-            broker.close()
-        except Exception:
-            logger.exception("closing %r failed", broker)
+        broker._close_at_exit()
 
 
 call_at_exit(_close_all)

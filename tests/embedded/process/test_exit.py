@@ -229,3 +229,13 @@ def test_broker_closes_before_an_earlier_exit_hook_removes_its_directory():
     program = "import tempfile; from kstore import Broker; top = tempfile.TemporaryDirectory(); Broker(top.name)"
     done = run_program(program)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_second_broker_does_not_close_the_first_before_its_exit_hook():
+    done = run_program(BROKER + LATE_USERS["exit hook"] + "\nkstore.Broker().close()", "")
+    assert (done.stderr, Path(done.stdout.strip()).exists()) == ("", False)
+
+
+def test_broker_that_an_exit_hook_creates_is_closed(tmp_path):
+    run_program("import atexit, sys; from kstore import Broker; atexit.register(Broker, sys.argv[1])", tmp_path)
+    assert (tmp_path / ".kafka_cleanshutdown").exists()
