@@ -273,7 +273,13 @@ class BrokerHost(Guard):
             self.call_change(truncation.run_alone)
             return
         steps = TopicTruncation(truncation, context.replicas, context.effects)
-        self.run(topics.change(steps.raise_epoch, on_written=steps.truncate))
+
+        async def truncate() -> None:
+            with steps:
+                await topics.change(steps.raise_epoch, on_written=steps.truncate)
+
+        # After a Ctrl-C it would go on, and remove the records that the program appends meanwhile.
+        uninterrupted(lambda: self.run(truncate()))
 
     def wait(
         self,

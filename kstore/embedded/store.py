@@ -134,8 +134,11 @@ class StoreHost(LocalHost):
             self.run_due_work()
 
     def truncate(self, truncation: Truncation) -> None:
-        steps = TopicTruncation(truncation, self.replicas, self._effects)
-        self.call_change(lambda: self.topics.change_now(steps.raise_epoch, on_written=steps.truncate))
+        def truncate() -> None:
+            with TopicTruncation(truncation, self.replicas, self._effects) as steps:
+                self.topics.change_now(steps.raise_epoch, on_written=steps.truncate)
+
+        self.call_change(truncate)
 
     def _check_space(self) -> None:
         """Finds out whether the disk is full, and fills its reserve."""

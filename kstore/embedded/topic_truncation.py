@@ -1,13 +1,15 @@
 """Truncates a partition of a store or a `Broker`, so that groups get the new records that reuse its offsets.
 
 - The partition gets a new leader epoch. Running consumers and share groups find the truncation by it (KIP-320).
-- Committed offsets beyond the new end are moved back to it, because many clients commit no epoch.
+- Committed offsets beyond the new end are moved back to it, because many clients commit no epoch. So are the
+  start offsets of share groups that were reset, which have no epoch either.
 
 Both are durable before a record is removed, so a crash in between only repeats records.
 """
 
 import logging
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.checks.sound_part import sound_part
@@ -15,12 +17,14 @@ from kstore._native.groups.last_records import KeptRecord
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.other_directories import listed
 from kstore.cluster.standalone_election import claim
-from kstore.cluster.topic_names import GROUPS_TOPIC
+from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from kstore.coordinator.group.records import OffsetAndMetadata, OffsetKey, offset_records, read_key, read_offset_value
+from kstore.coordinator.share_state import records as share_records
+from kstore.coordinator.share_state.state import ShareState
 from kstore.coordinator.writes import Record
 from kstore.embedded.reading.reader import content
 from kstore.embedded.truncating import Truncation
-from kstore.errors import CorruptRecordError, InvalidTxnStateError, UnknownTopicOrPartitionError
+from kstore.errors import CorruptRecordError, InvalidTxnStateError, KafkaStorageError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import COORDINATOR
 from kstore.log.partition.flush import sync_records
 from kstore.log.partition.partition_log import PartitionLog
@@ -37,10 +41,11 @@ logger = logging.getLogger(__name__)
 READ_BYTES = 1024 * 1024
 
 
-class TopicTruncation:
-    """The two steps of a change of the metadata (`Topics.change`)."""
+class TopicTruncation(ExitStack):
+    """The two steps of a change of the metadata (`Topics.change`), which runs within this context."""
 
     def __init__(self, truncation: Truncation, replicas: ReplicaManager, effects: Effects) -> None:
+        super().__init__()
         self._truncation = truncation
         self._key = truncation.partition.topic_partition
         self._replicas = replicas
@@ -61,26 +66,40 @@ class TopicTruncation:
             return
         self._move_groups_back(max(cut.end_offset, partition.log.log_start_offset))
         self._truncation.run(cut, raises_epoch=True)
-        # Requests that began under an earlier epoch must not go on in the changed log.
-        self._effects.deliver(partition.interrupt_term(partition.leader_epoch + 1))
+        # Waiting requests continue only in the new epoch. In the old one, a fetch would find its offset out of range.
+        self.callback(self._effects.deliver, partition.interrupt_term(partition.leader_epoch + 1))
 
     def _move_groups_back(self, end_offset: int) -> None:
-        unread = [TopicPartition(*key) for key in self._replicas.offline if key[0] == GROUPS_TOPIC]
-        wanted: dict[Partition, list[Record]] = {}
-        for partition in self._replicas.topics.get(GROUPS_TOPIC, {}).values():
-            try:
-                wanted[partition] = list(self._commits_at(end_offset, partition.log))
-            except CorruptRecordError:
-                unread.append(partition.topic_partition)
-        for partition, commits in wanted.items():
-            if commits:
-                self._write(partition, commits)
-        if unread:
-            logger.warning(
-                "%s: the offsets of the groups in %s cannot be read. If a group has passed offset %d, and its client"
-                " commits no leader epoch, set it back with `kstore groups reset-offsets`",
-                *(self._key, listed(unread), end_offset),
+        """Raises KafkaStorageError, CorruptRecordError and InvalidTxnStateError before it writes anything."""
+        finders = {GROUPS_TOPIC: self._commits_at, SHARE_GROUPS_TOPIC: self._share_states_at}
+        if self._key.topic in finders:
+            return  # Its damaged end may be the reason for the truncation.
+        if offline := [TopicPartition(*key) for key in self._replicas.offline if key[0] in finders]:
+            raise KafkaStorageError(
+                f"{self._key} is not truncated, because the groups in {listed(offline)} could skip its new records:"
+                f" {self._replicas.missing_error(*offline[0])}"
             )
+        wanted = {
+            partition: list(find(end_offset, partition.log))
+            for topic, find in finders.items()
+            for partition in self._replicas.topics.get(topic, {}).values()
+        }
+        for partition, records in wanted.items():
+            if records:
+                self._write(partition, records)
+
+    def _share_states_at(self, end_offset: int, log: PartitionLog) -> Iterator[Record]:
+        """A new snapshot for each share group of this log that was reset to beyond `end_offset`."""
+        own = self._truncation.partition.log.topic_id, self._key.partition
+        for record in _last_records(log):
+            if record.key is None or record.value is None or (found := share_records.read_key(record.key)) is None:
+                continue
+            record_type, key = found
+            if record_type == share_records.SNAPSHOT and (key.topic_id, key.partition) == own:
+                epoch, state = share_records.read_value(record_type, record.value)
+                if state.leader_epoch <= 0 and state.start_offset > end_offset:
+                    moved = ShareState(state.state_epoch, start_offset=end_offset, delivery_complete_count=0)
+                    yield from share_records.snapshot(key, moved, epoch + 1, self._truncation.now_ms)
 
     def _commits_at(self, end_offset: int, log: PartitionLog) -> Iterator[Record]:
         """A new commit for each group of this log that has passed `end_offset`. Raises InvalidTxnStateError."""
@@ -100,11 +119,11 @@ class TopicTruncation:
                     logger.info(message, self._key, key.group_id, committed.offset, end_offset)
                     yield from offset_records(key.group_id, [(key.topic, key.partition, _at(end_offset, committed))])
 
-    def _write(self, partition: Partition, commits: list[Record]) -> None:
+    def _write(self, partition: Partition, records: list[Record]) -> None:
         """The coordinator of a `Broker` then loads the partition again."""
         now_ms = self._truncation.now_ms
         try:
-            for key, value in commits:
+            for key, value in records:
                 builder = BatchBuilder()
                 builder.append(now_ms, key, value)
                 data = builder.build()

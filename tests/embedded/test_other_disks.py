@@ -63,6 +63,14 @@ def test_partition_on_another_disk_is_neither_created_nor_written(disks, open_it
     assert not warnings_in(caplog)
 
 
+def test_store_does_not_truncate_while_offsets_of_groups_are_on_another_disk(disks):
+    clients.commit((broker := disks.start()).connect(), "g", ("orders", 0), 1)
+    broker.stop()
+    with kstore.LogStore.open(disks.a) as store, pytest.raises(kstore.KstoreError, match="could skip its new records"):
+        store.log("orders").truncate_to(0)
+    assert disks.served() == [[b"old"], [b"old"]]
+
+
 def test_store_knows_of_a_move_that_has_just_ended(start_broker, tmp_path):
     disks = Disks(start_broker, tmp_path)
     with kstore.LogStore.open(disks.a) as store:

@@ -1,11 +1,14 @@
 """`truncate_to` in a directory with groups and transactions."""
 
+import signal
+import threading
 from contextlib import contextmanager
 
 import pytest
 from confluent_kafka import Consumer
 
 import kstore
+from kstore.embedded.topic_truncation import TopicTruncation
 from kstore.errors import InvalidTxnStateError
 from kstore.protocol.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from tests.fix_broker import Client
@@ -89,6 +92,10 @@ def test_running_consumer_gets_the_new_records(tmp_path):
         try:
             consumer.subscribe(["orders"])
             wait(lambda: has(5))
+            wait(
+                lambda: broker._host.call_locked(lambda: len(broker._host.app.context.effects.fetches)),
+                "a waiting fetch",
+            )
             log.truncate_to(2)
             log.extend(["new"] * 6)
             wait(lambda: has(11))
@@ -106,6 +113,34 @@ def test_share_group_gets_the_new_records(scene):
     queue.move_to(scene.broker.port)
     assert queue.member("b").take() == [(2, 7, 1)]
     queue.close()
+
+
+def test_share_group_that_was_reset_gets_the_new_records(scene):
+    append(scene.broker.log("orders"), 5)
+    topic_id = scene.broker._host.app.context.topics.image.topics["orders"].id
+    queue = Queue(scene.broker.port, "orders", topic_id=topic_id)
+    queue.heartbeat(-1)
+    wait(lambda: queue.reset(5) == "NONE")
+    replace_tail(scene)
+    queue.move_to(scene.broker.port)
+    assert queue.member().take() == [(2, 7, 1)]
+    queue.close()
+
+
+def test_ctrl_c_waits_for_the_truncation(tmp_path, monkeypatch):
+    """Otherwise the truncation could remove the record that the program appends next."""
+
+    def raise_epoch(self, image):
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        return original(self, image)
+
+    original = TopicTruncation.raise_epoch
+    monkeypatch.setattr(TopicTruncation, "raise_epoch", raise_epoch)
+    with kstore.Broker(tmp_path) as broker:
+        append(log := broker.log("orders"), 5)
+        with pytest.raises(KeyboardInterrupt):
+            log.truncate_to(2)
+        assert log.append("new") == 2
 
 
 def test_truncation_waits_for_a_transaction_that_commits_a_later_offset(scene):

@@ -59,3 +59,6 @@ class Owner:
             return offset, log.truncate_to(offset)
         except (InvalidTxnStateError, kstore.OffsetOutOfRangeError):
             return offset, REFUSED
+        except kstore.KafkaStorageError as error:
+            assert "could skip its new records" in str(error)  # noqa: PT017
+            return offset, OFFLINE

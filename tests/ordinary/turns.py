@@ -21,11 +21,9 @@ from tests.ordinary.turns_model import DAY_MS, DEFAULTS, HEIR, LEDGER, PARTITION
 from tests.server.shares.share_clients import ACCEPT, Queue, configure, wait
 
 GROUP = "billing"
-UNREAD_GROUPS = "set it back with `kstore groups reset-offsets`"
+
 # The manual announces these warnings for the steps below. Every other one fails the check.
-EXPECTED = re.compile(
-    f"must be in another one|{UNREAD_GROUPS}|is ahead of the log, and is cut|Kafka 3.9 does not start"
-)
+EXPECTED = re.compile("must be in another one|is ahead of the log, and is cut|Kafka 3.9 does not start")
 
 
 class Turns:
@@ -37,8 +35,6 @@ class Turns:
         self.defaults = {name: values[0] for name, values in DEFAULTS.items()}
         self.now_ms = int(time.time() * 1000)
         self.kind = self.program = self.port = self.client = None
-        # True after a warning that the operator has to set the group back.
-        self.needs_reset = False
         self.story = []
         # Each life leaves out some steps, so that the others come more often, and no first fault hides a second one.
         optional = [self.truncate, self.transact, self.consume, self.share, self.set_default, self.restore]
@@ -86,8 +82,6 @@ class Turns:
         return result
 
     def on_warnings(self, lines):
-        self.needs_reset |= any(UNREAD_GROUPS in line for line in lines)
-        assert not self.needs_reset or len(self.disks) > 1
         unexpected = [line for line in lines if not EXPECTED.search(line)]
         assert not unexpected, "\n".join(unexpected)
 
@@ -184,6 +178,8 @@ class Turns:
         model, (offset, end_offset) = self.models[key], result
         if end_offset == REFUSED:
             assert model.is_in_transaction(offset) or model.topic == HEIR, "the truncation is refused without a reason"
+        elif end_offset == OFFLINE:
+            assert len(self.disks) > 1
         else:
             model.truncate(end_offset)
 
@@ -217,10 +213,9 @@ class Turns:
     def consume(self):
         for key, model in self.models.items():
             offset = clients.committed(self.client, GROUP, key)
-            assert self.needs_reset or offset <= model.position, f"the group skips {key} from {model.position} on"
+            assert offset <= model.position, f"the group skips {key} from {model.position} on"
             model.position = clients.end_offset(self.client, key)
             clients.commit(self.client, GROUP, key, model.position)
-        self.needs_reset = False
 
     def share(self):
         model = self.models[LEDGER, 0]
