@@ -42,7 +42,7 @@ TOPICS = {
         "Faults and timeouts": """testing.faults.controls.Faults testing.faults.fault.Selection Fault
             testing.expiry.Expiry""",
         "Authentication": "TokenIssuer",
-        TYPES: "testing.node_config.Config embedded.options.OptionValue embedded.reading.isolation.Isolation",
+        TYPES: "testing.settings.Config embedded.options.OptionValue embedded.reading.isolation.Isolation",
     },
 }
 NOTES = {

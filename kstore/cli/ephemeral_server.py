@@ -15,7 +15,7 @@ from kstore.server.main import open_standard_streams
 from kstore.server.metrics.log_lines import configure_logging
 from kstore.testing.control_api import Commands
 from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster
-from kstore.testing.node import LOOPBACK
+from kstore.testing.settings import LOOPBACK
 from kstore.testing.web.json_server import JsonServer
 
 # The parent is polled, because PR_SET_PDEATHSIG already fires when the parent's thread ends, as in Java and Go.

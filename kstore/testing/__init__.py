@@ -5,9 +5,9 @@
 
 pytest imports this package at every start, so it loads no name before its first use.
 
-The files, in dependency order: waiting, releases, records, record_files, comparison, refusals, znodes, node,
-node_config, memory_store, nodes, archives, topics, coordinators, expiry, snapshot, faults, ephemeral, web,
-control_api, pytest_plugin.
+The files, in dependency order: child, settings, waiting, stuck, releases, records, record_files, comparison, refusals,
+znodes, node, node_config, memory_store, nodes, secured, archives, topics, coordinators, expiry, snapshot, faults,
+ephemeral, web, control_api, pytest_plugin.
 """
 
 import sys

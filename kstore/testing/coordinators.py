@@ -7,11 +7,6 @@ from kstore.cluster.image import GROUP_RESOURCE
 from kstore.coordinator.group.state import STABLE
 from kstore.errors import KafkaError
 from kstore.model import TopicPartition
-from kstore.server.alter_configs import Wish, change_configs
-from kstore.server.context import Context
-from kstore.server.coordinators.coordinator import Coordinator
-from kstore.testing.node import Node
-from kstore.testing.nodes import Nodes
 from kstore.testing.topics import wait_for_followers
 from kstore.testing.waiting import poll, wait_for
 
@@ -19,7 +14,11 @@ if TYPE_CHECKING:
     from kstore.coordinator.group.results import GroupDescription, ListedGroup
     from kstore.coordinator.group.shard import GroupShard
     from kstore.coordinator.transaction.shard import TransactionShard
+    from kstore.server.context import Context
+    from kstore.server.coordinators.coordinator import Coordinator
     from kstore.server.coordinators.shard_runner import Decision, ShardRunner
+    from kstore.testing.node import Node
+    from kstore.testing.nodes import Nodes
 
 Value = TypeVar("Value")
 ShardType = TypeVar("ShardType")
@@ -28,7 +27,9 @@ ShardType = TypeVar("ShardType")
 class ShardAccess(Generic[ShardType]):
     """Runs calls on the shard of one key, in the event loop of its broker."""
 
-    def __init__(self, nodes: Nodes, name: str, key: str, coordinator: Callable[[Context], Coordinator[Any]]) -> None:
+    def __init__(
+        self, nodes: "Nodes", name: str, key: str, coordinator: "Callable[[Context], Coordinator[Any]]"
+    ) -> None:
         self._nodes = nodes
         self._name = f"{name} {key!r}"
         self._key = key
@@ -76,15 +77,15 @@ class ShardAccess(Generic[ShardType]):
         return node.host.call_locked(run)
 
 
-def group_shard(nodes: Nodes, group: str) -> "ShardAccess[GroupShard]":
+def group_shard(nodes: "Nodes", group: str) -> "ShardAccess[GroupShard]":
     return ShardAccess(nodes, "group", group, lambda context: context.groups)
 
 
-def transaction_shard(nodes: Nodes, transactional_id: str) -> "ShardAccess[TransactionShard]":
+def transaction_shard(nodes: "Nodes", transactional_id: str) -> "ShardAccess[TransactionShard]":
     return ShardAccess(nodes, "transactional id", transactional_id, lambda context: context.transactions)
 
 
-def coordinator_partition(nodes: Nodes, group: str | None, transactional_id: str | None) -> TopicPartition:
+def coordinator_partition(nodes: "Nodes", group: str | None, transactional_id: str | None) -> TopicPartition:
     if group is not None and transactional_id is None:
         return group_shard(nodes, group).partition
     if group is None and transactional_id is not None:
@@ -92,7 +93,7 @@ def coordinator_partition(nodes: Nodes, group: str | None, transactional_id: str
     raise ValueError("give either group or transactional_id")
 
 
-def stable_group(nodes: Nodes, group: str, timeout_s: float, members: int | None = None) -> "GroupDescription":
+def stable_group(nodes: "Nodes", group: str, timeout_s: float, members: int | None = None) -> "GroupDescription":
     """Waits until all members have their assignments, and until there are `members`. Raises AssertionError."""
     access = group_shard(nodes, group)
     state = "unknown"
@@ -114,7 +115,7 @@ def stable_group(nodes: Nodes, group: str, timeout_s: float, members: int | None
 
 
 def decide_while_stable(
-    nodes: Nodes, group: str, timeout_s: float, call: "Callable[[GroupShard, int], Decision]"
+    nodes: "Nodes", group: str, timeout_s: float, call: "Callable[[GroupShard, int], Decision]"
 ) -> None:
     """Carries out a decision at a moment at which the group is stable. Raises AssertionError."""
     access = group_shard(nodes, group)
@@ -123,15 +124,17 @@ def decide_while_stable(
         stable_group(nodes, group, timeout_s)
 
 
-def committed_offsets(nodes: Nodes, group: str) -> dict[tuple[str, int], int]:
+def committed_offsets(nodes: "Nodes", group: str) -> dict[tuple[str, int], int]:
     nodes.wait_for_markers()
     access = group_shard(nodes, group)
     topics = access.ask(lambda shard: shard.fetch_offsets(group, None)) if access.has_coordinator else []
     return {(topic, each.partition_index): each.committed_offset for topic, offsets in topics for each in offsets}
 
 
-def configure_group(nodes: Nodes, group: str, config: dict[str, str]) -> None:
+def configure_group(nodes: "Nodes", group: str, config: dict[str, str]) -> None:
     """Returns when all brokers have the values. Raises KafkaError."""
+    from kstore.server.alter_configs import Wish, change_configs
+
     node, wish = nodes.controller, Wish(GROUP_RESOURCE, group, lambda stored, _find_key: {**stored, **config})
     [refusal] = node.host.run(change_configs(node.context, [wish], validate_only=False))
     if refusal is not None:
@@ -144,11 +147,11 @@ def configure_group(nodes: Nodes, group: str, config: dict[str, str]) -> None:
     )
 
 
-def group_ids(nodes: Nodes) -> list[str]:
+def group_ids(nodes: "Nodes") -> list[str]:
     """The ids of all groups. Waits until their coordinators have loaded them."""
     listed: list[list[ListedGroup] | KafkaError] = []
 
-    def list_on(node: Node) -> None:
+    def list_on(node: "Node") -> None:
         node.host.call_locked(lambda: listed.extend(node.context.groups.listed((), ())))
 
     def is_loaded() -> bool:

@@ -1,52 +1,87 @@
-"""A broker and a cluster for tests: the production code in threads of this process, with their files in memory."""
+"""A broker and a cluster for tests: the production code in threads, with their files in memory.
 
-import threading
+With `process=True` the object is a stand-in for one in a child process (see `child/forwarding.py`). The broker is
+therefore imported only by the methods that need it.
+"""
+
 from collections.abc import Mapping
-from functools import cached_property
+from contextlib import ExitStack, suppress
+from functools import cache, cached_property
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
-from kstore.cluster.image import GROUP_VERSION, SHARE_VERSION, TOPIC_RESOURCE, ClusterImage
-from kstore.cluster.topic_changes import delete_topics
-from kstore.embedded.process.closing import close_all
+from kstore.errors import ClosedError
+from kstore.late_imports import load
 from kstore.model import TopicPartition
-from kstore.server.config.endpoints import Endpoint, parse_endpoints
-from kstore.testing.faults.dispatcher import FaultDispatcher
-from kstore.testing.faults.fault import FaultList
-from kstore.testing.node import WILDCARDS
-from kstore.testing.node_config import Config, as_text, broker_config, cluster_config, of_release
-from kstore.testing.nodes import Nodes
-from kstore.testing.releases import api_versions
-from kstore.testing.snapshot import Snapshot, empty_snapshot, restore_snapshot, take_snapshot
+from kstore.testing.child.forwarding import forwarded
+from kstore.testing.child.process import ChildObject, create_in_child
+from kstore.testing.settings import WILDCARDS, Config, as_text
+from kstore.testing.stuck import Watchdog
 from kstore.testing.topics import TopicHelpers
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread
 
-# These are imported at their first use, because many tests have only clients.
 if TYPE_CHECKING:
+    from kstore.cluster.image import ClusterImage
+    from kstore.server.config.endpoints import Endpoint
     from kstore.testing.expiry import Expiry
     from kstore.testing.faults.controls import Faults
-    from kstore.testing.znodes.tree import ZnodeTree
+    from kstore.testing.secured import Secured
+    from kstore.testing.snapshot import Snapshot
 
 
 class Ephemeral(TopicHelpers):
     """The common part of a broker and a cluster. They accept connections when the constructor returns."""
 
-    def __init__(
-        self, size: int, config: Mapping[str, str], as_version: str | None, znodes: "ZnodeTree | None", tiered: bool
+    _remote: ChildObject | None = None
+    _secured: "Secured | None" = None
+
+    def _start(
+        self, size: int | None, config: Mapping[str, str], as_version: str | None, tiered: bool, secure: bool
     ) -> None:
-        release = None if as_version is None else api_versions(as_version)
-        if release is not None:
-            config = of_release(config, release)
-        fault_list = FaultList()
-        nodes = Nodes(
-            size, config, znodes, lambda context: FaultDispatcher(context, fault_list, release), tiered=tiered
-        )
-        super().__init__(nodes, fault_list.refusals)
-        self._empty = empty_snapshot(self._nodes)
-        self._fault_list = fault_list
-        _open.add(self)
+        """Starts a cluster in this process, or without `size` a single broker."""
+        load("kstore.testing.nodes")
+        from kstore.testing.faults.dispatcher import FaultDispatcher
+        from kstore.testing.faults.fault import FaultList
+        from kstore.testing.node_config import broker_config, cluster_config, of_release
+        from kstore.testing.nodes import Nodes
+        from kstore.testing.releases import api_versions
+        from kstore.testing.snapshot import empty_snapshot
+
+        with ExitStack() as resources:
+            if secure:
+                from kstore.testing.secured import Secured
+
+                self._secured = Secured(config)
+                resources.callback(self._secured.close)
+                config = self._secured.config
+            if size is None:
+                config, znodes = broker_config(config), None
+            else:
+                # Imported only in a cluster, because kazoo takes long to load.
+                from kstore.testing.znodes.tree import ZnodeTree
+
+                config, znodes = cluster_config(config, size), ZnodeTree()
+            release = None if as_version is None else api_versions(as_version)
+            if release is not None:
+                config = of_release(config, release)
+            faults = self._fault_list = FaultList()
+            nodes = Nodes(
+                size or 1, config, znodes, lambda context: FaultDispatcher(context, faults, release), tiered=tiered
+            )
+            resources.callback(nodes.close)
+            super().__init__(nodes, faults.refusals)
+            self._empty = empty_snapshot(nodes)
+            self._add_user()
+            self._resources = resources.pop_all()
+        self._watchdog = Watchdog()
+        _open_brokers().add(self)
+
+    def _add_user(self) -> None:
+        if self._secured is not None:
+            self._secured.add_user(self._nodes)
 
     @cached_property
+    @forwarded
     def faults(self) -> "Faults":
         """Injects faults, such as errors, delays and lost connections. See `Faults`."""
         from kstore.testing.faults.controls import Faults
@@ -54,6 +89,7 @@ class Ephemeral(TopicHelpers):
         return Faults(self._nodes, self._fault_list)
 
     @cached_property
+    @forwarded
     def time(self) -> "Expiry":
         """Makes timeouts expire immediately, so that a test does not have to wait. See `Expiry`."""
         from kstore.testing.expiry import Expiry
@@ -63,6 +99,7 @@ class Ephemeral(TopicHelpers):
     # --- addresses ---
 
     @property
+    @forwarded
     def brokers(self) -> dict[int, str]:
         """The host:port of each broker, by broker id."""
         return {node.id: _address(node.endpoints[0]) for node in self._nodes.all}
@@ -73,12 +110,14 @@ class Ephemeral(TopicHelpers):
         return ",".join(self.brokers.values())
 
     @property
+    @forwarded
     def store_address(self) -> str:
         """The address of the remote storage, for `LogStore.open`. Raises ValueError without `tiered=True`."""
         if self._nodes.store is None:
             raise ValueError("these brokers were started without tiered=True")
         return self._nodes.store.config["rsm.config.url"]
 
+    @forwarded
     def listener(self, name: str) -> str:
         """Returns the bootstrap servers of the listener with this name. `bootstrap_servers` gives only the first
         listener.
@@ -88,8 +127,18 @@ class Ephemeral(TopicHelpers):
             raise ValueError(f"{name!r} is not one of the listeners in the configuration")
         return ",".join(map(_address, found))
 
+    @forwarded
+    def client_config(self) -> dict[str, str]:
+        """Returns the settings with which a librdkafka client connects: `bootstrap.servers`, and with `secure=True`
+        also the protocol, the file with the CA's certificate, and the login of the user `test`.
+        """
+        return {"bootstrap.servers": self.bootstrap_servers, **(self._secured.client_config if self._secured else {})}
+
+    @forwarded
     def advertise(self, host: str, port: int, *, broker: int | None = None) -> None:
         """Restarts a broker so that it sends clients to another address, such as a mapped port or a proxy."""
+        from kstore.server.config.endpoints import parse_endpoints
+
         node = self._nodes.get(broker)
         if host in WILDCARDS or not port:
             raise ValueError(f"clients cannot connect to {host=} {port=}")
@@ -97,10 +146,12 @@ class Ephemeral(TopicHelpers):
         self._nodes.stop(node)
         self._nodes.start(node)
 
+    @forwarded
     def leader(self, topic: str, partition: int = 0) -> int:
         """Returns the id of the broker that leads a partition."""
         return self._nodes.leader(TopicPartition(topic, partition))[0].id
 
+    @forwarded
     def coordinator(self, group: str | None = None, *, transactional_id: str | None = None) -> int:
         """Returns the id of the broker that coordinates a group or a transactional id."""
         from kstore.testing import coordinators
@@ -109,6 +160,7 @@ class Ephemeral(TopicHelpers):
 
     # --- groups ---
 
+    @forwarded
     def committed_offsets(self, group: str) -> dict[tuple[str, int], int]:
         """Returns the offset that the group will read next, for each (topic, partition) that it has committed."""
         from kstore.testing import coordinators
@@ -117,10 +169,15 @@ class Ephemeral(TopicHelpers):
 
     def configure_group(self, group: str, config: Config) -> None:
         """Sets configuration keys of a group, such as `share.auto.offset.reset`. The group need not exist yet."""
+        self._configure_group(group, as_text(config))
+
+    @forwarded
+    def _configure_group(self, group: str, config: dict[str, str]) -> None:
         from kstore.testing import coordinators
 
-        coordinators.configure_group(self._nodes, group, as_text(config))
+        coordinators.configure_group(self._nodes, group, config)
 
+    @forwarded
     def wait_for_group(self, group: str, members: int = 1, *, timeout_s: float = CLIENT_TIMEOUT_S) -> list[str]:
         """Waits until the group is stable and has exactly this many members, and returns their ids.
 
@@ -139,16 +196,29 @@ class Ephemeral(TopicHelpers):
 
     # --- state ---
 
-    def snapshot(self) -> Snapshot:
+    @forwarded
+    def snapshot(self) -> "Snapshot":
         """Returns a copy of all data, which you can pass to `restore`. Taking it restarts the brokers."""
+        from kstore.testing.snapshot import take_snapshot
+
         return take_snapshot(self._nodes)
 
-    def restore(self, snapshot: Snapshot) -> None:
+    @forwarded
+    def restore(self, snapshot: "Snapshot") -> None:
         """Restarts the brokers with the data of a snapshot. Groups keep their offsets, but have no members."""
+        from kstore.testing.snapshot import restore_snapshot
+
         restore_snapshot(self._nodes, snapshot)
+        self._add_user()
 
     def reset(self) -> None:
         """Removes all faults, topics, groups, transactions, ACLs, quotas and changes of the configuration."""
+        if self._remote is None:
+            self._watchdog.run("reset", self._reset)
+        else:
+            self._remote.use("_reset")
+
+    def _reset(self) -> None:
         self.faults.clear()
         self.restore(self._empty)
         self._refusals.clear()  # last, because brokers that stop refuse requests too
@@ -157,8 +227,21 @@ class Ephemeral(TopicHelpers):
 
     def close(self) -> None:
         """Stops the brokers and deletes their data. It is safe to call `close` twice."""
-        _open.discard(self)
-        self._nodes.close()
+        if self._remote is None:
+            self._watchdog.run("close", self._close)
+        elif not self._remote.child.is_inherited:
+            with suppress(ClosedError):  # they have ended with their process
+                self._remote.use("_close")
+
+    def _close(self) -> None:
+        _open_brokers().discard(self)
+        self._resources.close()
+
+    @forwarded
+    def _verify_faults(self) -> None:
+        __tracebackhide__ = True
+        if self._fault_list.faults:
+            self.faults.verify()
 
     def __enter__(self) -> Self:
         return self
@@ -169,47 +252,79 @@ class Ephemeral(TopicHelpers):
         """Also verifies the faults, unless the block has failed."""
         self.close()
         if error is None:
-            self.faults.verify()
+            self._verify_faults()
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} on {self.bootstrap_servers}>"
+        try:
+            return f"<{type(self).__name__} on {self.bootstrap_servers}>"
+        except ClosedError:
+            return f"<{type(self).__name__} whose process has ended>"
 
 
 class EphemeralBroker(Ephemeral):
     """A single broker for tests."""
 
-    def __init__(self, *, config: Config | None = None, as_version: str | None = None, tiered: bool = False) -> None:
+    def __init__(
+        self,
+        *,
+        config: Config | None = None,
+        as_version: str | None = None,
+        tiered: bool = False,
+        secure: bool = False,
+        process: bool = False,
+    ) -> None:
         """Starts the broker, and returns when it accepts connections.
 
         `config` contains Kafka's broker keys. With `as_version`, the broker offers the API versions of that Kafka
         release. With `tiered`, it has remote storage in memory, so that topics can have `remote.storage.enable=true`.
+        With `secure`, clients need TLS and a SCRAM password, which `client_config` provides. With `process`, the broker
+        runs in a child process, out of reach of the test's mocks. All such brokers share one child.
         """
-        super().__init__(1, broker_config(config or {}), as_version, None, tiered)
+        texts = as_text(config or {})
+        if process:
+            self._options: dict[str, Any] = {
+                "config": texts,
+                "as_version": as_version,
+                "tiered": bool(tiered),
+                "secure": bool(secure),
+            }
+            self._remote = create_in_child(EphemeralBroker, self._options)
+            self._first_listeners = self._listeners()
+            return
+        self._start(None, texts, as_version, tiered, secure)
         self._node = self._nodes.get(None)
         self._first_settings = _settings(self._node.image)
         self._first_advertised = self._node.advertised[0]
 
     @property
+    @forwarded
     def host(self) -> str:
         """The host of the broker's first listener."""
         return self._node.endpoints[0].host
 
     @property
+    @forwarded
     def port(self) -> int:
         """The port of the broker's first listener."""
         return self._node.endpoints[0].port
 
     def reset(self) -> None:
         """Removes all faults and data, without a restart where that is possible."""
+        super().reset()
+
+    def _reset(self) -> None:
+        from kstore.cluster.topic_changes import delete_topics
+
         node = self._node
         if not node.is_running or _settings(node.image) != self._first_settings:
-            super().reset()
+            super()._reset()
             return
         # Faster than a restart, and connections stay. Groups and transactions end with their internal topics.
         self.faults.clear()
         node.host.run(node.context.topics.change(lambda image: delete_topics(list(image.topics.values()))))
         self._refusals.clear()
 
+    @forwarded
     def heal(self) -> None:
         """Undoes all faults, including `stop_broker`, and the effect of `advertise`. It keeps the data."""
         self.faults.clear()
@@ -217,41 +332,78 @@ class EphemeralBroker(Ephemeral):
         if not self._node.is_running or self._node.advertised[0] != first:
             self.advertise(first.host, first.port)
 
+    @forwarded
+    def _listeners(self) -> str:
+        return self._node.listeners
+
+    def _start_again(self) -> None:
+        """Starts an empty broker in a new child if the child has died. It keeps its ports if they are still free."""
+        if self._remote is None or self._remote.child.end is None:
+            return
+        config = {**self._options["config"], "listeners": self._first_listeners}
+        try:
+            self._remote = create_in_child(EphemeralBroker, {**self._options, "config": config})
+        except OSError:
+            self._remote = create_in_child(EphemeralBroker, self._options)
+        for name in ("faults", "time"):
+            vars(self).pop(name, None)
+
 
 class EphemeralCluster(Ephemeral):
     """Several brokers for tests. They use the production controller, and keep ZooKeeper's data in memory."""
 
     def __init__(
-        self, size: int = 3, *, config: Config | None = None, as_version: str | None = None, tiered: bool = False
+        self,
+        size: int = 3,
+        *,
+        config: Config | None = None,
+        as_version: str | None = None,
+        tiered: bool = False,
+        secure: bool = False,
+        process: bool = False,
     ) -> None:
         """Starts `size` brokers, and returns when they accept connections.
 
-        `config`, `as_version` and `tiered` are the same as for `EphemeralBroker`.
+        The other arguments are the same as for `EphemeralBroker`.
         """
-        # Imported only in a cluster, because kazoo takes long to load.
-        from kstore.testing.znodes.tree import ZnodeTree
-
         if size < 1:
             raise ValueError(f"a cluster needs at least 1 broker, not {size}")
-        super().__init__(size, cluster_config(config or {}, size), as_version, ZnodeTree(), tiered)
+        texts = as_text(config or {})
+        if process:
+            options = {"config": texts, "as_version": as_version, "tiered": bool(tiered), "secure": bool(secure)}
+            self._remote = create_in_child(EphemeralCluster, {"size": size, **options})
+        else:
+            self._start(size, texts, as_version, tiered, secure)
 
     @property
+    @forwarded
     def controller(self) -> int:
         """The id of the broker that is currently the controller."""
         return self._nodes.controller.id
 
 
-def _address(endpoint: Endpoint) -> str:
+def _address(endpoint: "Endpoint") -> str:
     return str(endpoint).partition("://")[2]
 
 
-def _settings(image: ClusterImage) -> object:
+def _settings(image: "ClusterImage") -> object:
     """The metadata that stays when all topics are deleted."""
+    from kstore.cluster.image import GROUP_VERSION, SHARE_VERSION, TOPIC_RESOURCE
+
     configs = {(kind, name): values for (kind, name), values in image.configs.items() if kind != TOPIC_RESOURCE}
     # The first group of a newer protocol sets its feature, which changes nothing for the next test.
     return configs, {**image.features, GROUP_VERSION: 0, SHARE_VERSION: 0}, image.kept
 
 
-# Brokers run until they are closed, at the latest when the main thread ends, while their directories still exist.
-_open: set[Ephemeral] = set()
-threading._register_atexit(lambda: close_all([each.close for each in _open]))  # type: ignore[attr-defined]
+@cache
+def _open_brokers() -> set[Ephemeral]:
+    """The brokers of this process. They run until they are closed, or until the main thread ends."""
+    import threading
+
+    from kstore.embedded.process.closing import close_all
+
+    brokers: set[Ephemeral] = set()
+    # This hook runs when the main thread ends, while their directories still exist.
+    with suppress(RuntimeError):  # the exit has begun
+        threading._register_atexit(lambda: close_all([each.close for each in brokers]))  # type: ignore[attr-defined]
+    return brokers

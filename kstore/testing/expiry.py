@@ -7,8 +7,8 @@ from functools import partial
 from operator import methodcaller
 from typing import TYPE_CHECKING
 
-from kstore.embedded.standalone import find_topic
 from kstore.model import LONG_MAX, TopicPartition
+from kstore.testing.child.forwarding import Forwarding, forwarded
 from kstore.testing.coordinators import (
     committed_offsets,
     decide_while_stable,
@@ -16,31 +16,32 @@ from kstore.testing.coordinators import (
     group_shard,
     transaction_shard,
 )
-from kstore.testing.node import Node
-from kstore.testing.nodes import Nodes
 from kstore.testing.topics import wait_for_followers
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
 
 if TYPE_CHECKING:
     from kstore.coordinator.group.results import Decision
     from kstore.coordinator.group.shard import GroupShard
+    from kstore.testing.node import Node
+    from kstore.testing.nodes import Nodes
 
 
-class Expiry:
+class Expiry(Forwarding):
     """Makes a timeout expire now, so that a test need not wait for it. Use it through the attribute `time` of a broker
     or a cluster.
     """
 
-    def __init__(self, nodes: Nodes) -> None:
+    def __init__(self, nodes: "Nodes") -> None:
         self._nodes = nodes
 
+    @forwarded
     def pass_retention(self, topic: str, *, seconds: float | None = None) -> int:
         """Deletes the segments that retention would delete `seconds` from now. By default, it acts as if the topic's
         `retention.ms` had passed.
 
         Returns the number of deleted offsets.
         """
-        partitions = find_topic(self._nodes.image, topic).partitions
+        partitions = self._nodes.topic(topic).partitions
         return sum(self._pass_retention(TopicPartition(topic, index), seconds) for index in partitions)
 
     def _pass_retention(self, key: TopicPartition, seconds: float | None) -> int:
@@ -73,6 +74,7 @@ class Expiry:
         )
         return replica.start_offset - before
 
+    @forwarded
     def expire_member(self, group: str, member: str | None = None, *, timeout_s: float = CLIENT_TIMEOUT_S) -> str:
         """Waits until the group is stable, makes the session of one member expire, and returns its member id.
 
@@ -94,6 +96,7 @@ class Expiry:
         decide_while_stable(self._nodes, group, timeout_s, expire)
         return named[0]
 
+    @forwarded
     def expire_offsets(self, group: str) -> int:
         """Deletes the offsets that would expire after `offsets.retention.minutes`, and returns their number."""
         before = committed_offsets(self._nodes, group)
@@ -105,12 +108,13 @@ class Expiry:
             raise AssertionError(f"no offset of group {group!r} expires while its members subscribe to the topics")
         return len(expired)
 
+    @forwarded
     def expire_locks(self, group: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> int:
         """Waits until members of a share group hold records, and then makes all their locks expire. Returns the number
         of expired locks.
         """
 
-        def expire_on(node: Node) -> int:
+        def expire_on(node: "Node") -> int:
             local = node.context.shares.sessions.groups.get(group)
             return sum(share.expire(LONG_MAX) for share in list(local.partitions.values())) if local else 0
 
@@ -122,6 +126,7 @@ class Expiry:
             raise AssertionError(f"no member of share group {group!r} holds a record after {timeout_s:g} s")
         return count
 
+    @forwarded
     def time_out_transaction(self, transactional_id: str, *, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
         """Waits until a transaction is open, and makes it time out. Returns once its abort markers are written."""
         access = transaction_shard(self._nodes, transactional_id)
@@ -136,11 +141,11 @@ class Expiry:
         self._nodes.wait_for_markers()
 
 
-def expire_all_members(nodes: Nodes) -> None:
+def expire_all_members(nodes: "Nodes") -> None:
     for group in group_ids(nodes):
         for member in group_shard(nodes, group).ask(methodcaller("describe_group", group)).members:
             _expire_member(nodes, group, member.member_id)
 
 
-def _expire_member(nodes: Nodes, group: str, member_id: str) -> None:
+def _expire_member(nodes: "Nodes", group: str, member_id: str) -> None:
     group_shard(nodes, group).decide(lambda shard, monotonic_ms: shard.expire_member(group, member_id, monotonic_ms))

@@ -15,14 +15,10 @@ from kstore.errors import ClosedError, ConfigError
 from kstore.server.app import App
 from kstore.server.config.endpoints import Endpoint, parse_endpoints
 from kstore.server.context import Context
+from kstore.testing.settings import LOOPBACK, WILDCARDS
 
 if TYPE_CHECKING:
     from kstore.testing.znodes.tree import ZnodeTree
-
-LOOPBACK = "127.0.0.1"
-WILDCARDS = ("", "0.0.0.0", "::")
-# The brokers of a cluster reach each other on this listener, so that faults and `as_version` affect only clients.
-BROKER_LISTENER = "BROKERS"
 
 NewDispatcher = Callable[[Context], Callable[[Request], object]]
 
@@ -52,6 +48,11 @@ class Node:
         return [_reachable(each) for each in self._listeners]
 
     @property
+    def listeners(self) -> str:
+        """The value of `listeners`, with the ports that were chosen."""
+        return ",".join(map(str, self._listeners))
+
+    @property
     def is_running(self) -> bool:
         return self._host is not None and self._host.refusal is None
 
@@ -75,7 +76,7 @@ class Node:
         config = {
             **self._config,
             "broker.id": str(self.id),
-            "listeners": ",".join(map(str, self._listeners)),
+            "listeners": self.listeners,
             "advertised.listeners": ",".join(map(str, self.advertised)),
         }
         zookeeper = None

@@ -5,10 +5,7 @@ from collections.abc import Mapping
 from kstore.errors import ConfigError
 from kstore.protocol.api_keys import Api
 from kstore.server.config.endpoints import PROTOCOLS, parse_endpoints
-from kstore.testing.node import BROKER_LISTENER, LOOPBACK
-
-Config = Mapping[str, str | int | float | bool]
-"""Kafka's configuration keys, written with dots, and their values."""
+from kstore.testing.settings import BROKER_LISTENER, LOOPBACK, Config, as_text
 
 DEFAULTS = {
     # The first broker has this id. The others of a cluster have the next ones.
@@ -38,10 +35,6 @@ CLUSTER_DEFAULTS = {
 
 FIXED_KEYS = ("log.dir", "log.dirs", "metadata.log.dir", "zookeeper.connect")
 FIXED_CLUSTER_KEYS = ("inter.broker.listener.name", "security.inter.broker.protocol")
-
-
-def as_text(given: Config) -> dict[str, str]:
-    return {key: str(value).lower() if isinstance(value, bool) else str(value) for key, value in given.items()}
 
 
 def broker_config(given: Config) -> dict[str, str]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore.cluster.image import ClusterImage, PartitionImage
+from kstore.cluster.image import ClusterImage, PartitionImage, TopicImage
 from kstore.cluster.topic_names import TRANSACTIONS_TOPIC
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.standalone import find_topic
@@ -118,8 +118,12 @@ class Nodes:
     def image(self) -> ClusterImage:
         return self.controller.image
 
+    def topic(self, name: str) -> TopicImage:
+        """Raises UnknownTopicOrPartitionError."""
+        return find_topic(self.image, name)
+
     def state(self, key: TopicPartition) -> PartitionImage:
-        partitions = find_topic(self.image, key.topic).partitions
+        partitions = self.topic(key.topic).partitions
         if key.partition not in partitions:
             last = len(partitions) - 1
             raise UnknownTopicOrPartitionError(f"topic {key.topic!r} has partitions 0 to {last}, not {key.partition!r}")

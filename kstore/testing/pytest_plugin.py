@@ -26,6 +26,8 @@ class PlainImports:
         return PathFinder.find_spec(name, path) if name.startswith("kstore.") else None
 
 
+DEFAULTS: dict[str, Any] = {"process": True}
+
 # The open brokers of all fixtures, and among them the one of the session.
 _open: "list[Ephemeral]" = []
 _shared: "list[EphemeralBroker]" = []
@@ -40,8 +42,28 @@ def pytest_load_initial_conftests(early_config: "pytest.Config") -> None:
 def pytest_configure(config: "pytest.Config") -> None:
     config.addinivalue_line(
         "markers",
-        "kstore(config=None, as_version=None, tiered=False, size=3): options for kstore_broker and kstore_cluster",
+        "kstore(config=None, as_version=None, tiered=False, secure=False, process=True, size=3):"
+        " options for kstore_broker and kstore_cluster",
     )
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup() -> None:
+    for broker in _shared:
+        broker._start_again()
+
+
+@pytest.hookimpl(hookwrapper=True, specname="pytest_runtest_call")
+def pytest_fail_if_the_child_dies() -> Iterator[None]:
+    """Interrupts the test, whose clients would otherwise wait for their own timeouts."""
+    children = [each._remote.child for each in _open if each._remote is not None]
+    with children[0].interrupting(_fail) if children else contextlib.nullcontext():
+        yield
+
+
+def _fail(reason: str) -> None:
+    __tracebackhide__ = True
+    pytest.fail(reason)
 
 
 @pytest.hookimpl(trylast=True)
@@ -49,13 +71,14 @@ def pytest_runtest_call() -> None:
     """Runs only after a test has passed. In a fixture's teardown the result would be an error, and no failure."""
     __tracebackhide__ = True
     for brokers in _open:
-        brokers.faults.verify()
+        brokers._verify_faults()
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_teardown() -> None:
     """Runs before the teardown of fixtures, so that their clients can close."""
     for broker in _shared:
+        broker._start_again()
         broker.heal()
 
 
@@ -68,7 +91,7 @@ def kstore_options() -> dict[str, Any]:
 @pytest.fixture(scope="session")
 def kstore_session_broker(kstore_options: dict[str, Any]) -> "Iterator[EphemeralBroker]":
     """The broker behind `kstore_broker`, for fixtures with a wider scope that need its address."""
-    with _in_use(broker := testing.EphemeralBroker(**_for_one_broker(kstore_options))):
+    with _in_use(broker := testing.EphemeralBroker(**DEFAULTS | _for_one_broker(kstore_options))):
         _shared.append(broker)
         yield broker
         _shared.remove(broker)
@@ -87,11 +110,11 @@ def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
 
 @pytest.fixture
 def new_kstore_broker(kstore_options: dict[str, Any]) -> "Iterator[Callable[..., EphemeralBroker]]":
-    """A function that opens a broker for this test: new_kstore_broker(config=None, as_version=None, tiered=False)."""
+    """A function that opens a broker for this test. It takes the arguments of EphemeralBroker."""
     with contextlib.ExitStack() as opened:
 
         def new(**options: Any) -> "EphemeralBroker":
-            options = _for_one_broker(kstore_options) | options
+            options = DEFAULTS | _for_one_broker(kstore_options) | options
             opened.enter_context(_in_use(broker := testing.EphemeralBroker(**options)))
             return broker
 
@@ -101,7 +124,7 @@ def new_kstore_broker(kstore_options: dict[str, Any]) -> "Iterator[Callable[...,
 @pytest.fixture
 def kstore_cluster(request: "pytest.FixtureRequest", kstore_options: dict[str, Any]) -> "Iterator[EphemeralCluster]":
     """Three new brokers that replicate every topic."""
-    with _in_use(cluster := testing.EphemeralCluster(**kstore_options | _marked_options(request))):
+    with _in_use(cluster := testing.EphemeralCluster(**DEFAULTS | kstore_options | _marked_options(request))):
         yield cluster
 
 

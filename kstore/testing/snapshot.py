@@ -9,12 +9,11 @@ import shutil
 from typing import TYPE_CHECKING
 
 from kstore.log.file_table import META_PROPERTIES, RESERVE_FILE
-from kstore.protocol.messages.metadata_records import ProducerIdsRecord
 from kstore.testing.expiry import expire_all_members
-from kstore.testing.node import Node
-from kstore.testing.nodes import Nodes
 
 if TYPE_CHECKING:
+    from kstore.testing.node import Node
+    from kstore.testing.nodes import Nodes
     from kstore.testing.znodes.tree import ZnodeTree
 
 # Relative path -> content.
@@ -33,17 +32,17 @@ class Snapshot:
         self.store = store
 
 
-def take_snapshot(nodes: Nodes) -> Snapshot:
+def take_snapshot(nodes: "Nodes") -> Snapshot:
     with nodes.all_stopped():
         directories = {node.id: _read(node.path) for node in nodes.all}
         return Snapshot(directories, nodes.znodes and nodes.znodes.copy(), _read_store(nodes))
 
 
-def _read_store(nodes: Nodes) -> Files | None:
+def _read_store(nodes: "Nodes") -> Files | None:
     return None if nodes.store is None else _read(nodes.store.path)
 
 
-def restore_snapshot(nodes: Nodes, snapshot: Snapshot) -> None:
+def restore_snapshot(nodes: "Nodes", snapshot: Snapshot) -> None:
     source = _kind(list(snapshot.directories), snapshot.znodes, snapshot.store)
     target = _kind([node.id for node in nodes.all], nodes.znodes, nodes.store)
     if source != target:
@@ -71,13 +70,15 @@ def _with_producer_ids(restored: "ZnodeTree", current: "ZnodeTree") -> "ZnodeTre
     return restored
 
 
-def _skip_used_producer_ids(node: Node) -> None:
+def _skip_used_producer_ids(node: "Node") -> None:
+    from kstore.protocol.messages.metadata_records import ProducerIdsRecord
+
     record = ProducerIdsRecord(broker_id=node.id, broker_epoch=-1, next_producer_id=node.producer_ids_end)
     catalog = node.context.topics
     node.host.run(catalog.change(lambda image: [record] if image.next_producer_id < node.producer_ids_end else []))
 
 
-def empty_snapshot(nodes: Nodes) -> Snapshot:
+def empty_snapshot(nodes: "Nodes") -> Snapshot:
     """Has only the id of the cluster, because some clients stop when it changes."""
     directories = {
         node.id: {META_PROPERTIES: _read_file(os.path.join(node.path, META_PROPERTIES))} for node in nodes.all

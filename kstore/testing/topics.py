@@ -6,28 +6,26 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore._native.compression_types import NONE
-from kstore.cluster.image import ClusterImage
-from kstore.cluster.topic_changes import TopicSize
 from kstore.cluster.topic_names import INTERNAL_TOPICS
-from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.embedded.standalone import find_topic
 from kstore.errors import NotEnoughReplicasError, OffsetOutOfRangeError, TopicAlreadyExistsError
 from kstore.model import NO_LEADER, TopicPartition
-from kstore.protocol import schema
-from kstore.replica.partition import Partition
-from kstore.testing.node import Node
-from kstore.testing.nodes import Nodes
-from kstore.testing.refusals import Refusals
+from kstore.testing.child.forwarding import Forwarding, forwarded
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll, wait_for
 
-# These are imported at their first use, because a test that has only clients needs none of them.
+# These are imported at their first use, because a stand-in, or a test that has only clients, needs few of them.
 if TYPE_CHECKING:
     from kstore._native.batches.record import Record
+    from kstore.cluster.image import ClusterImage
     from kstore.embedded.log import Log
     from kstore.embedded.message import Message
     from kstore.embedded.options import OptionValue
+    from kstore.embedded.reading.isolation import Isolation
+    from kstore.protocol import schema
+    from kstore.replica.partition import Partition
+    from kstore.testing.node import Node
+    from kstore.testing.nodes import Nodes
     from kstore.testing.records import TopicRecord
+    from kstore.testing.refusals import Refusals
 
 BROKER_DEFAULT = -1
 # The default batch.size of Java's producer.
@@ -36,19 +34,24 @@ BATCH_BYTES = 16 * 1024
 BATCH_OVERHEAD, FIELD_OVERHEAD = 61, 32
 
 
-class TopicHelpers:
-    """The methods for topics that brokers and clusters share."""
+class TopicHelpers(Forwarding):
+    """The methods for topics that brokers and clusters share.
 
-    def __init__(self, nodes: Nodes, refusals: Refusals) -> None:
+    Records are encoded and compared in the test's process, where its own classes are known.
+    """
+
+    def __init__(self, nodes: "Nodes", refusals: "Refusals") -> None:
         self._nodes = nodes
         self._refusals = refusals
 
     @property
+    @forwarded
     def topics(self) -> dict[str, int]:
         """The number of partitions of each topic, without the internal ones."""
         found = self._nodes.image.topics
         return {name: len(found[name].partitions) for name in sorted(found.keys() - INTERNAL_TOPICS)}
 
+    @forwarded
     def create_topic(
         self, topic: str, *, partitions: int = BROKER_DEFAULT, replicas: int = BROKER_DEFAULT, **options: "OptionValue"
     ) -> None:
@@ -56,6 +59,7 @@ class TopicHelpers:
 
         Raises a KafkaError if the broker refuses, for example because the topic exists.
         """
+        from kstore.cluster.topic_changes import TopicSize
         from kstore.embedded.options import topic_configs
 
         controller = self._nodes.controller
@@ -64,7 +68,7 @@ class TopicHelpers:
         if tiering is not None:
             tiering.check_new_topic(topic, configs)
 
-        def decide(image: ClusterImage) -> list[schema.Message]:
+        def decide(image: "ClusterImage") -> "list[schema.Message]":
             creation = catalog.creation(image)
             creation.check_name(topic)
             creation.add(topic, TopicSize(partitions, replicas), assignments={}, configs=configs)
@@ -80,22 +84,27 @@ class TopicHelpers:
         without a key go to each partition in turn.
         """
         from kstore.embedded.message import Message
-        from kstore.embedded.partitioner import partition_of
         from kstore.testing.records import as_records, header_bytes, to_bytes
 
         wanted = as_records(records)
         messages = [
             Message(to_bytes(each.value), to_bytes(each.key), header_bytes(each), each.timestamp_ms) for each in wanted
         ]
+        self._fill(topic, messages, [each.partition if partition is None else partition for each in wanted])
+
+    @forwarded
+    def _fill(self, topic: str, messages: list["Message"], partitions: list[int | None]) -> None:
+        from kstore.embedded.partitioner import partition_of
+        from kstore.testing.records import to_bytes
+
         if topic not in self._nodes.image.topics:
             with contextlib.suppress(TopicAlreadyExistsError):  # a client was faster
                 self.create_topic(topic)
         count = len(wait_for(f"topic {topic!r}", lambda: self._nodes.image.topics.get(topic)).partitions)
         by_partition: dict[int, list[Message]] = {}
-        for number, (record, message) in enumerate(zip(wanted, messages, strict=True)):
-            index = record.partition if partition is None else partition
+        for number, (index, message) in enumerate(zip(partitions, messages, strict=True)):
             if index is None:
-                index = number % count if message.key is None else partition_of(to_bytes(record.key) or b"", count)
+                index = number % count if message.key is None else partition_of(to_bytes(message.key) or b"", count)
             by_partition.setdefault(index, []).append(message)
         for index in by_partition:
             self._check_writable(TopicPartition(topic, index))
@@ -134,6 +143,7 @@ class TopicHelpers:
 
         self.fill(topic, read_records(Path(path), key, encoding), partition=partition)
 
+    @forwarded
     def archive(self, topic: str) -> None:
         """Moves all records of a tiered topic to remote storage now, so that consumers have to read them from there.
 
@@ -143,7 +153,7 @@ class TopicHelpers:
 
         self._nodes.wait_for_markers()
         self._nodes.settle()
-        for index in find_topic(self._nodes.image, topic).partitions:
+        for index in self._nodes.topic(topic).partitions:
             node, replica = self._nodes.leader(TopicPartition(topic, index))
             if replica.archive is None:
                 raise ValueError(f"topic {topic!r} does not have remote.storage.enable=true")
@@ -156,7 +166,7 @@ class TopicHelpers:
         *,
         at_least: int = 0,
         partition: int | None = None,
-        isolation: Isolation = READ_COMMITTED,
+        isolation: "Isolation" = "read_committed",
         timeout_s: float = CLIENT_TIMEOUT_S,
     ) -> list["TopicRecord"]:
         """Returns all records of a topic, sorted by partition and offset.
@@ -167,7 +177,7 @@ class TopicHelpers:
         __tracebackhide__ = True
         found = self._wait_for_records(topic, partition, isolation, at_least, timeout_s)
         if len(found) < at_least:
-            text = f"{self._describe(topic, found)}, expected at least {at_least} within {timeout_s:g} s"
+            text = f"{self._describe(topic, len(found))}, expected at least {at_least} within {timeout_s:g} s"
             raise self._failure(text, topic, isolation)
         return found
 
@@ -179,7 +189,7 @@ class TopicHelpers:
         ordered: bool = True,
         quiet_s: float = 0,
         partition: int | None = None,
-        isolation: Isolation = READ_COMMITTED,
+        isolation: "Isolation" = "read_committed",
         timeout_s: float = CLIENT_TIMEOUT_S,
     ) -> None:
         """Asserts that a topic contains exactly the `expected` values or records.
@@ -195,19 +205,21 @@ class TopicHelpers:
         found = self._wait_for_records(topic, partition, isolation, len(wanted), timeout_s)
         if quiet_s:
             found = self._wait_for_records(topic, partition, isolation, len(wanted) + 1, quiet_s)
-        if topic not in self._nodes.image.topics:
-            raise self._failure(self._describe(topic, found), topic, isolation)
+        if not found and not self._has_topic(topic):
+            raise self._failure(self._describe(topic, 0), topic, isolation)
         if lines := difference(wanted, found, ordered=ordered):
-            raise self._failure(f"{self._describe(topic, found)}, expected {len(wanted)}:\n{lines}", topic, isolation)
+            text = f"{self._describe(topic, len(found))}, expected {len(wanted)}:\n{lines}"
+            raise self._failure(text, topic, isolation)
 
     read_async = in_thread(read)
     """The same as `read`, for use with `await`."""
     assert_topic_async = in_thread(assert_topic)
     """The same as `assert_topic`, for use with `await`."""
 
-    def _failure(self, text: str, topic: str, isolation: Isolation) -> AssertionError:
+    @forwarded
+    def _failure(self, text: str, topic: str, isolation: "Isolation") -> AssertionError:
         """With the probable causes: open transactions and refused requests."""
-        hidden = self._open_transactions(topic) if isolation == READ_COMMITTED else ()
+        hidden = self._open_transactions(topic) if isolation == "read_committed" else ()
         return AssertionError("\n".join([text, *hidden, *self._refusals.lines(self._nodes.image.topics, topic)]))
 
     def _open_transactions(self, topic: str) -> Iterator[str]:
@@ -222,13 +234,19 @@ class TopicHelpers:
                 records = f"{count} record{'' if count == 1 else 's'} of partition {index} from offset {offset} on"
                 yield f'An open transaction hides {records}. Commit it, or pass isolation="read_uncommitted".'
 
-    def _describe(self, topic: str, found: list["TopicRecord"]) -> str:
-        if topic not in self._nodes.image.topics:
-            return f"topic {topic!r} does not exist (the topics are {list(self.topics)})"
-        return f"topic {topic!r} has {len(found)} record{'' if len(found) == 1 else 's'}"
+    @forwarded
+    def _has_topic(self, topic: str) -> bool:
+        return topic in self._nodes.image.topics
 
+    @forwarded
+    def _describe(self, topic: str, count: int) -> str:
+        if not self._has_topic(topic):
+            return f"topic {topic!r} does not exist (the topics are {list(self.topics)})"
+        return f"topic {topic!r} has {count} record{'' if count == 1 else 's'}"
+
+    @forwarded
     def _wait_for_records(
-        self, topic: str, partition: int | None, isolation: Isolation, count: int, timeout_s: float
+        self, topic: str, partition: int | None, isolation: "Isolation", count: int, timeout_s: float
     ) -> list["TopicRecord"]:
         found: dict[int, list[TopicRecord]] = {}
 
@@ -243,7 +261,7 @@ class TopicHelpers:
         poll(has_enough, timeout_s)
         return [record for index in sorted(found) for record in found[index]]
 
-    def _read_more(self, key: TopicPartition, isolation: Isolation, records: list["TopicRecord"]) -> None:
+    def _read_more(self, key: TopicPartition, isolation: "Isolation", records: list["TopicRecord"]) -> None:
         from kstore.testing.records import TopicRecord
 
         node, replica = self._nodes.leader(key)
@@ -255,7 +273,7 @@ class TopicHelpers:
         )
 
 
-def _records_from(node: Node, replica: Partition, offset: int, isolation: Isolation) -> list["Record"]:
+def _records_from(node: "Node", replica: "Partition", offset: int, isolation: "Isolation") -> list["Record"]:
     """Begins again if records leave the local log meanwhile."""
     while True:
         local_start, archived = replica.log.log_start_offset, list["Record"]()
@@ -270,7 +288,8 @@ def _records_from(node: Node, replica: Partition, offset: int, isolation: Isolat
                 raise
 
 
-def _log_of(node: Node, replica: Partition) -> "Log":
+def _log_of(node: "Node", replica: "Partition") -> "Log":
+    from kstore._native.compression_types import NONE
     from kstore.embedded.log import Log
 
     return Log(node.host, replica, compression=NONE)
@@ -294,7 +313,7 @@ def _batches(messages: list["Message"], max_bytes: int) -> Iterator[list["Messag
     yield batch
 
 
-def wait_for_followers(replica: Partition) -> None:
+def wait_for_followers(replica: "Partition") -> None:
     """Waits until the present records are committed, if enough replicas are in sync for that.
 
     The high watermark is behind after an append with acks=1, and on a new leader.

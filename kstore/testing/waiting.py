@@ -1,12 +1,11 @@
 """Waits in the thread of a test for something that brokers or clients do in other threads."""
 
-import asyncio
 import functools
-import threading
 from collections.abc import Callable, Coroutine
 from typing import ParamSpec, TypeVar
 
 from kstore._native.system_clock import SystemClock
+from kstore.testing.child.threads import Flag, start_thread
 
 Value = TypeVar("Value")
 Arguments = ParamSpec("Arguments")
@@ -23,7 +22,7 @@ def poll(find: Callable[[], Value], timeout_s: float) -> Value:
     deadline_ms = clock.monotonic_ms() + 1000 * timeout_s
     pause_s = FIRST_PAUSE_S
     while not (found := find()) and clock.monotonic_ms() < deadline_ms:
-        threading.Event().wait(pause_s)  # not time.sleep, which the test may have mocked
+        Flag().wait(pause_s)  # not time.sleep, which the test may have mocked
         pause_s = min(1.5 * pause_s, LONGEST_PAUSE_S)
     return found
 
@@ -42,6 +41,22 @@ def in_thread(call: Callable[Arguments, Value]) -> Callable[Arguments, Coroutine
     @functools.wraps(call)
     async def wait(*arguments: Arguments.args, **options: Arguments.kwargs) -> Value:
         __tracebackhide__ = True
-        return await asyncio.to_thread(call, *arguments, **options)
+        from asyncio import futures
+        from concurrent.futures import Future
+        from contextvars import copy_context
+
+        # As `asyncio.to_thread`, which hangs while a test mocks `threading.Thread`.
+        context, result = copy_context(), Future[Value]()
+
+        def run() -> None:
+            if result.set_running_or_notify_cancel():
+                try:
+                    result.set_result(context.run(call, *arguments, **options))
+                except BaseException as error:
+                    result.set_exception(error)
+
+        awaited = futures.wrap_future(result)
+        start_thread(run)
+        return await awaited
 
     return wait

@@ -4,6 +4,8 @@ import logging
 import threading
 from pathlib import Path
 
+import pytest
+
 from kstore.clock import ManualClock
 from kstore.log.dirs.background_work import RetentionWork
 from kstore.log.dirs.space_check import SpaceCheck
@@ -134,6 +136,7 @@ def test_a_broker_stops_while_a_disk_is_asked_for_the_age_of_old_records(start_b
     assert is_told.is_set()
 
 
+@pytest.mark.kstore(process=False)
 def test_failed_directory_ends_the_incarnation_and_is_reported(kstore_cluster):
     node = kstore_cluster._nodes.controller
     told = []

@@ -7,6 +7,7 @@ import sys
 from confluent_kafka import Consumer, KafkaException, Producer
 
 from kstore.client.connection import ClientConnection
+from kstore.protocol.messages.describe_log_dirs import DescribeLogDirsRequest
 from tests.judge.java import wait_until
 from tests.judge.wire_client import WireClient
 
@@ -68,6 +69,11 @@ class RawClient(WireClient):
     def call(self, request, version):
         self.put(request, version)
         return self.get()
+
+
+def log_dir_of(address):
+    with RawClient(address) as client:
+        return client.call(DescribeLogDirsRequest(topics=[]), 2).results[0].log_dir
 
 
 def run_pytest(directory, source, *options):

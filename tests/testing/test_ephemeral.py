@@ -11,7 +11,7 @@ from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.list_transactions import ListTransactionsRequest
 from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.testing import EphemeralBroker, EphemeralCluster
-from tests.testing.helpers import RawClient, member, new_producer, send, values
+from tests.testing.helpers import RawClient, log_dir_of, member, new_producer, send, values
 
 
 def test_snapshot_is_restored_many_times_and_elsewhere(brokers):
@@ -124,14 +124,14 @@ def test_clients_are_sent_to_the_advertised_address(brokers):
 
 
 @pytest.mark.parametrize("kind", [EphemeralBroker, EphemeralCluster])
-def test_faults_work_behind_a_login(kind):
+def test_faults_work_behind_a_login(kind, process):
     login = 'org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";'
     config = {
         "listeners": "SASL_PLAINTEXT://127.0.0.1:0",
         "sasl.enabled.mechanisms": "PLAIN",
         "listener.name.sasl_plaintext.plain.sasl.jaas.config": login,
     }
-    with kind(config=config, as_version="2.8") as brokers:
+    with kind(config=config, as_version="2.8", process=process) as brokers:
         brokers.faults.delay(0.01, api="ApiVersions")
         brokers.faults.error("INVALID_RECORD", api="Produce")
         producer = new_producer(
@@ -141,18 +141,20 @@ def test_faults_work_behind_a_login(kind):
 
 
 @pytest.mark.parametrize("kind", [EphemeralBroker, EphemeralCluster])
-def test_end_of_the_block_deletes_the_files_and_verifies_faults(kind):
-    with pytest.raises(AssertionError, match="happened 0 times"), kind() as brokers:
+def test_end_of_the_block_deletes_the_files_and_verifies_faults(kind, process):
+    with pytest.raises(AssertionError, match="happened 0 times"), kind(process=process) as brokers:  # noqa: PT012
+        paths = [log_dir_of(address) for address in brokers.brokers.values()]
+        assert all(map(os.path.exists, paths))
         brokers.faults.no_answer()
-    assert not any(os.path.exists(node.path) for node in brokers._nodes.all)
+    assert not any(map(os.path.exists, paths))
     with pytest.raises(kstore.ClosedError):
         brokers.reset()
 
 
 @pytest.mark.parametrize("key", ["log.dirs", "zookeeper.connect", "num.partition", "inter.broker.listener.name"])
-def test_bad_configuration_names_the_key(key):
+def test_bad_configuration_names_the_key(key, process):
     with pytest.raises(kstore.ConfigError, match=f"^{key}"):
-        EphemeralCluster(config={key: "1"})
+        EphemeralCluster(config={key: "1"}, process=process)
 
 
 @pytest.mark.kstore(config={"broker.id": 0})

@@ -21,7 +21,7 @@ def test_next_test_is_clean(kstore_broker, kstore_session_broker):
     assert kstore_broker is kstore_session_broker
     found = Producer({"bootstrap.servers": kstore_broker.bootstrap_servers}).list_topics(timeout=60)
     assert (found.topics, f"127.0.0.1:{found.brokers[1].port}") == ({}, kstore_broker.bootstrap_servers)
-    assert type(sys.modules["kstore.server.app"].__loader__).__name__ == "SourceFileLoader"
+    assert type(sys.modules["kstore.testing.topics"].__loader__).__name__ == "SourceFileLoader"
 
 def test_fault_of_the_session_broker(kstore_session_broker):
     kstore_session_broker.faults.delay(1)

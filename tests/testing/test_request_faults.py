@@ -12,6 +12,7 @@ from kstore.protocol.api_keys import api_name
 from kstore.protocol.error_responses.layouts import TOPIC, WITHOUT_ERRORS, has_level
 from kstore.protocol.messages import schema
 from kstore.protocol.messages.fetch import FetchRequest
+from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.produce import ProduceRequest
 from kstore.protocol.schema import parse_table, within
 from kstore.server.apis import APIS
@@ -116,6 +117,7 @@ def test_error_reaches_a_partition_that_only_the_fetch_session_has(kstore_broker
         assert (found.partition_index, found.error_code, bool(found.records)) == expected
 
 
+@pytest.mark.kstore(process=False)
 def test_waiting_fetch_carries_no_records_past_a_new_fault(kstore_broker, raw):
     kstore_broker.create_topic("t")
     raw.put(*fetch([0], max_wait_ms=100_000))
@@ -226,7 +228,7 @@ def filled_request(api_key, version, topic_id):
 @pytest.mark.parametrize("api_key", sorted(APIS.keys() - WITHOUT_ERRORS), ids=api_name)
 def test_every_version_of_every_api_can_get_an_error(kstore_broker, raw, api_key):
     kstore_broker.create_topic("t")
-    topic_id = kstore_broker._nodes.image.topics["t"].id
+    topic_id = raw.call(MetadataRequest(topics=None), 12).topics[0].topic_id
     _, lowest, highest = APIS[api_key]
     name = api_key.name.lower()
     if name == "describe_log_dirs":

@@ -17,8 +17,8 @@ def take(consumer):
 
 
 @pytest.mark.parametrize("kind", [EphemeralBroker, EphemeralCluster])
-def test_record_returns_after_its_lock_and_becomes_a_dead_letter(kind):
-    with kind(config={"errors.deadletterqueue.auto.create.topics.enable": True}) as kafka:
+def test_record_returns_after_its_lock_and_becomes_a_dead_letter(kind, process):
+    with kind(config={"errors.deadletterqueue.auto.create.topics.enable": True}, process=process) as kafka:
         kafka.fill("jobs", [b"hard"])
         letters = {"errors.deadletterqueue.topic.name": "dlq.jobs", "errors.deadletterqueue.copy.record.enable": True}
         kafka.configure_group(GROUP, {"share.auto.offset.reset": "earliest"} | letters)

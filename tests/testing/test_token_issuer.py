@@ -26,7 +26,7 @@ def test_granted_token_passes_at_each_broker_of_a_cluster(kstore_issuer: TokenIs
     _, granted = post(kstore_issuer, f"{FORM}&scope=read")
     claims = jwt.decode(granted["access_token"], options={"verify_signature": False})
     assert (claims["sub"], claims["scope"], claims["team"], granted["expires_in"]) == ("app", "read", "a", 600)
-    with EphemeralCluster(2, config=kstore_issuer.broker_config()) as cluster:
+    with EphemeralCluster(2, config=kstore_issuer.broker_config(), process=process) as cluster:
         ports = [int(address.rpartition(":")[2]) for address in cluster.brokers.values()]
         assert [verdict(port, granted["access_token"]) for port in ports] == ["accepted"] * 2
 

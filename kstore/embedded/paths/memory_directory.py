@@ -26,6 +26,11 @@ def memory_directory() -> str:
     return tempfile.mkdtemp(prefix=f"{PREFIX}-{os.getuid()}-{os.getpid()}-", dir=parent)
 
 
+def remove_abandoned() -> None:
+    """Removes the directories of killed processes now, instead of with the next new directory."""
+    _remove_abandoned(_parent())
+
+
 def discard(directory: str) -> None:
     """Removes a directory that is no longer needed."""
     shutil.rmtree(directory, ignore_errors=True)

@@ -28,10 +28,15 @@ def has_green_threads() -> bool:
     return _find_patcher(only_of_threads=True) is not None
 
 
+def is_monkey_patched() -> bool:
+    return _find_patcher(only_of_threads=False) is not None
+
+
 def refuse_green_threads() -> None:
     """Raises ConfigError."""
     if (patcher := _find_patcher(only_of_threads=False)) is not None:
         raise ConfigError(
             f"a broker cannot run in a process that {patcher} has monkey-patched; start it in a"
-            " process of its own with `kstore-server --ephemeral --port 0`, or with `kstore-server --data-dir DIR`"
+            " process of its own with `kstore-server --ephemeral --port 0`, or with `kstore-server --data-dir DIR`."
+            " For a broker of `kstore.testing`, pass process=True"
         )

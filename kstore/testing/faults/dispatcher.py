@@ -13,7 +13,7 @@ from kstore.testing.faults.exchange import Exchange
 from kstore.testing.faults.fault import FaultList
 from kstore.testing.faults.frames import Frame, decode_response
 from kstore.testing.faults.targets import DecodedRequest
-from kstore.testing.node import BROKER_LISTENER
+from kstore.testing.settings import BROKER_LISTENER
 
 
 class FaultDispatcher:

@@ -2,17 +2,20 @@
 
 import threading
 from collections.abc import Callable, Mapping
-from typing import NamedTuple, TypedDict
+from typing import TYPE_CHECKING, NamedTuple, TypedDict
 
-from kstore._native.network.connection import Connection, Request
 from kstore.error_names import ERROR_CODES, error_name
 from kstore.errors import NONE
 from kstore.protocol.api_keys import Api, api_name
 from kstore.protocol.error_responses.layouts import PARTITION, TOPIC, WITHOUT_ERRORS, has_level
 from kstore.server.apis import APIS
-from kstore.testing.faults.targets import DecodedRequest
+from kstore.testing.child.forwarding import Forwarding, forwarded
 from kstore.testing.refusals import Refusals
 from kstore.testing.waiting import CLIENT_TIMEOUT_S, in_thread, poll
+
+if TYPE_CHECKING:
+    from kstore._native.network.connection import Connection, Request
+    from kstore.testing.faults.targets import DecodedRequest
 
 ERROR, DELAY, NO_ANSWER, DISCONNECT, WRONG_CHECKSUM = "error", "delay", "no_answer", "disconnect", "wrong_checksum"
 # The errors that librdkafka and confluent-kafka name otherwise than Kafka (rdkafka.h).
@@ -80,8 +83,10 @@ class Action(NamedTuple):
     offset: int | None = None
 
 
-class Fault:
+class Fault(Forwarding):
     """A fault that a test has injected. Methods such as `Faults.error` and `Faults.delay` return it."""
+
+    _forwarded_attributes = ("action", "selector", "count", "matched")
 
     def __init__(self, action: Action, selector: Selector) -> None:
         """Raises ValueError if the fault can never happen."""
@@ -105,15 +110,18 @@ class Fault:
             raise ValueError(f"{selector.api} requests cannot get an error; use disconnect")
 
     @property
+    @forwarded
     def has_happened(self) -> bool:
         """True if the fault has happened as often as `times` asks, or at least once with `times=None`."""
         return self.count >= (self.selector.times or 1)
 
     @property
+    @forwarded
     def is_active(self) -> bool:
         """True until the fault is removed, or has happened as often as `times` asks."""
         return not self._is_removed and (self.selector.times is None or not self.has_happened)
 
+    @forwarded
     def wait(self, timeout_s: float = CLIENT_TIMEOUT_S) -> None:
         """Waits until the fault has happened. Raises AssertionError if that takes more than `timeout_s`."""
         if not poll(lambda: self.has_happened, timeout_s):
@@ -122,23 +130,26 @@ class Fault:
     wait_async = in_thread(wait)
     """The same as `wait`, for use with `await`."""
 
+    @forwarded
     def remove(self) -> None:
         """Turns the fault off. The test still fails if the fault has not happened by then."""
         self._is_removed = True
 
+    @forwarded
     def matches_api(self, api_key: int) -> bool:
         if self._api_key is not None:
             return self._api_key == api_key
         # Every client begins with these two, and they would use up the fault.
         return self.selector.times is None or api_key not in (Api.API_VERSIONS, Api.METADATA)
 
-    def matches_header(self, request: DecodedRequest) -> bool:
+    def matches_header(self, request: "DecodedRequest") -> bool:
         return (
             self.matches_api(request.header.api_key)
             and self.selector.client_id in (None, request.header.client_id)
             and self.selector.broker in (None, request.context.node_id)
         )
 
+    @forwarded
     def __repr__(self) -> str:
         action, defaults = self.action, Selector._field_defaults
         words = [repr(error_name(action.error_code))] if action.kind == ERROR else []
@@ -158,10 +169,10 @@ class FaultList:
         self.unfinished: set[Request] = set()
         self._lock = threading.Lock()
 
-    def is_holding_up(self, connection: Connection) -> bool:
+    def is_holding_up(self, connection: "Connection") -> bool:
         return any(request.connection is connection for request in self.unfinished.copy())
 
-    def take(self, request: DecodedRequest, matches: Callable[[Fault], bool]) -> Fault | None:
+    def take(self, request: "DecodedRequest", matches: Callable[[Fault], bool]) -> Fault | None:
         """Counts the request for all faults that match it, and returns the oldest one that is due."""
         with self._lock:
             matching = [

@@ -13,7 +13,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from kstore.testing.node import LOOPBACK
+from kstore.testing.settings import LOOPBACK
 from kstore.testing.web.request_body import read_body
 
 JsonResponse = tuple[HTTPStatus, Mapping[str, object]]

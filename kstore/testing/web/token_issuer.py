@@ -14,7 +14,7 @@ from kstore.extras import how_to_install
 from kstore.security.jaas import OAUTH_MODULE
 from kstore.server.config.oauth.classes import SIGNED_HANDLER
 from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL
-from kstore.testing.node import LOOPBACK
+from kstore.testing.settings import LOOPBACK
 from kstore.testing.web.json_server import HttpRequest, JsonResponse, JsonServer
 
 try:

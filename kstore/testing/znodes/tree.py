@@ -66,13 +66,17 @@ class TreeSession:
         self.notify: Callable[[str, str, str], None] | None = None
 
 
+def _ignore_write(path: str, data: bytes | None, session: TreeSession) -> None:
+    """Not a lambda, because a snapshot is pickled."""
+
+
 class ZnodeTree:
     def __init__(self) -> None:
         self.nodes = {"/": Node(b"", 0, 0)}
         self.zxid = 0
         self.sessions: dict[int, TreeSession] = {}
         # Called with the path, the data and the writer of every change.
-        self.on_write: Callable[[str, bytes | None, TreeSession], None] = lambda path, data, session: None
+        self.on_write: Callable[[str, bytes | None, TreeSession], None] = _ignore_write
         # (kind, path) -> session ids.
         self._watches: dict[tuple[str, str], dict[int, None]] = {}
 

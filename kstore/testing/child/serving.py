@@ -1,0 +1,106 @@
+"""The program of the child: it carries out the calls of the test's process, with one thread for each channel."""
+
+import atexit
+import faulthandler
+import gc
+import itertools
+import logging
+import os
+import signal
+import socket
+import sys
+import threading
+import traceback
+from collections.abc import Callable
+from contextlib import closing, suppress
+from types import MethodType
+from typing import Any
+
+from kstore.errors import KstoreError
+from kstore.late_imports import load
+from kstore.testing.child import logs
+from kstore.testing.child.channel import Channel
+from kstore.testing.child.forwarding import Forwarding
+from kstore.testing.child.process import ERROR, EXIT_TIMEOUT_S, OBJECT, SERVICE, VALUE
+
+# The parent is also polled, because a fork of it keeps the socket open.
+PARENT_CHECK_INTERVAL_S = 0.1
+
+
+class Service:
+    """Keeps the objects that have stand-ins. The test's process calls the public methods as it calls theirs."""
+
+    def __init__(self) -> None:
+        self._objects: dict[int, object] = {SERVICE: self}
+        self._numbers = itertools.count(SERVICE + 1)
+
+    def create(self, kind: Callable[..., Forwarding], options: dict[str, object]) -> Forwarding:
+        return kind(**options)
+
+    def forget(self, *numbers: int) -> None:
+        for number in numbers:
+            self._objects.pop(number, None)
+
+    def adopt(self, directory: str | None, environment: dict[Any, Any]) -> None:
+        wanted = {os.fsencode(name): os.fsencode(value) for name, value in environment.items()}
+        for name in os.environb.keys() - wanted.keys():
+            os.environb.pop(name, None)
+        os.environb.update(wanted.items() - os.environb.items())
+        if directory is not None:
+            os.chdir(directory)
+
+    def set_levels(self, levels: logs.Levels) -> None:
+        logs.set_levels(levels)
+
+    def serve(self, channel: Channel) -> None:
+        while True:
+            channel.send(self._respond(*channel.receive()))
+
+    def _respond(self, number: int, name: str, arguments: tuple[object, ...], options: dict[str, object]) -> object:
+        try:
+            result = getattr(self._objects[number], name)
+            if isinstance(result, MethodType):
+                result = result(*arguments, **options)
+        except Exception as error:
+            is_deliberate = isinstance(error, AssertionError | KstoreError | ValueError)
+            return ERROR, error, None if is_deliberate else traceback.format_exc()
+        if not isinstance(result, Forwarding):
+            return VALUE, result
+        self._objects[number := next(self._numbers)] = result
+        return OBJECT, type(result), number
+
+
+def main() -> None:
+    """At the exit that follows, the brokers are closed and their files removed, as in any other program."""
+    atexit.register(os._exit, 0)  # It runs last, and saves the parent the wait for the end of the interpreter.
+    os.closerange(3, os.sysconf("SC_OPEN_MAX"))  # inherited pipes, for example, whose readers wait for their end
+    faulthandler.enable()
+    signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit("stopped by SIGTERM"))
+    load("kstore.testing.nodes")
+    gc.freeze()
+    logging.root.addHandler(sender := logs.RecordSender())
+    try:
+        _accept_channels(int(sys.argv[1]), sender.send_all, Service().serve)
+    finally:
+        logging.root.removeHandler(sender)
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.alarm(round(EXIT_TIMEOUT_S / 2))  # in case a broker does not stop
+
+
+def _accept_channels(parent_pid: int, first: Callable[[Channel], None], later: Callable[[Channel], None]) -> None:
+    """Returns when the parent is gone, or has asked for the end."""
+    control = socket.socket(fileno=0)
+    control.settimeout(PARENT_CHECK_INTERVAL_S)
+    while os.getppid() == parent_pid:
+        with suppress(TimeoutError):
+            data, descriptors, *_ = socket.recv_fds(control, 1, 1)
+            if not data:
+                break
+            threading.Thread(target=_run, args=(first, Channel(descriptors[0])), daemon=True).start()
+            first = later
+    control.detach()
+
+
+def _run(serve: Callable[[Channel], None], channel: Channel) -> None:
+    with closing(channel), suppress(EOFError):
+        serve(channel)
