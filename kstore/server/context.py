@@ -23,6 +23,7 @@ class Context(CoreContext):
         "authorizer",
         "certificates",
         "groups",
+        "is_temporary",
         "kept_arrays",
         "log_dir_moves",
         "quota_store",
@@ -37,6 +38,8 @@ class Context(CoreContext):
     # None for a broker that uses no TLS.
     certificates: "ExpiringCertificates | None"
     groups: "GroupCoordinator"
+    # The directory is deleted with the broker, so no other version will ever open it.
+    is_temporary: bool
     kept_arrays: KeptArrays
     log_dir_moves: "LogDirMoves"
     quota_store: QuotaStore

@@ -89,7 +89,7 @@ class Node:
             parsed = config_of(self.path, [f"{key}={value}" for key, value in config.items()])
         except ConfigError as error:
             raise ConfigError(str(error).replace("--override: ", "")) from None  # a test has typed no such option
-        app = App(parsed, zookeeper=zookeeper, new_dispatcher=self._new_dispatcher)
+        app = App(parsed, zookeeper=zookeeper, new_dispatcher=self._new_dispatcher, is_temporary=True)
         if not calls.BINDS_HELD_ADDRESS:
             self._holders.close()  # for good, because macOS does not refuse a connection to a held port
         self._host = BrokerHost(f"broker {self.id}", app)

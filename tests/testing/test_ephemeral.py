@@ -1,6 +1,8 @@
+import logging
 import os
 
 import pytest
+from confluent_kafka import Consumer
 from confluent_kafka.admin import AclBinding, AdminClient
 
 import kstore
@@ -174,3 +176,12 @@ def test_second_listener_has_its_own_address(new_kstore_broker):
     assert f"{found.host}:{found.port}" == broker.listener("OTHER") != broker.bootstrap_servers
     with pytest.raises(ValueError, match="'SSL' is not one of the listeners"):
         broker.listener("SSL")
+
+
+def test_newer_group_protocol_causes_no_warning_about_a_rollback(kstore_broker, caplog):
+    kstore_broker.fill("t", ["a"])
+    config = {"group.id": "g", "group.protocol": "consumer", "auto.offset.reset": "earliest"}
+    with Consumer(kstore_broker.client_config() | config) as consumer:
+        consumer.subscribe(["t"])
+        assert values(consumer, 1) == [b"a"]
+    assert [each.getMessage() for each in caplog.records if each.levelno >= logging.WARNING] == []

@@ -192,8 +192,11 @@ class StandaloneBackend(MetadataBackend):
             check()
             if image.features.get(name, 0) >= level:
                 return []
-            older = "4.3" if (name, level) == (SHARE_VERSION, DEAD_LETTERS_LEVEL) else "3.9"
-            log.warning("setting %s=%d: Apache Kafka %s does not start on this directory any more", name, level, older)
+            if not self._context.is_temporary:
+                older = "4.3" if (name, level) == (SHARE_VERSION, DEAD_LETTERS_LEVEL) else "3.9"
+                log.warning(
+                    "setting %s=%d: Apache Kafka %s does not start on this directory any more", name, level, older
+                )
             return [FeatureLevelRecord(name=name, feature_level=level)]
 
         return None if self.metadata.image.features.get(name, 0) >= level else self._topics.change(add_feature)

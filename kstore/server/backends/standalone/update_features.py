@@ -71,7 +71,7 @@ async def update(context: Context, asked: UpdateFeaturesRequest) -> UpdateFeatur
 
 async def on_kafka_4_feature(context: Context, name: str) -> None:
     level = context.backend.features().finalized.get(name, 0)
-    if level:
+    if level and not context.is_temporary:
         log.warning("Apache Kafka 3.9 does not start on this directory while %s is %d", name, level)
     if level < context.backend.features().supported[name].highest:
         # Write a snapshot to hide earlier levels of the feature. An older Kafka refuses them too, but reads only
