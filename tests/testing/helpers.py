@@ -76,11 +76,11 @@ def log_dir_of(address):
         return client.call(DescribeLogDirsRequest(topics=[]), 2).results[0].log_dir
 
 
-def run_pytest(directory, source, *options):
+def run_pytest(directory, source, *options, typed=""):
     (directory / "test_user.py").write_text(source)
     unused = [f"-pno:{name}" for name in ("hypothesispytest", "benchmark", "cacheprovider")]
     # With the common directory, pytest would spend a long time deleting the files of earlier runs.
     own = f"--basetemp={directory / 'temporary'}"
     command = [sys.executable, "-m", "pytest", "-q", "--strict-markers", "-Werror", own, *unused, *options]
-    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=240)
+    done = subprocess.run(command, cwd=directory, input=typed, capture_output=True, text=True, timeout=240)
     return done.stderr + done.stdout

@@ -17,6 +17,23 @@ assert not {{"kstore.testing.faults.controls", "kstore.times", "encodings.idna"}
 """
 
 
+STAND_IN = """
+import sys
+from kstore.testing import EphemeralCluster
+with EphemeralCluster(1, process=True) as brokers:
+    brokers.fill("t", ["v"])
+    brokers.assert_topic("t", ["v"])
+    brokers.time.pass_retention("t")
+    brokers.faults.no_answer().count = 1
+    brokers.restore(brokers.snapshot())
+assert not {"asyncio", "uvloop", "kstore.server.context", "kstore.log.partition"} & set(sys.modules)
+"""
+
+
+def test_stand_in_does_not_load_the_broker() -> None:
+    subprocess.run([sys.executable, "-c", STAND_IN], check=True, timeout=120)
+
+
 @pytest.mark.parametrize("setup", ["", "gc.disable()", "gc.freeze()"])
 def test_start_loads_no_library_and_keeps_the_state_of_the_collector(setup: str) -> None:
     subprocess.run([sys.executable, "-c", PROGRAM.format(setup=setup)], check=True, timeout=120)

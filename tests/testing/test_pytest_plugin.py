@@ -3,12 +3,14 @@ import pytest
 from tests.testing.helpers import run_pytest
 
 SUITE = """
-import sys
+import os, sys
 import pytest
 
 def test_nothing_is_imported():
     loaded = {name for name in sys.modules if name.startswith(("kstore", "uvloop", "kazoo"))}
     assert loaded == {"kstore", "kstore.late_imports", "kstore.testing", "kstore.testing.pytest_plugin"}
+    with pytest.raises(ChildProcessError):
+        os.waitpid(-1, os.WNOHANG)
 
 def test_fault_never_happens(kstore_broker):
     kstore_broker.fill("t", ["a"])
@@ -19,6 +21,7 @@ def test_fault_never_happens(kstore_broker):
 def test_next_test_is_clean(kstore_broker, kstore_session_broker):
     from confluent_kafka import Producer
     assert kstore_broker is kstore_session_broker
+    assert "kstore.server.app" not in sys.modules
     found = Producer({"bootstrap.servers": kstore_broker.bootstrap_servers}).list_topics(timeout=60)
     assert (found.topics, f"127.0.0.1:{found.brokers[1].port}") == ({}, kstore_broker.bootstrap_servers)
     assert type(sys.modules["kstore.testing.topics"].__loader__).__name__ == "SourceFileLoader"
@@ -40,13 +43,17 @@ class TestMarkers:
         kstore_broker.fill("t", [])
         assert kstore_broker is not kstore_session_broker
         assert (kstore_broker.topics, list(kstore_cluster.brokers)) == ({"t": 2}, [1, 2])
+
+@pytest.mark.kstore(process=False)
+def test_broker_in_this_process(kstore_broker):
+    assert "kstore.server.app" in sys.modules
 """
 
 
 @pytest.mark.extended
 def test_fixtures_work_without_a_conftest(tmp_path):
     output = run_pytest(tmp_path, SUITE)
-    assert output.splitlines()[-1].startswith("4 failed, 3 passed in"), output
+    assert output.splitlines()[-1].startswith("4 failed, 4 passed in"), output
     assert "error('NOT_LEADER_OR_FOLLOWER', api='Produce') happened 0 times" in output
     assert "no_answer(api='Fetch') happened 0 times" in output
     assert "disconnect(api='Heartbeat') happened" not in output

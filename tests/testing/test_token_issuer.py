@@ -21,7 +21,7 @@ def post(issuer: TokenIssuer, form: str) -> tuple[int, Any]:
         return response.status, json.load(response)
 
 
-def test_granted_token_passes_at_each_broker_of_a_cluster(kstore_issuer: TokenIssuer) -> None:
+def test_granted_token_passes_at_each_broker_of_a_cluster(kstore_issuer: TokenIssuer, process: bool) -> None:
     kstore_issuer.lifetime_s, kstore_issuer.claims = 600, {"team": "a"}
     _, granted = post(kstore_issuer, f"{FORM}&scope=read")
     claims = jwt.decode(granted["access_token"], options={"verify_signature": False})

@@ -49,6 +49,7 @@ def test_configuration_has_units(page, browser):
     browser.find("tr", "max.compaction.lag.ms no limit")
 
 
+@pytest.mark.kstore(process=False)
 def test_running_moves_show_their_progress(page, kstore, kstore_cluster, monkeypatch):
     monkeypatch.setattr(ClusterMember, "start_fetching", lambda *_: None)
     words = ("topics", "reassign", "single", "--replicas", "1,2", "--execute", "-b", kstore_cluster.bootstrap_servers)
