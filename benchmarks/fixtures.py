@@ -1,6 +1,7 @@
 """Measures the test fixtures: `make bench NAME=fixtures`. docs/performance.md quotes its table."""
 
 import os
+import resource
 import subprocess
 import sys
 import tempfile
@@ -20,7 +21,7 @@ SUITE_RUNS = 3
 BROKERS = {
     KSTORE: """
 from kstore.testing import EphemeralBroker
-servers = EphemeralBroker().bootstrap_servers
+servers = EphemeralBroker(process=True).bootstrap_servers
 """,
     PEER: """
 from confluent_kafka import Producer
@@ -45,7 +46,7 @@ consumer = Consumer({"bootstrap.servers": servers, "group.id": "g", "enable.auto
 consumer.list_topics("t")
 consumer.assign([TopicPartition("t", 0, 0)])
 assert consumer.poll(30).value() == b"value"
-print(time.monotonic(), time.process_time())
+print(time.monotonic())
 consumer.close()
 """
 
@@ -67,9 +68,15 @@ class Seconds(NamedTuple):
 def time_first_message(client: dict[str, int], side: str) -> Seconds:
     settings = {"log_level": 0, **client}
     program = f"{settings=}{BROKERS[side]}{FIRST_MESSAGE}"
-    began = time.monotonic()
-    ended, cpu = map(float, subprocess.check_output([sys.executable, "-c", program]).split())
-    return Seconds(ended - began, cpu)
+    began, cpu_before = time.monotonic(), cpu_of_children()
+    ended = float(subprocess.check_output([sys.executable, "-c", program]))
+    return Seconds(ended - began, cpu_of_children() - cpu_before)
+
+
+def cpu_of_children() -> float:
+    """The seconds of all processes that have exited, which include the child that runs the brokers."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def run_suite() -> None:
@@ -97,13 +104,17 @@ def main(rounds: int = 15) -> None:
         runs = run_pairs(BROKERS, run, rounds, swaps=False)
         name = f"start of Python to the first consumed message, {label}"
         figures.append(figure_of(name, "ms", runs, lambda seconds: 1000 * seconds.elapsed))
-        figures.append(figure_of("the same in CPU time", "ms", runs, lambda seconds: 1000 * seconds.cpu))
+        figures.append(
+            figure_of("the same in CPU time, up to the exit", "ms", runs, lambda seconds: 1000 * seconds.cpu)
+        )
     figures.append(
         time_calls("pytest with 1,000 tests that fill and check a topic", run_suite, min(rounds, SUITE_RUNS))
     )
     for name, kind in (("broker", EphemeralBroker), ("cluster", EphemeralCluster)):
-        with kind() as brokers:
-            figures.append(time_calls(f"open and close another {name}", lambda kind=kind: kind().close(), rounds))
+        with kind(process=True) as brokers:
+            figures.append(
+                time_calls(f"open and close another {name}", lambda kind=kind: kind(process=True).close(), rounds)
+            )
             brokers.create_topic("t", partitions=10)
             brokers.fill("t", [bytes(100)] * 10_000)
             restore = partial(brokers.restore, brokers.snapshot())
