@@ -1,4 +1,4 @@
-"""The examples of docs/testing run as a user would run them: in an empty directory, without a conftest.py."""
+"""The examples of docs/testing run as a user would run them: in a directory of their own."""
 
 import os
 import re
@@ -8,12 +8,19 @@ from pathlib import Path
 
 import pytest
 
+from tests.judge.java import free_port
 from tests.testing.helpers import run_pytest
 
 DOCS = Path(__file__).parents[2] / "docs"
 # The first page has the imports and the tested function, which the others use too.
 PAGES = sorted((DOCS / "testing").glob("*.md"), key=lambda page: (page.name != "pytest.md", page.name))
 GUIDE = "".join(page.read_text() for page in PAGES)
+AT_IMPORT = """
+SERVERS = os.environ["KAFKA_BROKERS"]
+
+def test_address_was_known_before_the_collection():
+    assert Producer({"bootstrap.servers": SERVERS}).list_topics(timeout=60).brokers
+"""
 
 
 def blocks(language):
@@ -22,7 +29,9 @@ def blocks(language):
 
 @pytest.mark.extended
 def test_python_examples_pass(tmp_path):
-    source = blocks("python")
+    source = blocks("python").replace("19092", str(free_port()))
+    (tmp_path / "conftest.py").write_text(re.search(r"(?s)# conftest\.py\n.*?```", GUIDE)[0].removesuffix("```"))
+    source += f"\n\n{AT_IMPORT}"
     output = run_pytest(tmp_path, source)
     assert output.splitlines()[-1].startswith(f"{source.count('def test_')} passed"), output
 
