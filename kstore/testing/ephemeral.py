@@ -34,6 +34,7 @@ class Ephemeral(TopicHelpers):
 
     _remote: ChildObject | None = None
     _secured: "Secured | None" = None
+    _has_advertised = False
 
     def _start(
         self, size: int | None, config: Mapping[str, str], as_version: str | None, tiered: bool, secure: bool
@@ -134,9 +135,13 @@ class Ephemeral(TopicHelpers):
         """
         return {"bootstrap.servers": self.bootstrap_servers, **(self._secured.client_config if self._secured else {})}
 
-    @forwarded
     def advertise(self, host: str, port: int, *, broker: int | None = None) -> None:
         """Restarts a broker so that it sends clients to another address, such as a mapped port or a proxy."""
+        self._has_advertised = True
+        self._advertise(host, port, broker)
+
+    @forwarded
+    def _advertise(self, host: str, port: int, broker: int | None) -> None:
         from kstore.server.config.endpoints import parse_endpoints
 
         node = self._nodes.get(broker)
@@ -237,10 +242,12 @@ class Ephemeral(TopicHelpers):
         _open_brokers().discard(self)
         self._resources.close()
 
-    @forwarded
     def _verify_faults(self) -> None:
+        """Also fails if the child has died. Most tests use no faults, and so need no call to the child."""
         __tracebackhide__ = True
-        if self._fault_list.faults:
+        if self._remote is not None and self._remote.child.end is not None:
+            raise ClosedError(self._remote.child.end)
+        if "faults" in vars(self):
             self.faults.verify()
 
     def __enter__(self) -> Self:
@@ -332,14 +339,19 @@ class EphemeralBroker(Ephemeral):
         if not self._node.is_running or self._node.advertised[0] != first:
             self.advertise(first.host, first.port)
 
+    def _heal_if_disturbed(self) -> None:
+        """Saves most tests a call to the child."""
+        if self._remote is None or "faults" in vars(self) or self._has_advertised:
+            self.heal()
+
     @forwarded
     def _listeners(self) -> str:
         return self._node.listeners
 
-    def _start_again(self) -> None:
-        """Starts an empty broker in a new child if the child has died. It keeps its ports if they are still free."""
+    def _start_again(self) -> bool:
+        """True if the child had died. An empty broker then runs in a new one, on the same ports if they are free."""
         if self._remote is None or self._remote.child.end is None:
-            return
+            return False
         config = {**self._options["config"], "listeners": self._first_listeners}
         try:
             self._remote = create_in_child(EphemeralBroker, {**self._options, "config": config})
@@ -347,6 +359,7 @@ class EphemeralBroker(Ephemeral):
             self._remote = create_in_child(EphemeralBroker, self._options)
         for name in ("faults", "time"):
             vars(self).pop(name, None)
+        return True
 
 
 class EphemeralCluster(Ephemeral):

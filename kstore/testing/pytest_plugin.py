@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+import kstore
 from kstore import testing
 
 if TYPE_CHECKING:
@@ -79,7 +80,7 @@ def pytest_runtest_teardown() -> None:
     """Runs before the teardown of fixtures, so that their clients can close."""
     for broker in _shared:
         broker._start_again()
-        broker.heal()
+        broker._heal_if_disturbed()
 
 
 @pytest.fixture(scope="session")
@@ -104,7 +105,11 @@ def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
         own: EphemeralBroker = request.getfixturevalue("new_kstore_broker")(**options)
         return own
     shared: EphemeralBroker = request.getfixturevalue("kstore_session_broker")
-    shared.reset()
+    try:
+        shared.reset()
+    except kstore.ClosedError:
+        if not shared._start_again():  # the child may have died at the very end of the last test
+            raise
     return shared
 
 

@@ -16,6 +16,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 import kstore
+from kstore.errors import ClosedError
 from kstore.testing.child.forwarding import Forwarding
 from kstore.testing.child.threads import Flag, current_thread_id, new_lock, start_thread
 
@@ -104,8 +105,6 @@ class Child:
                 self.unused.difference_update(unused)
             kind, *content = self._exchange((number, name, arguments, options))
         except EOFError:
-            from kstore.errors import ClosedError
-
             self._has_ended.wait(0 if self.is_inherited else EXIT_TIMEOUT_S)
             raise ClosedError(self.end or "the brokers' process has ended") from None
         if kind == ERROR:
@@ -247,7 +246,12 @@ def create_in_child(kind: type[Forwarding], options: dict[str, object]) -> Child
     assert child is not None
     if is_new:
         child.connect_logging()  # outside the lock, because other greenlets run meanwhile
-    remote: ChildObject = child.call(SERVICE, "create", (kind, options), {})._remote
+    try:
+        remote: ChildObject = child.call(SERVICE, "create", (kind, options), {})._remote
+    except ClosedError:
+        if is_new or child.end is None:
+            raise
+        return create_in_child(kind, options)  # it was already dying
     return remote
 
 

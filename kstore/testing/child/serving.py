@@ -54,13 +54,17 @@ class Service:
 
     def serve(self, channel: Channel) -> None:
         while True:
-            channel.send(self._respond(*channel.receive()))
+            channel.send(self._respond(channel))
 
-    def _respond(self, number: int, name: str, arguments: tuple[object, ...], options: dict[str, object]) -> object:
+    def _respond(self, channel: Channel) -> object:
+        """Waits for a call, and carries it out. Raises EOFError."""
         try:
+            number, name, arguments, options = channel.receive()
             result = getattr(self._objects[number], name)
             if isinstance(result, MethodType):
                 result = result(*arguments, **options)
+        except EOFError:
+            raise
         except Exception as error:
             is_deliberate = isinstance(error, AssertionError | KstoreError | ValueError)
             return ERROR, error, None if is_deliberate else traceback.format_exc()
@@ -73,18 +77,30 @@ class Service:
 def main() -> None:
     """At the exit that follows, the brokers are closed and their files removed, as in any other program."""
     atexit.register(os._exit, 0)  # It runs last, and saves the parent the wait for the end of the interpreter.
-    os.closerange(3, os.sysconf("SC_OPEN_MAX"))  # inherited pipes, for example, whose readers wait for their end
+    _close_inherited_descriptors()
     faulthandler.enable()
     signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit("stopped by SIGTERM"))
-    load("kstore.testing.nodes")
-    gc.freeze()
     logging.root.addHandler(sender := logs.RecordSender())
     try:
+        load("kstore.testing.nodes")
+        gc.freeze()
         _accept_channels(int(sys.argv[1]), sender.send_all, Service().serve)
+    except BaseException:
+        atexit.unregister(os._exit)  # the status must not be 0
+        raise
     finally:
         logging.root.removeHandler(sender)
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.alarm(round(EXIT_TIMEOUT_S / 2))  # in case a broker does not stop
+
+
+def _close_inherited_descriptors() -> None:
+    """The reader of an inherited pipe, for example, would wait for the end of this process."""
+    with suppress(FileNotFoundError):
+        for descriptor in map(int, os.listdir("/dev/fd")):
+            with suppress(OSError):  # the descriptor of the listing itself
+                if descriptor > 2 and os.get_inheritable(descriptor):
+                    os.close(descriptor)
 
 
 def _accept_channels(parent_pid: int, first: Callable[[Channel], None], later: Callable[[Channel], None]) -> None:

@@ -85,6 +85,41 @@ def test_ctrl_c_interrupts_a_wait_and_leaves_the_brokers_running():
 
 
 @pytest.mark.extended
+def test_broker_that_is_opened_right_after_a_death_gets_a_new_child():
+    before = """
+os.kill(broker._remote.child._pid, 9)
+with EphemeralBroker(process=True) as other:
+    other.fill('t', ['v'])
+broker.close()
+assert repr(broker) == '<EphemeralBroker whose process has ended>'
+"""
+    with parent(before) as (program, child):
+        assert (program.communicate(timeout=60), program.returncode, files_of(child)) == (("", ""), 0, [])
+
+
+@pytest.mark.extended
+def test_child_keeps_no_inherited_pipe_open():
+    program = """
+import os
+from kstore.testing import EphemeralBroker
+reader, writer = os.pipe()
+os.set_inheritable(writer, True)
+with EphemeralBroker(process=True):
+    os.close(writer)
+    assert os.read(reader, 1) == b""
+"""
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=120)
+
+
+@pytest.mark.extended
+def test_child_that_cannot_start_shows_why(tmp_path):
+    (tmp_path / "uvloop.py").write_text("raise ImportError('a broken installation')")
+    program = "from kstore.testing import EphemeralBroker; EphemeralBroker(process=True)"
+    done = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, capture_output=True, text=True, timeout=120)
+    assert re.search(r"(?s)ClosedError: .* exited with status 1\. Its last output:.*a broken installation", done.stderr)
+
+
+@pytest.mark.extended
 def test_fork_can_use_the_brokers_but_does_not_close_them():
     before = """
 if not os.fork():
@@ -126,8 +161,11 @@ def test_waits_for_the_broker(pid, kstore_cluster):
     os.kill(pid, signal.SIGKILL)
     kstore_cluster.read("t", at_least=1, timeout_s=200)
 
-def test_ends_at_once(pid):
+def test_ignores_the_error(pid, kstore_broker):
+    signal.signal(signal.SIGURG, signal.SIG_IGN)
     os.kill(pid, signal.SIGKILL)
+    with pytest.raises(Exception):
+        kstore_broker.fill("t", [])
 
 def test_next_one_passes(kstore_broker, kstore_cluster):
     kstore_broker.assert_topic("t", ["v"])
