@@ -78,7 +78,7 @@ def log_dir_of(address):
 
 def run_pytest(directory, source, *options, typed=""):
     (directory / "test_user.py").write_text(source)
-    unused = [f"-pno:{name}" for name in ("hypothesispytest", "benchmark", "cacheprovider")]
+    unused = [f"-pno:{name}" for name in ("hypothesispytest", "benchmark", "cacheprovider", "rerunfailures")]
     # With the common directory, pytest would spend a long time deleting the files of earlier runs.
     own = f"--basetemp={directory / 'temporary'}"
     command = [sys.executable, "-m", "pytest", "-q", "--strict-markers", "-Werror", own, *unused, *options]

@@ -32,7 +32,8 @@ SERVICE = 0
 # The kinds of responses.
 VALUE, OBJECT, ERROR = range(3)
 EXIT_TIMEOUT_S = 20.0
-SHOWN_LINES = 40
+# It has room for the report of a crash, which ends with a long list of the native modules.
+SHOWN_BYTES = 12_000
 # Processes ignore this signal by default, so a late one does no harm.
 DEATH_SIGNAL = _signal.SIGURG
 
@@ -50,7 +51,7 @@ class Child:
         self._interrupted_thread: int | None = None
         self._parent_pid = self._user_pid = posix.getpid()
         self._idle: list[Channel] = []
-        self._output: deque[str] = deque(maxlen=SHOWN_LINES)
+        self._output: deque[int] = deque(maxlen=SHOWN_BYTES)
         self._surroundings: object = None
         # The numbers of objects whose stand-ins are gone.
         self.unused: set[int] = set()
@@ -75,7 +76,7 @@ class Child:
             with suppress(EOFError):
                 while True:
                     fields = channel.receive()
-                    self._output.append(f"{fields['levelname']} {fields['name']}: {fields['msg']}\n")
+                    self._output.extend("{levelname} {name}: {msg}\n".format_map(fields).encode(errors="replace"))
                     handle_record(fields)
                     channel.send(None)
             channel.close()
@@ -182,7 +183,7 @@ class Child:
     def _watch(self, output: int) -> None:
         """Passes the child's output on to our standard error until the child exits, and then cleans up."""
         while data := posix.read(output, 64 * 1024):
-            self._output.extend(data.decode(errors="replace").splitlines(keepends=True))
+            self._output.extend(data)
             with suppress(OSError):
                 posix.write(2, data)
         posix.close(output)
@@ -190,7 +191,8 @@ class Child:
         with suppress(ChildProcessError):  # the program has collected the status itself
             status = posix.waitstatus_to_exitcode(posix.waitpid(self._pid, 0)[1])
             how = f"exited with status {status}" if status >= 0 else f"was killed by signal {-status}"
-        output_text = f". Its last output:\n{''.join(self._output)}" if self._output else " without any output"
+        last = bytes(self._output.copy()).decode(errors="replace")
+        output_text = f". Its last output:\n{last}" if last else " without any output"
         self.end = f"the brokers' process {self._pid} {how}{output_text}".rstrip()
         try:
             self._control.close()

@@ -78,7 +78,7 @@ def main() -> None:
     """At the exit that follows, the brokers are closed and their files removed, as in any other program."""
     atexit.register(os._exit, 0)  # It runs last, and saves the parent the wait for the end of the interpreter.
     _close_inherited_descriptors()
-    faulthandler.enable()
+    faulthandler.enable(all_threads=False)
     signal.signal(signal.SIGTERM, lambda _number, _frame: sys.exit("stopped by SIGTERM"))
     logging.root.addHandler(sender := logs.RecordSender())
     try:
