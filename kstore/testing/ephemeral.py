@@ -40,7 +40,7 @@ class Ephemeral(TopicHelpers):
         self, size: int | None, config: Mapping[str, str], as_version: str | None, tiered: bool, secure: bool
     ) -> None:
         """Starts a cluster in this process, or without `size` a single broker."""
-        load("kstore.testing.nodes")
+        load("kstore.testing.nodes", "kstore.testing.faults.dispatcher", "kstore.testing.snapshot")
         from kstore.testing.faults.dispatcher import FaultDispatcher
         from kstore.testing.faults.fault import FaultList
         from kstore.testing.node_config import broker_config, cluster_config, of_release
