@@ -106,7 +106,7 @@ def stable_group(nodes: "Nodes", group: str, timeout_s: float, members: int | No
         state = f"{found.state} with the clients {[member.client_id for member in found.members]}"
         return found if found.state == STABLE.value and members in (None, len(found.members)) else None
 
-    description = poll(find, timeout_s)
+    description = poll(nodes.until_reset(find), timeout_s)
     if description is None:
         raise AssertionError(
             f"group {group!r} is {state} after {timeout_s:g} s, expected Stable with {members or 'any'} members"

@@ -224,6 +224,7 @@ class Ephemeral(TopicHelpers):
             self._remote.use("_reset")
 
     def _reset(self) -> None:
+        self._nodes.resets += 1
         self.faults.clear()
         self.restore(self._empty)
         self._refusals.clear()  # last, because brokers that stop refuse requests too
@@ -327,6 +328,7 @@ class EphemeralBroker(Ephemeral):
             super()._reset()
             return
         # Faster than a restart, and connections stay. Groups and transactions end with their internal topics.
+        self._nodes.resets += 1
         self.faults.clear()
         node.host.run(node.context.topics.change(lambda image: delete_topics(list(image.topics.values()))))
         self._refusals.clear()

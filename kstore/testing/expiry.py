@@ -118,10 +118,10 @@ class Expiry(Forwarding):
             local = node.context.shares.sessions.groups.get(group)
             return sum(share.expire(LONG_MAX) for share in list(local.partitions.values())) if local else 0
 
-        count = poll(
-            lambda: sum(node.host.call_locked(partial(expire_on, node)) for node in self._nodes.running) or None,
-            timeout_s,
-        )
+        def expire() -> int | None:
+            return sum(node.host.call_locked(partial(expire_on, node)) for node in self._nodes.running) or None
+
+        count = poll(self._nodes.until_reset(expire), timeout_s)
         if count is None:
             raise AssertionError(f"no member of share group {group!r} holds a record after {timeout_s:g} s")
         return count
@@ -137,7 +137,7 @@ class Expiry(Forwarding):
                 only_if=lambda shard: shard.can_time_out(transactional_id),
             )
 
-        wait_for(f"an open transaction of {transactional_id!r}", time_out, timeout_s)
+        wait_for(f"an open transaction of {transactional_id!r}", self._nodes.until_reset(time_out), timeout_s)
         self._nodes.wait_for_markers()
 
 

@@ -4,7 +4,7 @@ A change returns when all running brokers know of it, so that the next line of a
 """
 
 import contextlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -16,7 +16,7 @@ from kstore.errors import ClosedError, ConfigError, LeaderNotAvailableError, Unk
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.partition import Partition
 from kstore.testing.node import NewDispatcher, Node
-from kstore.testing.waiting import CLIENT_TIMEOUT_S, poll, wait_for
+from kstore.testing.waiting import CLIENT_TIMEOUT_S, Value, poll, wait_for
 
 if TYPE_CHECKING:
     from kstore.testing.memory_store import MemoryStore
@@ -37,6 +37,7 @@ class Nodes:
         self.znodes = znodes
         self.all: list[Node] = []
         self._is_closed = False
+        self.resets = 0
         self.store: MemoryStore | None = None
         try:
             if tiered:
@@ -58,6 +59,17 @@ class Nodes:
         if self.znodes is not None:
             self.store.prepare_cluster(self.znodes)
         return {**self.store.config, **config}
+
+    def until_reset(self, find: Callable[[], Value]) -> Callable[[], Value]:
+        """For a wait that acts. Its test may have been cancelled, and it must not go on into the next one."""
+        resets = self.resets
+
+        def find_or_fail() -> Value:
+            if self.resets != resets:
+                raise AssertionError("the brokers were reset during the wait")
+            return find()
+
+        return find_or_fail
 
     def get(self, broker_id: int | None) -> Node:
         """The id may be left out if there is only one broker. Raises ValueError."""
