@@ -50,6 +50,12 @@ def test_greenlets_run_while_the_test_waits(kstore_broker, kstore_cluster, caplo
         brokers.assert_topic("orders", ["tea"], timeout_s=60)
         assert len(reader.get()) == 1
     assert "orders" in caplog.text
+
+def test_issuer_responds_while_a_client_blocks(kstore_issuer, new_kstore_broker):
+    broker = new_kstore_broker(config=kstore_issuer.broker_config())
+    producer = Producer(broker.client_config() | kstore_issuer.client_config("alice"))
+    producer.produce("orders", "tea")
+    assert producer.flush(60) == 0
 """
 
 
@@ -58,7 +64,7 @@ def test_greenlets_run_while_the_test_waits(kstore_broker, kstore_cluster, caplo
 def test_fixtures_work_under_gevent(thread: bool, tmp_path: Path) -> None:
     (tmp_path / "conftest.py").write_text(f"from gevent import monkey\nmonkey.patch_all({thread=})")
     output = run_pytest(tmp_path, GEVENT_SUITE, "-Wignore::Warning:gevent", "-Wignore:Monkey")
-    assert output.splitlines()[-1].startswith("1 passed"), output
+    assert output.splitlines()[-1].startswith("2 passed"), output
 
 
 # The mocks are in place before kstore is imported, and before the child starts.

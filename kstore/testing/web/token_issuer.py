@@ -1,8 +1,8 @@
 """An OAuth provider for tests: it signs tokens, publishes its keys, and has the client-credentials grant (RFC 6749)."""
 
 import secrets
-import threading
 from base64 import b64decode
+from functools import partial
 from http import HTTPStatus
 from typing import NamedTuple, Self
 from urllib.parse import parse_qsl, unquote_plus
@@ -14,6 +14,7 @@ from kstore.extras import how_to_install
 from kstore.security.jaas import OAUTH_MODULE
 from kstore.server.config.oauth.classes import SIGNED_HANDLER
 from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL
+from kstore.testing.child.threads import start_thread
 from kstore.testing.settings import LOOPBACK
 from kstore.testing.web.json_server import HttpRequest, JsonResponse, JsonServer
 
@@ -56,9 +57,8 @@ class TokenIssuer:
         """The URL at which clients request tokens."""
         self.jwks_url = f"{self.url}/jwks"
         """The URL at which brokers fetch the issuer's public keys."""
-        threading.Thread(
-            target=self._server.serve_forever, args=[CLOSE_CHECK_INTERVAL_S], name="token issuer", daemon=True
-        ).start()
+        # Under gevent, a `threading.Thread` would not run while librdkafka waits for its token.
+        start_thread(partial(self._server.serve_forever, CLOSE_CHECK_INTERVAL_S))
 
     def broker_config(self) -> dict[str, str]:
         """Returns the configuration for a broker whose listener accepts only tokens from this issuer."""
