@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 import kstore
+import kstore.testing.child
 from kstore import testing
 
 if TYPE_CHECKING:
@@ -48,18 +49,24 @@ def pytest_configure(config: "pytest.Config") -> None:
     )
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_runtest_setup() -> None:
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_setup() -> Iterator[None]:
     for broker in _shared:
         broker._start_again()
+    with _failing_if_the_child_dies():
+        yield
 
 
 @pytest.hookimpl(hookwrapper=True, specname="pytest_runtest_call")
 def pytest_fail_if_the_child_dies() -> Iterator[None]:
+    with _failing_if_the_child_dies():
+        yield
+
+
+def _failing_if_the_child_dies() -> contextlib.AbstractContextManager[None]:
     """Interrupts the test, whose clients would otherwise wait for their own timeouts."""
     children = [each._remote.child for each in _open if each._remote is not None]
-    with children[0].interrupting(_fail) if children else contextlib.nullcontext():
-        yield
+    return children[0].interrupting(_fail) if children else contextlib.nullcontext()
 
 
 def _fail(reason: str) -> None:
@@ -79,8 +86,10 @@ def pytest_runtest_call() -> None:
 def pytest_runtest_teardown() -> None:
     """Runs before the teardown of fixtures, so that their clients can close."""
     for broker in _shared:
-        broker._start_again()
-        broker._heal_if_disturbed()
+        # An error would keep pytest from tearing the fixtures down. The next test tries again, and reports it.
+        with contextlib.suppress(kstore.KstoreError):
+            broker._start_again()
+            broker._heal_if_disturbed()
 
 
 @pytest.fixture(scope="session")
@@ -92,25 +101,26 @@ def kstore_options() -> dict[str, Any]:
 @pytest.fixture(scope="session")
 def kstore_session_broker(kstore_options: dict[str, Any]) -> "Iterator[EphemeralBroker]":
     """The broker behind `kstore_broker`, for fixtures with a wider scope that need its address."""
-    with _in_use(broker := testing.EphemeralBroker(**DEFAULTS | _for_one_broker(kstore_options))):
-        _shared.append(broker)
+    broker = testing.EphemeralBroker(**DEFAULTS | _for_one_broker(kstore_options))
+    with _in_use(broker), _listed(broker, _shared):
         yield broker
-        _shared.remove(broker)
 
 
 @pytest.fixture
-def kstore_broker(request: "pytest.FixtureRequest") -> "EphemeralBroker":
+def kstore_broker(request: "pytest.FixtureRequest") -> "Iterator[EphemeralBroker]":
     """A Kafka-compatible broker without topics. A test with the marker `kstore` gets its own broker."""
     if options := _for_one_broker(_marked_options(request)):
-        own: EphemeralBroker = request.getfixturevalue("new_kstore_broker")(**options)
-        return own
+        yield request.getfixturevalue("new_kstore_broker")(**options)
+        return
     shared: EphemeralBroker = request.getfixturevalue("kstore_session_broker")
     try:
         shared.reset()
     except kstore.ClosedError:
         if not shared._start_again():  # the child may have died at the very end of the last test
             raise
-    return shared
+    # The hooks do not know the broker yet if the user has overridden that fixture.
+    with contextlib.nullcontext() if shared in _shared else _listed(shared, _open, _shared):
+        yield shared
 
 
 @pytest.fixture
@@ -142,12 +152,17 @@ def kstore_issuer() -> "Iterator[TokenIssuer]":
 
 @contextlib.contextmanager
 def _in_use(brokers: "Ephemeral") -> Iterator[None]:
-    _open.append(brokers)
-    try:
+    with contextlib.closing(brokers), _listed(brokers, _open):
         yield
-    finally:
-        _open.remove(brokers)
-        brokers.close()
+
+
+@contextlib.contextmanager
+def _listed(brokers: "Ephemeral", *lists: list[Any]) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        for each in lists:
+            each.append(brokers)
+            stack.callback(each.remove, brokers)
+        yield
 
 
 def _for_one_broker(options: dict[str, Any]) -> dict[str, Any]:

@@ -15,10 +15,15 @@ DOCS = Path(__file__).parents[2] / "docs"
 # The first page has the imports and the tested function, which the others use too.
 PAGES = sorted((DOCS / "testing").glob("*.md"), key=lambda page: (page.name != "pytest.md", page.name))
 GUIDE = "".join(page.read_text() for page in PAGES)
+CONFTEST = re.search(r"(?s)# conftest\.py\n.*?(?=```)", GUIDE)[0]
 AT_IMPORT = """
+import os
+from confluent_kafka import Producer
+
 SERVERS = os.environ["KAFKA_BROKERS"]
 
-def test_address_was_known_before_the_collection():
+def test_address_was_known_before_the_collection(kstore_broker):
+    assert kstore_broker.bootstrap_servers == SERVERS
     assert Producer({"bootstrap.servers": SERVERS}).list_topics(timeout=60).brokers
 """
 
@@ -29,11 +34,16 @@ def blocks(language):
 
 @pytest.mark.extended
 def test_python_examples_pass(tmp_path):
-    source = blocks("python").replace("19092", str(free_port()))
-    (tmp_path / "conftest.py").write_text(re.search(r"(?s)# conftest\.py\n.*?```", GUIDE)[0].removesuffix("```"))
-    source += f"\n\n{AT_IMPORT}"
+    source = blocks("python").replace("19092", str(free_port())).replace(CONFTEST, "")
     output = run_pytest(tmp_path, source)
     assert output.splitlines()[-1].startswith(f"{source.count('def test_')} passed"), output
+
+
+@pytest.mark.extended
+def test_broker_can_start_before_the_collection(tmp_path):
+    (tmp_path / "conftest.py").write_text(CONFTEST)
+    output = run_pytest(tmp_path, AT_IMPORT)
+    assert output.splitlines()[-1].startswith("1 passed"), output
 
 
 def test_difference_is_as_shown(kstore_broker):

@@ -8,7 +8,9 @@ import pytest
 
 def test_nothing_is_imported():
     loaded = {name for name in sys.modules if name.startswith(("kstore", "uvloop", "kazoo"))}
-    assert loaded == {"kstore", "kstore.late_imports", "kstore.testing", "kstore.testing.pytest_plugin"}
+    assert loaded == {"kstore", "kstore.late_imports", "kstore.testing"} | {
+        "kstore.testing.child", "kstore.testing.pytest_plugin"
+    }
     with pytest.raises(ChildProcessError):
         os.waitpid(-1, os.WNOHANG)
 

@@ -5,3 +5,8 @@ In the test's process, this package uses nothing that tests commonly replace: no
 
 In dependency order: threads, channel, forwarding, logs, process, serving.
 """
+
+import sys
+
+# pytest imports this at its start, before a test can patch it.
+EXECUTABLE = sys.executable

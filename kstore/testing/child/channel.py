@@ -5,10 +5,11 @@
 The child never imports the test's modules, so an object of the test's own class arrives as a built-in value.
 """
 
-import io
-import pickle
 import posix
+import sys
 from collections.abc import Iterable, Mapping
+from io import BytesIO
+from pickle import HIGHEST_PROTOCOL, Pickler, loads
 from types import BuiltinFunctionType, FunctionType
 from typing import Any
 
@@ -27,8 +28,8 @@ class Channel:
 
     def send(self, message: object) -> None:
         """Raises EOFError if the other side is gone."""
-        file = io.BytesIO()
-        _Pickler(file, pickle.HIGHEST_PROTOCOL).dump(message)
+        file = BytesIO()
+        _Pickler(file, HIGHEST_PROTOCOL).dump(message)
         rest = memoryview(file.tell().to_bytes(LENGTH_BYTES) + file.getvalue())
         try:
             while rest:
@@ -47,7 +48,7 @@ class Channel:
             if not part:
                 raise EOFError
             data += part
-        return pickle.loads(memoryview(data)[LENGTH_BYTES:])
+        return loads(memoryview(data)[LENGTH_BYTES:])
 
     def let_greenlets_run(self) -> None:
         """Under gevent or eventlet, waits for the next message in their event loop."""
@@ -62,7 +63,7 @@ class Channel:
         posix.close(self._descriptor)
 
 
-class _Pickler(pickle.Pickler):
+class _Pickler(Pickler):
     def reducer_override(self, value: Any) -> Any:
         """`pickle` does not call this for the exact built-in types, such as str and list."""
         if isinstance(value, KstoreError):  # some of their constructors do not accept their own `args`
@@ -86,6 +87,8 @@ def _as_built_in(value: Any) -> tuple[object, tuple[object, ...]]:
     """For example, a member of a StrEnum becomes its string."""
     from datetime import timedelta
 
+    if (mock := sys.modules.get("unittest.mock")) is not None and value is mock.ANY:
+        return _any, ()
     if isinstance(value, str):
         return str, (str.__str__(value),)
     if isinstance(value, float):
@@ -101,6 +104,12 @@ def _as_built_in(value: Any) -> tuple[object, tuple[object, ...]]:
     return _placeholder, (type(value).__name__, repr(value), str(value))
 
 
+def _any() -> object:
+    from unittest.mock import ANY
+
+    return ANY
+
+
 def _placeholder(type_name: str, representation: str, text: str) -> object:
-    """No method accepts such an object, but its error message shows it."""
+    """It equals nothing, and an error message shows it like the original."""
     return type(type_name, (), {"__repr__": lambda _: representation, "__str__": lambda _: text})()

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from kstore.testing.child.channel import Channel
 
-# The packages that write log records in the child.
-PACKAGES = ("kstore", "kazoo", "asyncio")
+# The beginnings of the names of the child's loggers. The authorizer's logger has Kafka's name.
+PACKAGES = ("kstore", "kafka", "kazoo", "asyncio")
 # The test's process handles nothing while a client holds its GIL, and that client may be waiting for the broker.
 HANDLING_TIMEOUT_S = 1.0
 
@@ -53,13 +53,13 @@ def watch_levels(on_change: Callable[[Levels], object]) -> None:
 
 
 def handle_record(fields: dict[str, Any]) -> None:
-    if logging.getLogRecordFactory() is logging.LogRecord:
-        record = logging.LogRecord.__new__(logging.LogRecord)  # the constructor would call the test's clock
+    # A handler or a filter of the test must not end the thread, not even with `pytest.fail`.
+    with suppress(BaseException):
+        if (factory := logging.getLogRecordFactory()) is logging.LogRecord:
+            record = logging.LogRecord.__new__(logging.LogRecord)  # the constructor would call the test's clock
+        else:
+            record = factory(*map(fields.get, ("name", "levelno", "pathname", "lineno", "msg", "args", "exc_info")))
         vars(record).update(fields)
-    else:
-        record = logging.makeLogRecord(fields)
-    # A handler or a filter of the test must not end the thread. pytest's handlers raise their errors, for example.
-    with suppress(Exception):
         logging.root.manager.getLogger(record.name).handle(record)
 
 

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 import kstore
 from kstore.errors import ClosedError
+from kstore.testing.child import EXECUTABLE
 from kstore.testing.child.forwarding import Forwarding
 from kstore.testing.child.threads import Flag, current_thread_id, new_lock, start_thread
 
@@ -25,8 +26,14 @@ if TYPE_CHECKING:
     from kstore.testing.child.channel import Channel
     from kstore.testing.child.logs import Levels
 
-# The child imports from the same places as this process. Its arguments are our pid and those places.
-PROGRAM = "import sys; sys.path[:] = sys.argv[2:]; from kstore.testing.child.serving import main; main()"
+# The child's arguments are our pid and our `sys.path`. Its standard library comes first, because pytest has put the
+# directory of the tests before ours, and that may have a package such as `logging`.
+PROGRAM = (
+    "import sys; own = [each for each in sys.path if each == sys._stdlib_dir or each.endswith(('.zip', 'lib-dynload'))]"
+    "; sys.path[:] = own + sys.argv[2:]; from kstore.testing.child.serving import main; main()"
+)
+# The byte that comes with a new channel says what it is for.
+FOR_CALLS, FOR_LOGS = b"c", b"l"
 # The number of the child's `Service`. Other objects get theirs when a call returns them.
 SERVICE = 0
 # The kinds of responses.
@@ -82,7 +89,7 @@ class Child:
             channel.close()
 
         with suppress(EOFError):  # the first call reports it
-            channel = self._new_channel()
+            channel = self._new_channel(FOR_LOGS)
             start_thread(handle_records)
         watch_levels(self._set_levels)
 
@@ -123,7 +130,7 @@ class Child:
         try:
             channel = self._idle.pop()
         except IndexError:
-            channel = self._new_channel()
+            channel = self._new_channel(FOR_CALLS)
         try:
             channel.send(request)
             channel.let_greenlets_run()
@@ -134,13 +141,13 @@ class Child:
         self._idle.append(channel)
         return response
 
-    def _new_channel(self) -> "Channel":
+    def _new_channel(self, purpose: bytes) -> "Channel":
         from kstore.testing.child.channel import Channel
 
         ours, theirs = _socket_pair()
         descriptor = theirs.fileno().to_bytes(4, sys.byteorder)
         try:
-            self._control.sendmsg([b"c"], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, descriptor)])
+            self._control.sendmsg([purpose], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, descriptor)])
             return Channel(ours.detach())
         except OSError as error:
             if self.end is None and not isinstance(error, ConnectionError):
@@ -159,7 +166,7 @@ class Child:
 
     @contextmanager
     def interrupting(self, on_death: Callable[[str], object]) -> Iterator[None]:
-        """Calls `on_death` in a signal handler if the child dies within the block.
+        """Calls `on_death` in a signal handler if the child dies within the block, or at once if it is dead.
 
         It does nothing outside the main thread, or if the program has its own handler for that signal.
         """
@@ -174,6 +181,8 @@ class Child:
                 _signal.signal(DEATH_SIGNAL, handle)
                 self._interrupted_thread = current_thread_id()
         try:
+            if self.end is not None:
+                on_death(self.end)
             yield
         finally:
             self._interrupted_thread = None
@@ -187,7 +196,7 @@ class Child:
             with suppress(OSError):
                 posix.write(2, data)
         posix.close(output)
-        how = "ended"
+        how, status = "ended", None
         with suppress(ChildProcessError):  # the program has collected the status itself
             status = posix.waitstatus_to_exitcode(posix.waitpid(self._pid, 0)[1])
             how = f"exited with status {status}" if status >= 0 else f"was killed by signal {-status}"
@@ -199,12 +208,12 @@ class Child:
             with suppress(IndexError):
                 while True:
                     self._idle.pop().close()
-            if not self._is_stopping:
+            if status != 0:
                 from kstore.embedded.paths.memory_directory import remove_abandoned
 
                 remove_abandoned()
-                if (thread_id := self._interrupted_thread) is not None:
-                    _signal.pthread_kill(thread_id, DEATH_SIGNAL)
+            if not self._is_stopping and (thread_id := self._interrupted_thread) is not None:
+                _signal.pthread_kill(thread_id, DEATH_SIGNAL)
         finally:
             self._has_ended.set()
 
@@ -267,7 +276,7 @@ def _socket_pair() -> tuple[_socket.socket, _socket.socket]:
 def _spawn(control: int, output: int) -> int:
     """Starts the child in a process group of its own, so that Ctrl-C reaches only the test's process."""
     places = [*(each for each in sys.path if isinstance(each, str)), os.path.dirname(kstore.__path__[0])]
-    command = [sys.executable, "-P", "-c", PROGRAM, str(posix.getpid()), *map(os.path.abspath, places)]
+    command = [EXECUTABLE, "-P", "-c", PROGRAM, str(posix.getpid()), *map(os.path.abspath, places)]
     streams = [(posix.POSIX_SPAWN_DUP2, source, target) for target, source in enumerate((control, output, output))]
     return posix.posix_spawn(command[0], command, posix.environ, file_actions=streams, setpgroup=0, setsigmask=())
 
@@ -278,7 +287,7 @@ def _surroundings() -> tuple[str | None, dict[Any, Any]]:
         directory = posix.getcwd()
     except OSError:  # it has been deleted
         directory = None
-    # The bytes behind `os.environ` are a hundred times faster to copy.
-    environment = dict(getattr(os.environ, "_data", os.environ))
+    # These are the bytes behind `os.environ`, and a hundred times faster to copy. A test may replace it with a mock.
+    environment = dict(os.environ if type(os.environ) is dict else posix.environ)
     environment.pop(b"PYTEST_CURRENT_TEST", None)  # it changes three times in each test
     return directory, environment

@@ -11,8 +11,9 @@ import socket
 import sys
 import threading
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
+from pickle import PicklingError
 from types import MethodType
 from typing import Any
 
@@ -21,7 +22,7 @@ from kstore.late_imports import load
 from kstore.testing.child import logs
 from kstore.testing.child.channel import Channel
 from kstore.testing.child.forwarding import Forwarding
-from kstore.testing.child.process import ERROR, EXIT_TIMEOUT_S, OBJECT, SERVICE, VALUE
+from kstore.testing.child.process import ERROR, EXIT_TIMEOUT_S, FOR_CALLS, FOR_LOGS, OBJECT, SERVICE, VALUE
 
 # The parent is also polled, because a fork of it keeps the socket open.
 PARENT_CHECK_INTERVAL_S = 0.1
@@ -54,7 +55,11 @@ class Service:
 
     def serve(self, channel: Channel) -> None:
         while True:
-            channel.send(self._respond(channel))
+            response = self._respond(channel)
+            try:
+                channel.send(response)
+            except (PicklingError, TypeError, AttributeError):
+                channel.send((ERROR, TypeError(f"the brokers' process cannot send {response!r:.1000}"), None))
 
     def _respond(self, channel: Channel) -> object:
         """Waits for a call, and carries it out. Raises EOFError."""
@@ -84,7 +89,7 @@ def main() -> None:
     try:
         load("kstore.testing.nodes")
         gc.freeze()
-        _accept_channels(int(sys.argv[1]), sender.send_all, Service().serve)
+        _accept_channels(int(sys.argv[1]), {FOR_LOGS: sender.send_all, FOR_CALLS: Service().serve})
     except BaseException:
         atexit.unregister(os._exit)  # the status must not be 0
         raise
@@ -103,7 +108,7 @@ def _close_inherited_descriptors() -> None:
                     os.close(descriptor)
 
 
-def _accept_channels(parent_pid: int, first: Callable[[Channel], None], later: Callable[[Channel], None]) -> None:
+def _accept_channels(parent_pid: int, servers: Mapping[bytes, Callable[[Channel], None]]) -> None:
     """Returns when the parent is gone, or has asked for the end."""
     control = socket.socket(fileno=0)
     control.settimeout(PARENT_CHECK_INTERVAL_S)
@@ -112,8 +117,7 @@ def _accept_channels(parent_pid: int, first: Callable[[Channel], None], later: C
             data, descriptors, *_ = socket.recv_fds(control, 1, 1)
             if not data:
                 break
-            threading.Thread(target=_run, args=(first, Channel(descriptors[0])), daemon=True).start()
-            first = later
+            threading.Thread(target=_run, args=(servers[data], Channel(descriptors[0])), daemon=True).start()
     control.detach()
 
 

@@ -17,6 +17,7 @@ import kstore
 from kstore.errors import PartlyRefusedError
 from kstore.testing import EphemeralBroker, EphemeralCluster, Fault, Snapshot, TopicRecord
 from kstore.testing.child.channel import Channel
+from tests.judge.java import wait_until
 from tests.testing.helpers import new_producer, send
 
 
@@ -161,3 +162,26 @@ def test_child_forgets_objects_without_a_stand_in():
     del broker
     with pytest.raises(KeyError):
         child.call(number, "bootstrap_servers", (), {})
+
+
+def test_any_selects_every_client(kstore_broker):
+    kstore_broker.faults.error("INVALID_RECORD", api="Produce", client_id=mock.ANY)
+    assert send(new_producer(kstore_broker), "t", "v") == "INVALID_RECORD"
+
+
+@pytest.mark.parametrize("name", ["pickle.loads", "io.BytesIO", "os.environ"])
+def test_forwarding_survives_a_mock_of_its_tools(kstore_broker, name):
+    with mock.patch(name):
+        kstore_broker.fill("t", ["v"])
+    kstore_broker.assert_topic("t", ["v"])
+
+
+def test_abandoned_wait_does_not_reach_the_next_test(kstore_broker):
+    def is_over():
+        kstore_broker.reset()
+        return waiting.done()
+
+    with ThreadPoolExecutor() as threads:
+        waiting = threads.submit(kstore_broker.time.time_out_transaction, "pay", timeout_s=200)
+        wait_until(is_over, timeout=60, what="the wait has ended")
+    assert "were reset during the wait" in str(waiting.exception())

@@ -6,6 +6,7 @@ import socket
 import struct
 import threading
 import unittest
+from unittest import mock
 
 import pytest
 
@@ -14,6 +15,9 @@ from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.join_group import JoinGroupRequest
 from kstore.testing.child.logs import RecordSender, handle_record
 from tests.judge.java import wait_until
+from tests.testing.helpers import new_producer
+
+STANDARD_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 
 
 def join_request(group):
@@ -85,3 +89,26 @@ def test_client_that_holds_the_gil_gets_a_response_that_causes_records(kstore_br
         library.send(connection.fileno(), request, len(request), 0)
         assert library.recv(connection.fileno(), ctypes.create_string_buffer(4), 4, 0) == 4
     wait_until(lambda: "orders" in caplog.text, timeout=60, what="the late records")
+
+
+def test_record_factory_gets_real_fields_and_a_failing_handler_ends_nothing(raw, caplog):
+    def factory(name, *arguments):
+        (record := logging.LogRecord(name, *arguments)).package = name.split(".")[0]
+        return record
+
+    caplog.set_level(logging.INFO)
+    logging.setLogRecordFactory(factory)
+    try:
+        join(raw, "first")
+    finally:
+        logging.setLogRecordFactory(logging.LogRecord)
+    assert {each.package for each in caplog.records} == {"kstore"}
+    with mock.patch.object(logging.Logger, "handle", side_effect=pytest.fail.Exception):
+        handle_record(vars(caplog.records[0]))
+
+
+def test_level_of_the_authorizers_logger_reaches_the_broker(new_kstore_broker, caplog):
+    broker = new_kstore_broker(config={"authorizer.class.name": STANDARD_AUTHORIZER})
+    with caplog.at_level(logging.INFO, "kafka.authorizer.logger"):
+        assert new_producer(broker).list_topics("t", timeout=60).topics["t"].error
+    assert "kafka.authorizer.logger" in {each.name for each in caplog.records}

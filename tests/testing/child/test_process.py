@@ -188,3 +188,23 @@ def test_brokers_respond_in_the_debugger(tmp_path):
     output = run_pytest(tmp_path, source, "--pdb", typed="p kstore_broker.topics\ncontinue\n")
     assert "(Pdb) {'orders': 1}" in output
     assert output.splitlines()[-1].startswith("1 failed in"), output
+
+
+FIRST_START = """
+from concurrent.futures import ThreadPoolExecutor
+
+def test_two_threads_open_the_first_brokers(new_kstore_broker, monkeypatch):
+    monkeypatch.setattr("sys.executable", "/absent/python")
+    with ThreadPoolExecutor() as threads:
+        assert [each.topics for each in threads.map(lambda _: new_kstore_broker(), range(2))] == [{}, {}]
+"""
+
+
+@pytest.mark.extended
+def test_child_starts_from_two_threads_beside_a_package_with_a_standard_name(tmp_path):
+    (tests := tmp_path / "tests").mkdir()
+    (tests / "logging").mkdir()
+    (tests / "logging/__init__.py").touch()
+    (tests / "test_first.py").write_text(FIRST_START)
+    output = run_pytest(tmp_path, "")
+    assert output.splitlines()[-1].startswith("1 passed in"), output
