@@ -4,6 +4,8 @@ A store never removes a record because of such a default. It leaves retention an
 topic itself asks for them. Then it rolls, compacts and drops tombstones no earlier than with Kafka's own defaults.
 """
 
+from typing import cast
+
 from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.embedded.standalone import config_of
 from kstore.late_imports import load
@@ -48,5 +50,6 @@ def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -
         "log.retention.ms": "-1",
     }
     for name in KEEP_MORE_IF_HIGHER:
-        keeping[BROKER_SYNONYMS[name][0][0]] = str(max(each.topic_defaults[name] for each in (own, config)))
+        highest = max(cast("float", each.topic_defaults[name]) for each in (own, config))
+        keeping[BROKER_SYNONYMS[name][0][0]] = str(highest)
     return config.with_dynamic(config.cluster, config.broker | keeping)
