@@ -287,7 +287,8 @@ def _surroundings() -> tuple[str | None, dict[Any, Any]]:
         directory = posix.getcwd()
     except OSError:  # it has been deleted
         directory = None
-    # These are the bytes behind `os.environ`, and a hundred times faster to copy. A test may replace it with a mock.
-    environment = dict(os.environ if type(os.environ) is dict else posix.environ)
+    # `posix.environ` has the bytes behind `os.environ`, which are a hundred times faster to copy.
+    replaced: object = os.environ
+    environment: dict[Any, Any] = dict(replaced if isinstance(replaced, dict) else posix.environ)
     environment.pop(b"PYTEST_CURRENT_TEST", None)  # it changes three times in each test
     return directory, environment
