@@ -1,4 +1,7 @@
-"""Measures the test fixtures: `make bench NAME=fixtures`. docs/performance.md quotes its table."""
+"""Measures the test fixtures: `make bench NAME=fixtures`. docs/performance.md quotes its table.
+
+The peer is librdkafka's mock broker, or with `FROM` the fixtures of an earlier release.
+"""
 
 import os
 import resource
@@ -13,11 +16,12 @@ from typing import NamedTuple
 
 from benchmarks.report import Figure, figure_of, report
 from benchmarks.runner import KSTORE, PEER, run_pairs
+from benchmarks.side_by_side.brokers import CHECKOUT, environment_of
 from kstore.testing import EphemeralBroker, EphemeralCluster
+from tests.judge.home import REPOSITORY
 
 SUITE_RUNS = 3
 
-# The peer is librdkafka's mock broker.
 BROKERS = {
     KSTORE: """
 from kstore.testing import EphemeralBroker
@@ -65,11 +69,19 @@ class Seconds(NamedTuple):
     cpu: float
 
 
-def time_first_message(client: dict[str, int], side: str) -> Seconds:
+def environment_for(checkout: str | None) -> dict[str, str]:
+    return {**os.environ, **environment_of(f"{CHECKOUT}{checkout or REPOSITORY}")}
+
+
+def time_first_message(client: dict[str, int], against: str | None, side: str) -> Seconds:
+    checkout = against if side == PEER else None
+    start = BROKERS[KSTORE if checkout else side]
+    if checkout and not Path(checkout, "kstore/testing/child").exists():
+        start = start.replace("process=True", "")
     settings = {"log_level": 0, **client}
-    program = f"{settings=}{BROKERS[side]}{FIRST_MESSAGE}"
+    program = f"{settings=}{start}{FIRST_MESSAGE}"
     began, cpu_before = time.monotonic(), cpu_of_children()
-    ended = float(subprocess.check_output([sys.executable, "-c", program]))
+    ended = float(subprocess.check_output([sys.executable, "-c", program], env=environment_for(checkout)))
     return Seconds(ended - began, cpu_of_children() - cpu_before)
 
 
@@ -79,12 +91,14 @@ def cpu_of_children() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def run_suite() -> None:
+def time_suite(against: str | None, side: str) -> float:
     """Without the other plugins that kstore's own tests install."""
+    environment = environment_for(against if side == PEER else None) | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "test_topics.py").write_text(SUITE)
-        environment = {**os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+        began = time.monotonic()
         subprocess.check_output([sys.executable, "-m", "pytest", "-q", "-pkstore"], cwd=directory, env=environment)
+        return time.monotonic() - began
 
 
 def time_calls(name: str, call: Callable[[], object], rounds: int) -> Figure:
@@ -96,10 +110,10 @@ def time_calls(name: str, call: Callable[[], object], rounds: int) -> Figure:
     return Figure(name, "ms", [], durations_ms)
 
 
-def main(rounds: int = 15) -> None:
+def main(against: str | None = None, rounds: int = 15) -> None:
     figures = []
     for label, client in CLIENTS.items():
-        run = partial(time_first_message, client)
+        run = partial(time_first_message, client, against)
         run_pairs(BROKERS, run, 1)  # It warms the caches.
         runs = run_pairs(BROKERS, run, rounds, swaps=False)
         name = f"start of Python to the first consumed message, {label}"
@@ -107,9 +121,8 @@ def main(rounds: int = 15) -> None:
         figures.append(
             figure_of("the same in CPU time, up to the exit", "ms", runs, lambda seconds: 1000 * seconds.cpu)
         )
-    figures.append(
-        time_calls("pytest with 1,000 tests that fill and check a topic", run_suite, min(rounds, SUITE_RUNS))
-    )
+    suites = run_pairs(BROKERS if against else [KSTORE], partial(time_suite, against), min(rounds, SUITE_RUNS))
+    figures.append(figure_of("pytest with 1,000 tests that fill and check a topic", "s", suites, float))
     for name, kind in (("broker", EphemeralBroker), ("cluster", EphemeralCluster)):
         with kind(process=True) as brokers:
             figures.append(
@@ -119,4 +132,4 @@ def main(rounds: int = 15) -> None:
             brokers.fill("t", [bytes(100)] * 10_000)
             restore = partial(brokers.restore, brokers.snapshot())
             figures.append(time_calls(f"restore 10,000 records in 10 partitions, {name}", restore, rounds))
-    print(report(figures, peer="librdkafka's mock"))
+    print(report(figures, peer="other kstore" if against else "librdkafka's mock"))
