@@ -4,8 +4,10 @@ The model limits dirty pages, but not the page cache, and keeps the written byte
 measured beside it.
 """
 
+import fcntl
 import os
 import signal
+import struct
 import subprocess
 import sys
 import tempfile
@@ -23,6 +25,8 @@ QUEUE = {"max_sectors_kb": "256", "nr_requests": "32", "read_ahead_kb": "128", "
 # A machine with 4 GiB allows about 700 MB of dirty pages.
 DIRTY_LIMITS = {"strict_limit": "1", "max_bytes": "700000000"}
 NO_DIRTY_LIMITS = {"strict_limit": "0", "max_ratio": "100"}
+# FS_IOC_SHUTDOWN, and its flag NOLOGFLUSH.
+SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, struct.pack("I", 2)
 FILE_SYSTEMS = {
     "ext4": ("mkfs.ext4", "-q", "-T", "largefile", "-N", "60000", "-E", "nodiscard,assume_storage_prezeroed=1"),
     "xfs": ("mkfs.xfs", "-q", "-K"),
@@ -46,6 +50,16 @@ class Volume(NamedTuple):
     def evict_metadata(self) -> None:
         """Drops the blocks of inodes, directories and bitmaps that ext4 has read."""
         drop_pages(Path("/dev", self.block.name))
+
+    def cut_power(self) -> None:
+        """The file system writes nothing more, and fails all changes until `mount_again`."""
+        descriptor = os.open(self.path, os.O_RDONLY)
+        fcntl.ioctl(descriptor, SHUT_DOWN, WITHOUT_FLUSH)
+        os.close(descriptor)
+
+    def mount_again(self) -> None:
+        run("umount", self.path)
+        run("mount", "-o", "noatime", Path("/dev", self.block.name), self.path)
 
     @contextmanager
     def hanging(self) -> Iterator[None]:

@@ -1,9 +1,7 @@
 """Mapped appends on real file systems that lose power, fill up, fail and hang (rule mapped-append)."""
 
-import fcntl
 import mmap
 import os
-import struct
 import subprocess
 import sys
 import threading
@@ -26,8 +24,6 @@ from tests.log.test_mapped_appends import FIRST, kill, mapped
 
 pytestmark = [pytest.mark.slow, pytest.mark.fuse]
 
-# FS_IOC_SHUTDOWN with its flag NOLOGFLUSH: the file system writes nothing more, and fails all changes.
-SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, struct.pack("I", 2)
 VALUE = b"v" * 1000
 
 
@@ -37,12 +33,6 @@ def volume(request):
         (volume.path / "data").mkdir()
         run("sync", "-f", volume.path)
         yield volume
-
-
-def shut_down(volume):
-    descriptor = os.open(volume.path, os.O_RDONLY)
-    fcntl.ioctl(descriptor, SHUT_DOWN, WITHOUT_FLUSH)
-    os.close(descriptor)
 
 
 def fill_disk(volume):
@@ -71,10 +61,9 @@ def test_flushed_records_survive_a_power_cut_and_the_others_leave_no_gap(volume,
         # The disk has a later piece, and lacks an earlier one.
         with mmap.mmap(log.segments.active.records.fileno(), 0) as pages:
             pages.flush(len(pages) - PIECE_BYTES, PIECE_BYTES)
-        shut_down(volume)
+        volume.cut_power()
         kill(manager)
-        run("umount", volume.path)
-        run("mount", Path("/dev", volume.block.name), volume.path)
+        volume.mount_again()
 
 
 def test_full_disk_refuses_an_append_and_stays_online(volume, managers):
@@ -122,7 +111,7 @@ def test_failed_file_system_fails_the_directory(volume, managers):
     manager = managers(volume.path / "data")
     log = mapped(create(manager))
     fill(log, 1)
-    shut_down(volume)
+    volume.cut_power()
     with pytest.raises(KafkaStorageError):
         fill(log, 200, value=VALUE)
     assert log.log_dir.failure is not None

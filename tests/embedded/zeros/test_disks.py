@@ -13,7 +13,7 @@ import pytest
 import kstore
 from benchmarks.cloud_volume.volume import run
 from tests.embedded.logs import fill_flushed, first_segment, in_a_child, offsets, zeros_of
-from tests.log.test_mapped_disks import shut_down, volume  # noqa: F401
+from tests.log.test_mapped_disks import volume  # noqa: F401
 
 pytestmark = [pytest.mark.slow, pytest.mark.fuse]
 
@@ -50,7 +50,7 @@ def live_until_a_power_cut(disk, log, life):
         for start in range(0, len(pages), mmap.PAGESIZE):
             if chance.random() < 0.7:
                 pages.flush(start, min(mmap.PAGESIZE, len(pages) - start))
-    shut_down(disk)
+    disk.cut_power()
     return {"found": found, "written": found + [life] * (flushed + UNFLUSHED)}
 
 
@@ -68,8 +68,7 @@ def test_flushed_records_survive_power_cuts_and_the_others_leave_no_gap(disk, op
         assert (found, result["errors"]) == (written[: len(found)], [])
         assert len(found) >= len(written) - UNFLUSHED
         written = result["written"]
-        run("umount", disk.path)
-        run("mount", Path("/dev", disk.block.name), disk.path)
+        disk.mount_again()
 
 
 def fill_disk(filler):
