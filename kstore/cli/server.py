@@ -11,6 +11,7 @@ NOT_EPHEMERAL = {
     "metrics_port": "--metrics-port",
     "from_environment": "--from-environment",
     "check": "--check",
+    "durable": "--durable",
     "mapped_appends": "--mapped-appends",
     "scrub_rate": "--scrub-rate",
     "scrub_interval": "--scrub-interval",

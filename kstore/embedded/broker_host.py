@@ -275,8 +275,9 @@ class BrokerHost(Guard):
         steps = TopicTruncation(truncation, context.replicas, context.effects)
 
         async def truncate() -> None:
-            with steps:
-                await topics.change(steps.raise_epoch, on_written=steps.truncate)
+            async with context.journals.without(truncation.partition.log):
+                with steps:
+                    await topics.change(steps.raise_epoch, on_written=steps.truncate)
 
         # After a Ctrl-C it would go on, and remove the records that the program appends meanwhile.
         uninterrupted(lambda: self.run(truncate()))
@@ -353,7 +354,8 @@ class BrokerHost(Guard):
         compacting, tasks = Compacting(self.logs, partition, self.clock), self.app.tasks
 
         async def compact() -> None:
-            await tasks.clean_now(partition.log, compacting.take)
+            async with self.app.context.journals.without(partition.log):
+                await tasks.clean_now(partition.log, compacting.take)
             self.check()  # A stop cancels the cleaning.
             if (error := compacting.error) is not None:
                 raise error

@@ -28,6 +28,8 @@ DELETED_TOPICS_FILE = ".kstore_deleted_topics"
 FAILED_FILE = ".kstore_failed"
 PULSE_FILE = ".kstore_pulse"
 SCRUB_FILE = ".kstore_scrub"
+# It is not hidden, so that Kafka refuses to start beside it.
+JOURNAL_DIR = "kstore_journal"
 
 PARTITION_METADATA = "partition.metadata"
 LEADER_EPOCH_CHECKPOINT = "leader-epoch-checkpoint"
@@ -165,6 +167,11 @@ FILES = {
             SCRUB_FILE,
             "the position of [the scrub](../failures/damage.md), and the segments with known damage, as JSON",
             "the scrub starts a new round",
+        ),
+        KnownFile(
+            JOURNAL_DIR,
+            "a directory with [the journal](../internals/journal.md) of a broker with `--durable`, until a clean stop",
+            "after a power cut, acknowledged records are lost",
         ),
     ),
     Location.PARTITION: (

@@ -96,6 +96,9 @@ class Tasks:
             wanted.append((BEAT_MS, context.tiering.tend))
         if context.certificates is not None:
             wanted.append((context.certificates.CHECK_MS, context.certificates.check))
+        for keeper in context.journals.keepers.values():
+            context.start_task(keeper.tend())
+            wanted.append((keeper.CHECK_MS, keeper.tend))
         wanted += context.backend.periodic_tasks()
         self._running = [context.loop.create_task(self._repeat(*each)) for each in wanted]
 
@@ -278,6 +281,7 @@ class Tasks:
             await self._context.tiering.run_all_rounds()
             await self.tend_logs()
         await self._finish_rest()
+        await self._context.journals.retire_all()
         while True:
             await self.clean_logs()
             await self._context.backend.answer_cleaner()

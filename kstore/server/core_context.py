@@ -22,6 +22,7 @@ from kstore.server.requests.fetch_session import FetchSessionCache
 from kstore.server.requests.flusher import Flusher
 from kstore.server.requests.held_writers import HeldWriters
 from kstore.server.requests.hung_disks import HungDisks
+from kstore.server.requests.journals import Journals
 from kstore.server.requests.log_starts import LogStarts
 from kstore.server.requests.loop_relief import LoopRelief
 from kstore.server.topic_stats import Traffic
@@ -50,6 +51,7 @@ class CoreContext(ContextCore):
         "flusher",
         "held_writers",
         "hung_disks",
+        "journals",
         "log_starts",
         "loop",
         "loop_delays",
@@ -82,6 +84,7 @@ class CoreContext(ContextCore):
     flusher: Flusher
     held_writers: HeldWriters
     hung_disks: HungDisks
+    journals: Journals
     log_starts: LogStarts
     loop: asyncio.AbstractEventLoop
     # How late the event loop runs a timer. It is measured only with --metrics-port.

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from kstore import __version__
 from kstore.errors import ConfigError, KstoreError
-from kstore.server.config.config_keys import without_secrets
+from kstore.server.config.config_keys import DURABLE, without_secrets
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.healing.settings import DEFAULT_SCRUB, ScrubSettings
 
@@ -49,6 +49,11 @@ def new_parser() -> argparse.ArgumentParser:
         type=int,
         default=9092,
         help="the port on localhost, if you give no configuration file (default: 9092; 0 chooses a free one)",
+    )
+    parser.add_argument(
+        "--durable",
+        action="store_true",
+        help="acknowledge nothing before it is on the disk, so that a power cut loses no acknowledged record",
     )
     parser.add_argument(
         "--metrics-port",
@@ -147,13 +152,14 @@ def topic_with_size(text: str) -> "tuple[str, TopicSize]":
 
 
 def load_config(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> ServerConfig:
+    overrides = [*options.override, f"{DURABLE.name}=true"] if options.durable else options.override
     if options.from_environment:
         from kstore.server.config.environment.loading import config_from_environment
 
-        return config_from_environment(environment, options.properties, options.override)
+        return config_from_environment(environment, options.properties, overrides)
     if options.properties is not None:
-        return ServerConfig.from_file(options.properties, options.override)
-    return ServerConfig.from_arguments(options.data_dir, options.port, options.override)
+        return ServerConfig.from_file(options.properties, overrides)
+    return ServerConfig.from_arguments(options.data_dir, options.port, overrides)
 
 
 def print_check(config: ServerConfig) -> None:

@@ -8,9 +8,10 @@ from tests.docs.test_guarantees import names_in, references
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 REPLICATION = (REPOSITORY / "docs" / "internals" / "replication.md").read_text()
-# Kafka's tiered storage has another design, so these rules name no source in it.
+# Kafka's tiered storage has another design, and Kafka has no journal, so these rules name no source in it.
 TIERED = (REPOSITORY / "docs" / "internals" / "tiered-storage.md").read_text()
-TEXT = f"{REPLICATION}\n{TIERED}\n"
+JOURNAL = (REPOSITORY / "docs" / "internals" / "journal.md").read_text()
+TEXT = f"{REPLICATION}\n{TIERED}\n{JOURNAL}\n"
 RULES = re.findall(r"^\*\*([a-z]+(?:-[a-z]+)+)\*\*: ", TEXT, re.MULTILINE)
 
 # `(rule acks-all)`, `rules a-b, c-d and e-f`; a line may end inside.

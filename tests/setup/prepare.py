@@ -31,6 +31,7 @@ PACKAGES: dict[str, Callable[[], bool]] = {
     "chromium-driver": lambda: shutil.which("chromedriver") is not None,
     "iproute2": lambda: shutil.which("ip") is not None,
     "bindfs": lambda: shutil.which("bindfs") is not None,
+    "rsync": lambda: shutil.which("rsync") is not None,
     "librdkafka-dev": lambda: Path("/usr/include/librdkafka/rdkafka.h").exists(),
     "libssl-dev": lambda: Path("/usr/include/openssl/ssl.h").exists(),
     "xfsprogs": lambda: shutil.which("mkfs.xfs") is not None,

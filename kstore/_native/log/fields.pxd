@@ -13,6 +13,7 @@ cdef class LogDirCore:
     cdef public object failure
     cdef public DiskSpaceCore space
     cdef public WritebackCore writeback
+    cdef public object journal
     cdef public dict changed_partitions
     cdef public int64_t change_round
 

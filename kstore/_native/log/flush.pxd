@@ -1,5 +1,7 @@
 from libc.stdint cimport int64_t
 
+from kstore._native.log.segment cimport SegmentCore
+
 
 cdef class FlushJobCore:
     cdef readonly object directory
@@ -7,6 +9,9 @@ cdef class FlushJobCore:
     cdef readonly object durability
     cdef readonly int64_t truncations
     cdef readonly int64_t offset
+    # The place of `offset`. The segment is None unless that was the log end.
+    cdef SegmentCore segment
+    cdef int64_t position
     cdef readonly list records
     cdef public list names
     cdef public int64_t changes

@@ -83,6 +83,8 @@ def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is
     durability, state, epochs = log._durability, log.producer_state, log.leader_epoch_cache
     cdef SegmentCore active = log._active
     cdef FlushJobCore job = log._job_type(log, offset)
+    if offset == end_offset:
+        job.segment, job.position = active, active.size
     cdef bint is_due = not is_awaited or offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT
     cdef bint has_sealed = bool(durability.sealed) or log.recovery_point < active.base_offset
     try:
@@ -133,6 +135,8 @@ def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
     if isinstance(log._active._records, FileRecords):
         (<FileRecords>log._active._records).count_flush(may_add_zeros(log), now_ms)
     if job.truncations == log._truncations and job.offset > log.recovery_point:
+        if job.offset >= log.journaled_offset:
+            log.durable_segment, log.durable_position = job.segment, job.position
         log.recovery_point = min(job.offset, log.log_end_offset)
         for segment in job.sealed:
             segment.release_descriptors(is_durable=True)

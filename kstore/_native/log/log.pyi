@@ -48,6 +48,15 @@ class LogPosition:
     def set(self, offset: int, segment: SegmentCore | None, position: int) -> None: ...
 
 class LogCore:
+    journaled_offset: int
+    journal_start_offset: int
+    journal_holds: int
+    aborted_end_offset: int
+    durable_segment: Segment | None
+    @property
+    def durable_offset(self) -> int: ...
+    @property
+    def settled_offset(self) -> int: ...
     @property
     def first_unstable_position(self) -> LogPosition: ...
     @property

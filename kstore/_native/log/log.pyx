@@ -188,6 +188,7 @@ cdef class LogPosition:
 
 cdef class LogCore:
     def __cinit__(self):
+        self.journal_start_offset = INT64_MAX
         self.end = LogPosition()
         self.bound = LogPosition()
         self.read_end = LogPosition()
@@ -217,12 +218,25 @@ cdef class LogCore:
         return unstable if 0 <= unstable < self.high_watermark else self.high_watermark
 
     @property
+    def durable_offset(self):
+        """End of the records that survive a power cut. Above the recovery point only the journal may have them."""
+        return self.durable_end()
+
+    cdef int64_t durable_end(self) noexcept:
+        return max(self.recovery_point, self.journaled_offset)
+
+    @property
+    def settled_offset(self):
+        """Segments below it may be rewritten, because neither recovery nor a replay of the journal needs them."""
+        return min(self.recovery_point, self.journal_start_offset)
+
+    @property
     def must_flush(self):
         """True if `flush.messages` requires a flush before the last append is acknowledged."""
         return self.needs_flush()
 
     cdef bint needs_flush(self) noexcept:
-        return self.log_end_offset - self.recovery_point >= self.flush_messages
+        return self.log_end_offset - self.durable_end() >= self.flush_messages
 
     cdef int check_online(self) except -1:
         if self.log_dir.failure is not None:

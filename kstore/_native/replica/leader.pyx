@@ -218,7 +218,7 @@ cdef class LeaderCore:
 
     cdef int64_t own_end(self) noexcept:
         """If `flush.messages` is set, records that are not flushed do not count (UnifiedLog.append flushes first)."""
-        return self.log.recovery_point if self.log.needs_flush() else self.log.log_end_offset
+        return self.log.durable_end() if self.log.needs_flush() else self.log.log_end_offset
 
     cdef bint raise_high_watermark(self, int64_t end) except -1:
         cdef ReplicaState state

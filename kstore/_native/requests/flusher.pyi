@@ -3,6 +3,7 @@ from collections.abc import Callable, Mapping
 
 from kstore._native.durations import Durations
 from kstore.errors import KafkaError
+from kstore.log.journal.journal import Journal
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
 
@@ -10,6 +11,7 @@ class FlushRequest: ...
 
 class FlusherCore:
     durations: Durations
+    journals: list[Journal]
 
     def is_syncing(self, log: PartitionLog) -> bool: ...
     def flush_all(
@@ -18,6 +20,7 @@ class FlusherCore:
         on_done: Callable[[dict[Partition, KafkaError]], object],
         *,
         is_leader: bool = True,
+        is_direct: bool = False,
     ) -> None: ...
     def _continue(self, waiters: list[tuple[FlushRequest, Partition]], ended: list[FlushRequest]) -> int: ...
 

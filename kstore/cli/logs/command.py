@@ -418,7 +418,9 @@ def run_dump(options: argparse.Namespace) -> int:
     try:
         with suppress(BrokenPipeError):  # The damage that a reader has seen before it left still counts.
             for path in options.paths:
-                for file in find_files(path):
+                files = find_files(path)
+                dump.report_journal(path)
+                for file in files:
                     if options.only is None or file.kind in options.only:
                         dump.file(file)
                 dump.report_emptied_partitions(path)

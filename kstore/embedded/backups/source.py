@@ -36,6 +36,7 @@ from kstore.log.file_table import (
     Location,
     names_in_backup,
 )
+from kstore.log.journal.readers import unreplayed
 from kstore.log.partition.gaps import lost_segments
 from kstore.log.segment.end_verdict import flushed_offset_of
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_file, read_offsets
@@ -89,6 +90,8 @@ class Source:
         self.roots = roots
         for root in filter(has_segments, roots):
             raise BackupError(f"{root} is one partition: back up its log directory, {os.path.dirname(root)}")
+        for reason in filter(None, map(unreplayed, roots)):
+            raise BackupError(reason)
         owners = [read_meta_properties(root) for root in roots]
         self.owner = owners[0]
         if len({owner and (owner.cluster_id, owner.node_id) for owner in owners}) > 1 or (roots[1:] and not self.owner):

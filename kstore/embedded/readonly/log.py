@@ -30,7 +30,14 @@ from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.embedded.readonly.transaction_scan import TransactionScan
-from kstore.errors import ClosedError, ConfigError, KstoreError, OffsetOutOfRangeError, UnknownTopicOrPartitionError
+from kstore.errors import (
+    ClosedError,
+    ConfigError,
+    KafkaStorageError,
+    KstoreError,
+    OffsetOutOfRangeError,
+    UnknownTopicOrPartitionError,
+)
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
 from kstore.log.dirs.contents import partitions_in
 from kstore.log.file_table import (
@@ -38,6 +45,7 @@ from kstore.log.file_table import (
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
 )
+from kstore.log.journal.readers import unreplayed
 from kstore.log.recoveries import losses_since
 from kstore.log.segment.end_verdict import EndState
 from kstore.log.segment.torn_writes import may_end_with_zeros
@@ -346,6 +354,12 @@ class ReadonlyLog(LogInFiles):
     """A log that another process may be writing. Created by `ReadonlyStore.log` and `Log.open(..., readonly=True)`."""
 
     _may_be_kafkas = True
+
+    def __init__(self, root: str, topic_partition: TopicPartition) -> None:
+        """Raises KafkaStorageError if a power cut has left records of the log only in a journal. Raises OSError."""
+        if (reason := unreplayed(root, topic_partition)) is not None:
+            raise KafkaStorageError(reason)
+        super().__init__(root, topic_partition)
 
     def _rewrite_watch(self) -> Callable[[int], bool]:
         """A rebuilt, restored or repaired log may end with the same batch, so `ChangedBatches` does not notice it."""

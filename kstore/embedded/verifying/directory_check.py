@@ -14,6 +14,7 @@ from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
+    JOURNAL_DIR,
     LOG_START_OFFSET_CHECKPOINT,
     META_PROPERTIES,
     PARTITION_METADATA,
@@ -21,6 +22,7 @@ from kstore.log.file_table import (
     Location,
     names_in,
 )
+from kstore.log.journal.readers import unreplayed
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.storage.cached_file import stored_offset
 from kstore.log.storage.checkpoint_file import read_offsets
@@ -67,6 +69,7 @@ class DirectoriesCheck:
         """Checks one log directory. Raises OSError."""
         self._findings.checked["directories"] += 1
         self._check_owner(path)
+        check_journal(path, None, self._findings)
         writer = writer_of(path)
         is_live, is_clean = writer is Writer.LIVE, writer is Writer.CLOSED
         checks: dict[TopicPartition, PartitionCheck] = {}
@@ -212,13 +215,20 @@ class DirectoriesCheck:
             file = describe_file(os.path.join(path, name), os.path.join(path, name))
             if name.endswith((".tmp", ".part")):
                 self._findings.note(file.label, "left-over", "is an unfinished file that has no effect")
+            elif name.startswith(JOURNAL_DIR):
+                self._findings.note(file.label, "journal", "was not replayed in full, and may have lost records")
             elif file.kind not in (OFFSETS, "properties") and name not in names_in(Location.LOG_DIR):
                 self._findings.note(file.label, "unknown", "not a file that a broker uses")
         with os.scandir(path) as entries:
             unknown = [e.name for e in entries if e.is_dir() and parse_partition_dir_name(e.name) is None]
-        for name in sorted(unknown):
+        for name in sorted(set(unknown) - {JOURNAL_DIR}):
             text = "not a partition directory; Kafka does not start with it"
             self._findings.note(os.path.join(path, name), "unknown", text)
+
+
+def check_journal(root: str, partition: TopicPartition | None, findings: Findings) -> None:
+    if (reason := unreplayed(root, partition)) is not None:
+        findings.damaged(os.path.join(root, JOURNAL_DIR), "journal", reason.removeprefix(f"{root}: "))
 
 
 def check_one_partition(path: str, findings: Findings, progress: Progress) -> None:
@@ -226,6 +236,7 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     root, name = os.path.split(os.path.realpath(path))
     partition = parse_partition_dir_name(name)
     assert partition is not None
+    check_journal(root, partition, findings)
     # Discard findings about the log directory itself, because only the partition was requested.
     above = DirectoriesCheck(Findings(), progress)
     above.read_metadata(root)

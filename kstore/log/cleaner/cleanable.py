@@ -26,14 +26,14 @@ class LogFacts(NamedTuple):
     """The data of a log that decides whether it is cleaned.
 
     `segments` has all segments, the active one last. `first_dirty_offset` is -1 if the log was never cleaned. Records
-    below `durable_offset` are fsynced.
+    below `settled_offset` are fsynced, and in no journal.
     """
 
     segments: Sequence[SegmentFacts]
     log_start_offset: int
     log_end_offset: int
     last_stable_offset: int
-    durable_offset: int
+    settled_offset: int
     first_dirty_offset: int
 
 
@@ -82,7 +82,7 @@ def cleanable_part(log: PartitionLog, now_ms: int, end_offset: int = LONG_MAX) -
     ]
     stable_offset = min(log.last_stable_offset, end_offset)
     facts = LogFacts(
-        segments, log.log_start_offset, log.log_end_offset, stable_offset, log.recovery_point, log.first_dirty_offset
+        segments, log.log_start_offset, log.log_end_offset, stable_offset, log.settled_offset, log.first_dirty_offset
     )
     return cleanable(facts, min_lag_ms=min_lag_ms, max_lag_ms=max_lag_ms, now_ms=now_ms)
 
@@ -105,11 +105,11 @@ def cleanable(facts: LogFacts, *, min_lag_ms: int, max_lag_ms: int, now_ms: int)
     ends = [segment.base_offset for segment in facts.segments[1:]]
     dirty = [segment for segment, end in zip(sealed, ends, strict=True) if end > dirty_offset]
 
-    limit = min(facts.last_stable_offset, active.base_offset, facts.durable_offset)
+    limit = min(facts.last_stable_offset, active.base_offset)
     if min_lag_ms > 0:
         young = (each.base_offset for each in dirty if each.largest_timestamp > now_ms - min_lag_ms)
         limit = min(limit, next(young, limit))
-    limit = max(limit, dirty_offset)
+    limit = min(max(limit, dirty_offset), facts.settled_offset)
     # Only segments that end at or below the limit.
     whole = [end for segment, end in zip(sealed, ends, strict=True) if end <= limit]
     end_offset = whole[-1] if whole else facts.segments[0].base_offset

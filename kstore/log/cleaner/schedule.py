@@ -137,7 +137,7 @@ def trimming_task(log: PartitionLog, now_ms: int) -> Task | None:
     if now_ms < deleted_head.due_ms(log):
         return None
     following = log.segments.higher(log.log_start_offset)
-    if following is None or following.base_offset > min(log.last_stable_offset, log.recovery_point):
+    if following is None or following.base_offset > min(log.last_stable_offset, log.settled_offset):
         return None
     disk = FileSystemSize(log.log_dir.path)
     if disk.available < log.segments.starting_from(log.log_start_offset)[0].size + disk.margin:

@@ -75,7 +75,7 @@ class FlushQueue:
         self._overdue: OrderedDict[PartitionLog, None] = OrderedDict()
         # The end offsets at the beginning of the round, of the logs that have not reached them. None between rounds.
         self._round: dict[PartitionLog, int] | None = None
-        # The recovery points of the logs for which `flush.messages` wanted a flush at the last look.
+        # The durable offsets of the logs for which `flush.messages` wanted a flush at the last look.
         self._wanting: dict[PartitionLog, int] = {}
 
     def __len__(self) -> int:
@@ -97,7 +97,7 @@ class FlushQueue:
 
         No request flushes them after a failed flush or a change of the key, and their records would stay hidden.
         """
-        before, self._wanting = self._wanting, {log: log.recovery_point for log in wanting}
+        before, self._wanting = self._wanting, {log: log.durable_offset for log in wanting}
         self.add(log for log, point in self._wanting.items() if before.get(log) == point)
 
     def take(self, count: int) -> list[PartitionLog]:

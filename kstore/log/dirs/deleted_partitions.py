@@ -62,6 +62,8 @@ class DeletedPartitions:
 
     def add(self, log: PartitionLog, now_ms: int) -> None:
         """Deletes the files of `log` later. If a read that still runs fails then, the log directory stays online."""
+        if log.log_dir.journal is not None and log.journaled_offset:
+            log.log_dir.journal.must_erase = True
         self.add_directory(log.log_dir, log.directory, now_ms)
         log.log_dir = DetachedLogDir(log.log_dir.path)
 

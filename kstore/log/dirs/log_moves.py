@@ -53,7 +53,7 @@ class Table(Protocol):
 
 def is_durable(source: PartitionLog, future: PartitionLog) -> bool:
     """True if the copy is flushed at least as far as the replica."""
-    return source.recovery_point <= max(future.recovery_point, source.log_start_offset)
+    return source.durable_offset <= max(future.recovery_point, source.log_start_offset)
 
 
 class LogMoves:

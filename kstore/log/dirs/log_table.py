@@ -16,6 +16,7 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork, LogStartsWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
+from kstore.log.dirs.journal_replays import replay_journals
 from kstore.log.dirs.load_dirs import LogDirLoader
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
@@ -49,7 +50,7 @@ class LogTable:
         producer_id_expiration_ms: int,
         takes_locks: bool = True,
     ) -> None:
-        """Creates and locks the directories. Raises ConfigError (see LogDirs)."""
+        """Creates and locks the directories, and replays their journals. Raises ConfigError (see LogDirs)."""
         self._log_dirs = LogDirs(log_dirs, cluster_id=cluster_id, node_id=node_id, takes_locks=takes_locks)
         self.dirs = self._log_dirs.dirs
         self.directory_ids = self._log_dirs.directory_ids
@@ -73,6 +74,11 @@ class LogTable:
         self._reported: set[str] = set()
         self._clean: dict[str, bool] = {}
         self.moves = LogMoves(self)
+        try:
+            replay_journals(self.live_dirs)
+        except BaseException:
+            self._log_dirs.unlock()
+            raise
 
     # --- directories ---
 
@@ -134,6 +140,12 @@ class LogTable:
                 segment.drop_handles()
         self.logs.clear()
         self.moves.futures.clear()
+        self._unlock()
+
+    def _unlock(self) -> None:
+        for log_dir in self.dirs:
+            if log_dir.journal is not None:
+                log_dir.journal.drop_files()
         self._log_dirs.unlock()
 
     # --- loading ---

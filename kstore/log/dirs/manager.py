@@ -39,6 +39,7 @@ from kstore.log.file_table import (
     LOG_START_OFFSET_CHECKPOINT,
     RECOVERY_POINT_CHECKPOINT,
 )
+from kstore.log.journal.presence import remove_journal
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.delay import renewed
 from kstore.log.storage.disk_space import (
@@ -473,7 +474,7 @@ class LogManager(LogTable):
             end_incarnation(self.dirs)
         self.logs.clear()
         self.moves.futures.clear()
-        self._log_dirs.unlock()
+        self._unlock()
         not_closed |= {log_dir: f"{log_dir.path} failed {log_dir.failure}" for log_dir in online if log_dir.failure}
         return list(not_closed.values())
 
@@ -526,4 +527,7 @@ class LogManager(LogTable):
         if is_clean and all(log.recovery_point == log.log_end_offset for log in self.logs_in(log_dir)):
             # The epoch claims that all data of the broker is complete.
             epoch = self.broker_epoch if len(self.live_dirs) == len(self.dirs) else -1
+            if log_dir.journal is not None:
+                log_dir.journal.drop_files()
+                remove_journal(log_dir.path)
             mark_clean_shutdown(log_dir.path, epoch)

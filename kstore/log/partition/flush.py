@@ -12,6 +12,7 @@ from kstore.log.file_table import PARTITION_METADATA, TRUNCATION_MARK
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
+from kstore.log.segment.segment import Segment
 from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX
 from kstore.log.storage.files import Directory
 
@@ -94,6 +95,16 @@ def sync_records(log: LogState) -> None:
         sync_record_files(log.directory)
     except OSError as error:
         raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error
+
+
+def begin_records_sync(log: LogState, segment: Segment) -> FlushJob:
+    """A job that syncs the `.log` file of one segment, and leaves the recovery point as it is. Raises OSError."""
+    job = FlushJob(log, 0)
+    if segment.is_removed:
+        job.changes = log._durability.changes  # A power cut must not bring it back without its end.
+    else:
+        job.records.append(segment.records)
+    return job
 
 
 def sync_record_files(directory: Directory) -> None:

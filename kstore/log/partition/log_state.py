@@ -170,7 +170,7 @@ class LogState(LogCore):
         return find_cold_ends(self._active, is_for_abort=is_for_abort)
 
     def index_abort(self, segment: Segment, completed: CompletedTxn) -> None:
-        self._has_aborted = True
+        self._has_aborted, self.aborted_end_offset = True, completed.last_offset + 1
         try:
             segment.index_aborted_txn(self.producer_state.aborted_txn(completed))
         except OSError as error:

@@ -49,7 +49,7 @@ from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
 from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.log.storage.tiered_note import TieredNote
-from kstore.model import NO_LEADER, TopicPartition, uuid_to_text
+from kstore.model import LONG_MAX, NO_LEADER, TopicPartition, uuid_to_text
 
 logger = logging.getLogger(__name__)
 
@@ -709,6 +709,8 @@ class PartitionLog(LogState):
         Otherwise, if the machine crashes before the next checkpoint, records that are appended after the truncation
         would count as flushed, committed, deleted or compacted.
         """
+        if self.journal_start_offset < LONG_MAX and end_offset < self.log_end_offset:
+            raise KafkaStorageError(f"{self.topic_partition} is not truncated, because its journal would undo that")
         try:
             # Check for free file descriptors first, because without them the truncation would stop half-way.
             self.directory.check_descriptors(TRUNCATION_DESCRIPTORS)
@@ -740,6 +742,7 @@ class PartitionLog(LogState):
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)
+        self.journaled_offset, self.durable_segment = min(self.journaled_offset, end_offset), None
         if self.first_dirty_offset >= 0:
             with suppress(OSError, ValueError):  # A cut offset would hide the lower ones that follow from cursors.
                 if int(self.directory.read_file(REMOVED_TOMBSTONE_FILE) or b"") >= end_offset:

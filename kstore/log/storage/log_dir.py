@@ -9,7 +9,7 @@ import errno
 import logging
 import os
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from kstore._native.log.fields import LogDirCore
 from kstore._native.system import calls
@@ -90,6 +90,14 @@ class DeletedFiles(NamedTuple):
             self.directory.delete(name)
 
 
+class DirectoryJournal(Protocol):
+    """What the logs of a directory need of its `journal.Journal`."""
+
+    must_erase: bool
+
+    def drop_files(self) -> None: ...
+
+
 class LogDir(LogDirCore):
     """One log directory. Partitions leave work for the background tasks here: `request_sync` is for a topic id or
     leader epochs, `unflushed_partitions` have a sealed segment or hidden records to flush, and
@@ -98,7 +106,7 @@ class LogDir(LogDirCore):
     `partition_dirs_synced` is the number of partition directories that existed at the last fsync of this directory.
     `checkpoints` are its checkpoint files by name. `has_flush_interval` is true once a log in it had `flush.ms`.
     `needs_descriptors` asks the logs to close files that are not in use. `space` says whether the disk is full.
-    Only the directories of a broker have a `writeback`.
+    Only the directories of a broker have a `writeback`, and only those of a durable one a `journal`.
     """
 
     __slots__ = (
@@ -160,6 +168,7 @@ class LogDir(LogDirCore):
         # The `change_round` in which the space was last measured.
         self.measured_round = 0
         self.writeback: Writeback | None = None
+        self.journal: DirectoryJournal | None = None
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}

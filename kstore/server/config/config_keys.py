@@ -31,6 +31,9 @@ OWN_DEFAULTS = {
 
 STORE_PREFIX = "rsm.config."
 
+# The only key of kstore's own. Kafka ignores it.
+DURABLE = ConfigKey("kstore.durable", "boolean", "false")
+
 # Keys that no ConfigDef of Kafka's lists but that Kafka's own plugins, tools or tiers read.
 AUTHORIZER_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
 PLUGIN_PREFIXES = ("config.providers.", "kafka.csv.metrics.", "metrics.jmx.", "rlmm.config.", STORE_PREFIX)
@@ -138,7 +141,7 @@ def needs_secured_listener(name: str) -> bool:
 def is_shown(name: str) -> bool:
     """False if the value may be a secret. An unknown key may be a secret of a plugin."""
     key = find_broker_key(name)
-    return name in AUTHORIZER_KEYS if key is None else not key.is_sensitive
+    return name in (*AUTHORIZER_KEYS, DURABLE.name) if key is None else not key.is_sensitive
 
 
 def has_swallowed_secret(name: str, value: str) -> bool:
@@ -164,7 +167,7 @@ def has_store(given: Mapping[str, str]) -> bool:
 
 
 def is_plugin_key(name: str) -> bool:
-    return name in AUTHORIZER_KEYS or name.startswith(PLUGIN_PREFIXES)
+    return name in (*AUTHORIZER_KEYS, DURABLE.name) or name.startswith(PLUGIN_PREFIXES)
 
 
 def closest_key(name: str, cutoff: float = 0.6) -> str | None:

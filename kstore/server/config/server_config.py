@@ -25,6 +25,7 @@ from kstore.server.config.cluster.controllers import PROTOCOL_MAP, Controllers, 
 from kstore.server.config.cluster.own_quorum import check_bootstrap_server
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
+    DURABLE,
     SWALLOWED_LINE,
     broker_key,
     has_store,
@@ -51,6 +52,7 @@ ONE_BROKER_DEFAULTS = {
     "transaction.state.log.replication.factor": "1",
 }
 
+FLUSH_MESSAGES = "log.flush.interval.messages"
 GROUP_PROTOCOLS = "group.coordinator.rebalance.protocols"
 # Names and Java classes in group.consumer.assignors -> names.
 ASSIGNORS = {
@@ -77,6 +79,7 @@ class ServerConfig:
     listeners: tuple[Endpoint, ...]  # those to bind: a controller's listener is not among them
     advertised_listeners: tuple[Endpoint, ...]  # the same names in the same order
     protocols: dict[str, str]  # listener -> security protocol
+    is_durable: bool  # nothing is acknowledged before it is on the disk
     is_for_localhost: bool  # the one listener is of `--port`: it serves localhost, however that resolves
     log_dirs: tuple[str, ...]
     metadata_dir: str
@@ -222,6 +225,9 @@ class ServerConfig:
         self.broker = dict(broker or {})
         if faults := faults_in(properties):
             raise ConfigError("\n".join(faults))
+        self.is_durable = bool(DURABLE.parse(self.static.get(DURABLE.name)))
+        if self.is_durable:
+            self.defaults[FLUSH_MESSAGES] = "1"
         for attribute in ServerConfig.__annotations__:
             if key := broker_key(attribute.replace("_", ".")):
                 setattr(self, attribute, self.value(key.name))
@@ -492,6 +498,10 @@ class ServerConfig:
             self._fault("log.cleaner.dedupe.buffer.size", "must be 1 MiB or more for each of log.cleaner.threads")
         self.topic_defaults = {name: broker_default(name, self.value) for name in TOPIC_KEYS}
         self.default_log_config = LogConfig.from_values(self.topic_defaults)
+        if self.is_durable and (count := self.default_log_config.flush_messages) > 1:
+            self.warnings.append(
+                f"{FLUSH_MESSAGES}={count} overrides --durable, so a power cut can lose acknowledged records"
+            )
         for name, least in DURATIONS:
             milliseconds = self.topic_defaults[name]
             assert isinstance(milliseconds, int)

@@ -62,9 +62,13 @@ class ReplicaMove:
 
         Raises KafkaError.
         """
+        if (pair := self._pair()) is None:
+            return
         try:
-            while not self._pace.stopping and (pair := self._pair()) is not None and await self._step(*pair):
-                await self._give_way(pair[0])
+            # Otherwise the journal's entries could meet another layout of the segments after a move back.
+            async with self._context.journals.without(pair[0]):
+                while not self._pace.stopping and (pair := self._pair()) is not None and await self._step(*pair):
+                    await self._give_way(pair[0])
         finally:
             if self._flush is not None:
                 await asyncio.gather(self._flush, return_exceptions=True)

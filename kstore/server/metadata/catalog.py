@@ -57,6 +57,12 @@ def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
     return tiered.for_tail(combined, own) if combined.remote_storage_enable else combined
 
 
+def warn_if_not_durable(topic: str, applied: LogConfig, config: ServerConfig) -> None:
+    if config.is_durable and applied.flush_messages > config.default_log_config.flush_messages:
+        message = "topic %s: flush.messages=%d overrides --durable, so a power cut can lose acknowledged records"
+        log.warning(message, topic, applied.flush_messages)
+
+
 def describe_applied(
     configs: Mapping[str, str], config: ServerConfig, names: Collection[str] | None = None
 ) -> list[ConfigEntry]:
@@ -124,6 +130,7 @@ def configure_logs(
 ) -> None:
     """Applies the configuration of a topic to its logs, also if a log has no role yet."""
     wanted, refusal = log_config(config, image.topic_config(topic)), tiered.refusal(config, image, topic)
+    warn_if_not_durable(topic, wanted, config)
     for key in keys:
         stored, partition = replicas.logs.logs.get(key), replicas.partitions.get(key)
         if stored is not None and refusal is not None:

@@ -19,6 +19,7 @@ from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
 from kstore.server.metrics.damage_metrics import damage_metrics
 from kstore.server.metrics.group_metrics import group_metrics
+from kstore.server.metrics.journal_metrics import journal_metrics
 from kstore.server.metrics.page import Metrics, Series, labels_of, partition_labels
 from kstore.server.metrics.quota_metrics import quota_metrics
 from kstore.server.metrics.replication_metrics import gauge, replication_metrics
@@ -55,6 +56,7 @@ def collect(context: Context, listeners: Listeners) -> Metrics:
     yield from late_logs(context)
     yield from purgatories(context)
     yield from flushes(context)
+    yield from journal_metrics(context)
     yield from writeback(context)
     yield from loop_delays(context)
     yield from stall_metrics(context.hung_disks)

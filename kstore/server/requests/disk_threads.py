@@ -105,10 +105,10 @@ class DiskThreads:
         (self._urgent if is_urgent else self._background if is_paced else self._unpaced).append(work)
         self._start()
 
-    async def run(self, function: Callable[[], object], *, is_urgent: bool = True) -> None:
+    async def run(self, function: Callable[[], object], *, is_urgent: bool = True, is_paced: bool = True) -> None:
         """Calls `function` in a thread, and raises its exception."""
         done: asyncio.Future[BaseException | None] = self._loop.create_future()
-        self.submit(DiskWork(function, partial(resolve, done)), is_urgent=is_urgent)
+        self.submit(DiskWork(function, partial(resolve, done)), is_urgent=is_urgent, is_paced=is_paced)
         if (error := await done) is not None:
             raise error
 

@@ -2,7 +2,8 @@
 
 A partition has one flush at work at a time; what is appended meanwhile shares the next one. A producer is
 answered, and consumers see its records, only when they are on the disk, where Kafka would hold up its request thread
-(UnifiedLog.append). A callback is never called before the method that takes it has returned.
+(UnifiedLog.append). With a journal, one round of it serves as the flush of many partitions. A callback is never
+called before the method that takes it has returned.
 """
 
 import asyncio
@@ -59,9 +60,9 @@ class Flusher(FlusherCore):
         self.flush_all({each: each.log.log_end_offset for each in partitions}, on_done, is_leader=False)
 
     async def flush(self, partition: Partition, end_offset: int) -> None:
-        """`flush_all` for one partition. Raises its error."""
+        """Syncs the files of one partition, even if the journal has its records. Raises the error of `flush_all`."""
         done: asyncio.Future[KafkaError | None] = self._loop.create_future()
-        self.flush_all({partition: end_offset}, lambda errors: resolve(done, errors.get(partition)))
+        self.flush_all({partition: end_offset}, lambda errors: resolve(done, errors.get(partition)), is_direct=True)
         if (error := await done) is not None:
             raise error
 

@@ -12,8 +12,11 @@ from kstore.cli.terminal.progress import Progress
 from kstore.embedded.verifying.verify import check_path, log_bytes
 from kstore.errors import ConfigError, DirectoryInUseError
 from kstore.log.dirs.dir_lock import DirLock
+from kstore.log.dirs.journal_replays import replay_journals
 from kstore.log.file_table import LOCK_FILE
+from kstore.log.journal.readers import unreplayed
 from kstore.log.storage.directory import SWAP_SUFFIX
+from kstore.log.storage.log_dir import LogDir
 from kstore.log.stored_end import has_log_dir_files, loss_of_all_segments
 from kstore.model import METADATA_TOPIC
 
@@ -27,6 +30,7 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
         raise UsageError(str(error)) from None
     root = root_of(path)
     is_alone = not has_log_dir_files(root)
+    log_dir = LogDir(root)
     with ExitStack() as resources:
         if executes:
             try:
@@ -36,6 +40,11 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
             if is_alone:
                 # With a lock file, readers would take the parent for a log directory that has crashed.
                 resources.callback(os.unlink, os.path.join(root, LOCK_FILE))
+            replay_journals([log_dir])
+            if log_dir.failure is not None:
+                raise UsageError(f"{root}: {log_dir.failure}")
+        elif (reason := unreplayed(root)) is not None:
+            raise UsageError(reason)
         logs, backups = stored_logs(path, is_alone=is_alone), {} if backup_path is None else stored_logs(backup_path)
         plans = _plan(path, logs, backups, resources, may_give_up)
         for plan in plans if backup_path is not None else ():
@@ -55,6 +64,8 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
             for name, log in logs.items()
             if not log.segments and (loss := loss_of_all_segments(log.directory.path))
         ]
+        if log_dir.has_lost_batches:
+            lost.append(f"{root}: the journal is not replayed in full, so acknowledged records may be lost")
         for plan in plans:
             _show(plan)
         possible = [plan for plan in plans if plan.changes or (plan.has_index_fault and not plan.steps)]

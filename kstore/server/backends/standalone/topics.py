@@ -30,7 +30,7 @@ from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import room_for_partitions
-from kstore.server.metadata.catalog import Catalog, Decision, apply_configs, log_config
+from kstore.server.metadata.catalog import Catalog, Decision, apply_configs, log_config, warn_if_not_durable
 from kstore.server.metadata.lost_logs import lost_logs
 from kstore.server.requests.effects import Effects
 from kstore.server.time_slices import TimeSlices
@@ -290,6 +290,8 @@ class Topics(Catalog):
         self, topic: TopicImage, known: Mapping[int, PartitionImage], image: ClusterImage, *, starting: bool
     ) -> Iterator[None]:
         config = log_config(self._config(), image.topic_config(topic.name))
+        if not known:
+            warn_if_not_durable(topic.name, config, self._config())
         for index, partition in topic.partitions.items():
             earlier = known.get(index)
             has_new_epoch = earlier is None or earlier.leader_epoch != partition.leader_epoch
