@@ -49,6 +49,7 @@ BENCHMARKS = {
         "eviction", "the often-read records that stay cached during a replay (2 minutes for each side)"
     ),
     "volume-cluster": Benchmark("cloud_volume.cluster", "three brokers on cloud volumes, and a catch-up"),
+    "durable": Benchmark("cloud_volume.durable", "a single broker with --durable on a cloud volume (an hour)"),
     "compaction": Benchmark("cloud_volume.compaction", "compaction on a cloud volume"),
     "repair": Benchmark("cloud_volume.repair", "the scrub and a repair on cloud volumes (5 minutes)"),
     "hung-disk": Benchmark(
@@ -64,7 +65,7 @@ BENCHMARKS = {
 # The options of all benchmarks, by the name of their parameter.
 OPTIONS: dict[str, dict[str, Any]] = {
     "only": {"nargs": "+", "metavar": "WORD", "help": "selects loads or rows (make: ONLY)"},
-    "on": {"nargs": "+", "metavar": "WORD", "help": "selects back ends (make: ON)"},
+    "on": {"nargs": "+", "metavar": "WORD", "help": "selects back ends or sides (make: ON)"},
     "short": {"action": "store_true", "help": "a quick look, too short to warm Kafka up (make: SHORT=1)"},
     "tiny": {"action": "store_true", "help": "only tries the requests, at a hundredth of the sizes"},
     "against": {"type": built_checkout, "metavar": "DIR", "help": "compares with this built checkout (make: FROM)"},

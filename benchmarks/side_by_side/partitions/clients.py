@@ -47,6 +47,10 @@ class JavaProcess:
                 command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=file, text=True
             )
 
+    @property
+    def pid(self) -> int:
+        return self._process.pid
+
     def ask(self, command: str) -> str:
         assert self._process.stdin is not None
         assert self._process.stdout is not None
