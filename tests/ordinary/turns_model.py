@@ -30,6 +30,8 @@ class PartitionModel:
         self.records = {}
         self.removable = set()
         self._kept_ms = {}
+        # The records that have once been old enough for a compaction.
+        self._past_lag = set()
         # The offsets of each transaction, from its first record to its marker.
         self.transactions = []
         # The first offset that the consumer group has not read, and the offsets that the share group has got.
@@ -48,6 +50,7 @@ class PartitionModel:
         self.transactions = [each for each in self.transactions if each.start < end_offset]
         self._kept_ms = {offset: kept_ms for offset, kept_ms in self._kept_ms.items() if offset < end_offset}
         self.removable &= self.records.keys()
+        self._past_lag &= self.records.keys()
         self.delivered &= self.records.keys()
         self.position = min(self.position, end_offset)
 
@@ -61,7 +64,10 @@ class PartitionModel:
                 # The first compaction fixes the deadline of a tombstone, so a later default does not extend it.
                 tombstones_ms = self._kept_ms[offset] = min(now_kept_ms, self._kept_ms.get(offset, now_kept_ms))
                 is_obsolete = latest[key] != offset or (value is None and now_ms - time_ms >= tombstones_ms)
-                if is_obsolete and now_ms - time_ms >= defaults[LAG]:
+                if now_ms - time_ms >= defaults[LAG]:
+                    self._past_lag.add(offset)
+                # As in Kafka, a longer lag does not extend the deadline that a tombstone already has.
+                if is_obsolete and (now_ms - time_ms >= defaults[LAG] or (value is None and offset in self._past_lag)):
                     self.removable.add(offset)
         elif inherits:
             kept_ms = 0 if defaults["log.retention.bytes"] >= 0 else defaults["log.retention.ms"]
