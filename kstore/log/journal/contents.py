@@ -1,6 +1,7 @@
 """Reads the live entries of a journal. The records stay in its files, because they may be too many for the memory.
 
-A power cut can tear only the last round, which nobody was told of. An invalid round before a valid one is damage.
+A power cut can tear only the last round, which is not acknowledged yet. An invalid round before a valid one is
+damage.
 """
 
 import os

@@ -180,7 +180,7 @@ class JournalKeeper:
 
 
 def _is_synced(synced: LogState, job: FlushJob) -> bool:
-    """As after a flush, the directory goes offline if somebody has removed an active segment."""
+    """False if the job has failed. A missing active segment takes the directory offline, as it does in a flush."""
     try:
         for records in job.records:
             if records.is_missing:
