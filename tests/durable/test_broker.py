@@ -52,6 +52,10 @@ def fill(broker, count=3):
         assert produce(broker, SECRET) == 0
 
 
+def test_writeback_makes_short_steps_beside_the_journal(broker):
+    assert journal_of(broker).log_dir.writeback.has_short_steps
+
+
 def test_one_round_serves_all_partitions_of_a_request(broker, client):
     client.create_topic("t", 20)
     request = produce_request({("t", number): batch(b"v", timestamp=broker.clock.now_ms()) for number in range(20)})

@@ -26,7 +26,14 @@ class WritebackCore:
     def wait_for_errors(self) -> None: ...
     def close(self) -> None: ...
     def write_for(
-        self, seconds: float, *, old_bytes: int, steady_bytes: int, max_kept_bytes: int, wake_bytes: int
+        self,
+        seconds: float,
+        *,
+        old_bytes: int,
+        steady_bytes: int,
+        max_kept_bytes: int,
+        wake_bytes: int,
+        max_step_bytes: int,
     ) -> None: ...
     def should_thread_end(self, *, is_idle: bool) -> bool: ...
 

@@ -125,7 +125,14 @@ cdef class WritebackCore:
     # --- in the thread ---
 
     def write_for(
-        self, double seconds, *, int64_t old_bytes, int64_t steady_bytes, int64_t max_kept_bytes, int64_t wake_bytes
+        self,
+        double seconds,
+        *,
+        int64_t old_bytes,
+        int64_t steady_bytes,
+        int64_t max_kept_bytes,
+        int64_t wake_bytes,
+        int64_t max_step_bytes,
     ):
         """Makes steps and sleeps for so long, or until `close`.
 
@@ -139,7 +146,7 @@ cdef class WritebackCore:
             with nogil:
                 while not self.queue.is_closed and now_ns() < end_ns:
                     kept_bytes = max(0, min(self.pace.kept_bytes(), max_kept_bytes) - steady_bytes)
-                    if self.queue.begin_step(&step, self.pace.next_bytes(), old_bytes, kept_bytes):
+                    if self.queue.begin_step(&step, min(self.pace.next_bytes(), max_step_bytes), old_bytes, kept_bytes):
                         self.write_step(&step)
                         self.queue.end_step(&step)
                     else:

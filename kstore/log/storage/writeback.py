@@ -13,9 +13,10 @@ from collections.abc import Callable, Sequence
 from itertools import pairwise
 from threading import Thread
 
-from kstore._native.storage.writeback import WritebackCore
+from kstore._native.storage.writeback import PIECE_BYTES, WritebackCore
 from kstore.isolation import isolated
 from kstore.log.storage.back_pressure import BackPressure, Resume
+from kstore.model import LONG_MAX
 
 logger = logging.getLogger(__name__)
 
@@ -30,6 +31,8 @@ KEPT_PART = 0.25
 BACKLOG_PART = 0.75
 MIN_BACKLOG_BYTES = 16 << 20
 LIMIT_CHECK_S = 10.0
+# Short steps keep up with the load if the disk completes so many in a period.
+SHORT_STEPS_PER_PERIOD = 25
 
 
 def count_steady_bytes(added: Sequence[int]) -> int:
@@ -48,6 +51,8 @@ class Writeback(WritebackCore):
         """`dirty_bytes` returns the kernel's limit. `on_error` gets a lost write, before any flush of its file ends."""
         self.writers = BackPressure()
         self.limit_bytes = MIN_BACKLOG_BYTES
+        # True beside a journal. Its rounds wait behind a step, and responses wait for the rounds.
+        self.has_short_steps = False
         self._dirty_bytes = dirty_bytes
         self._on_error = on_error
         self._limit_due_s = 0.0
@@ -83,8 +88,15 @@ class Writeback(WritebackCore):
                     steady_bytes=count_steady_bytes(added),
                     max_kept_bytes=int(KEPT_PART * self.limit_bytes),
                     wake_bytes=WAKE_BYTES,
+                    max_step_bytes=self.max_step_bytes(added[-1] - added[-2]),
                 )
             added.append(self.added_bytes)
+
+    def max_step_bytes(self, period_bytes: int) -> int:
+        """The limit of a step, after a period that has added `period_bytes`."""
+        if not self.has_short_steps or self.is_congested:
+            return LONG_MAX
+        return PIECE_BYTES * max(1, period_bytes // SHORT_STEPS_PER_PERIOD // PIECE_BYTES)
 
     def _update_limit(self) -> None:
         if time.monotonic() >= self._limit_due_s:

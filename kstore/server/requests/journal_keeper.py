@@ -47,6 +47,8 @@ class JournalKeeper:
 
     def __init__(self, log_dir: LogDir, threads: DiskThreads, clock: Clock, start_task: StartTask) -> None:
         self.journal = log_dir.journal = Journal(log_dir, lambda: start_task(self.tend()))
+        if log_dir.writeback is not None:
+            log_dir.writeback.has_short_steps = True
         self._log_dir = log_dir
         self._threads = threads
         self._clock = clock

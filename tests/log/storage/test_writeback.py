@@ -60,6 +60,24 @@ def test_each_complete_piece_is_written_once_and_the_last_page_is_not(log_dir, t
     assert log_dir.writeback.backlog_bytes == 0
 
 
+def test_short_steps_have_one_piece_under_a_light_load(log_dir, tmp_path):
+    log_dir.writeback.has_short_steps = True
+    with slow_disk() as disk:
+        disk.goes_on.set()
+        append(log_dir.writeback, file := new_file(tmp_path / "file"), 3 * PIECE_BYTES)
+        settle(log_dir.writeback, file)
+    assert max(len(positions) for _, positions in disk.written) == PIECE_BYTES
+
+
+def test_short_steps_grow_with_the_load_and_do_not_keep_a_disk_congested(log_dir):
+    writeback = log_dir.writeback
+    assert writeback.max_step_bytes(0) > 1 << 30
+    writeback.has_short_steps = True
+    assert [writeback.max_step_bytes(megabytes << 20) >> 10 for megabytes in (0, 5, 50)] == [128, 128, 2048]
+    writeback.is_congested = True
+    assert writeback.max_step_bytes(0) > 1 << 30
+
+
 def test_flushed_closed_and_truncated_files_leave_no_backlog(log_dir, tmp_path):
     writeback = log_dir.writeback
     first, flushed, closed, cut = files = [new_file(tmp_path / str(number)) for number in range(4)]
