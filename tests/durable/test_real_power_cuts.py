@@ -18,7 +18,7 @@ from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 from tests.marks import amount
 
-pytestmark = [pytest.mark.extended, pytest.mark.fuse]
+pytestmark = [pytest.mark.extended, pytest.mark.fuse, pytest.mark.timeout(amount(1200, long=3600))]
 
 PARTITIONS = 12
 WAIT_S = 120
