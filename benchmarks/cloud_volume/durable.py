@@ -69,6 +69,7 @@ CHOICES = {"only": (*LOADS, START), "on": (UNFLUSHED, RELEASE, KAFKA_SIDE)}
 WORKERS, TRANSACTIONS_OF_EACH = 16, 60
 # Both files of a journal have entries only during a checkpoint.
 FULL_RATIO = 0.5
+REPLAY_GOAL_S = 3
 
 
 class Bench:
@@ -206,4 +207,8 @@ def main(
     print(markdown(["figure", "unit", *sides, "ratio", "goal"], rows))
     for ending, values in starts.items():
         print(f"A start after a {ending} with a full journal takes {spread_text(values)} s.")
+    if starts:
+        replay_s = median(starts["power cut"]) - median(starts["kill"])
+        verdict = "met" if replay_s <= REPLAY_GOAL_S else "not met"
+        print(f"The power cut adds {replay_s:.1f} s. Goal: {REPLAY_GOAL_S} s, {verdict}.")
     print(f"Values are medians (smallest - largest). File system: {file_system}. {description()}.")
