@@ -10,7 +10,7 @@ from kstore.cli.clients.broker_connection import Address
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import PermanentError, raise_if_refused, reason, refusal
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import read_bounds
+from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.places import ByTopic, Key, by_topic, require, require_first_offsets

@@ -16,7 +16,7 @@ from confluent_kafka import AcknowledgeType, KafkaException, Message, ShareConsu
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.groups import read_groups
+from kstore.cli.inspection.groups import read_groups
 from tests.chaos.cluster import Cluster, eventually
 from tests.chaos.history import History
 from tests.chaos.load import LibrdkafkaProducer, Where, Worker, read_everything

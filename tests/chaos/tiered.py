@@ -6,8 +6,8 @@ from pathlib import Path
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import offsets_at
-from kstore.cli.figures.problems import read_problems
+from kstore.cli.inspection.offsets import offsets_at
+from kstore.cli.inspection.problems import read_problems
 from kstore.model import EARLIEST_TIMESTAMP
 from kstore.server.remote.figures import KINDS
 from tests.chaos.cluster import Cluster, eventually

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 import pytest
 
 from kstore.cli.clients.pool import Pool
-from kstore.cli.figures.monitor import Monitor
+from kstore.cli.inspection.monitor import Monitor
 from kstore.cli.terminal import progress
 from kstore.cli.terminal.progress import Progress
 

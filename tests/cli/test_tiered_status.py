@@ -6,8 +6,8 @@ import pytest
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.console.browsing import locate
-from kstore.cli.figures.archives import archive_rows, by_cause
-from kstore.cli.figures.monitor import Monitor
+from kstore.cli.inspection.archives import archive_rows, by_cause
+from kstore.cli.inspection.monitor import Monitor
 from kstore.clock import ManualClock
 from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind

@@ -3,7 +3,7 @@
 import pytest
 
 from kstore.cli.commands.topics.tiering import store_obstacles
-from kstore.cli.figures.problems import KAFKA, NO_STORE, Problems
+from kstore.cli.inspection.problems import KAFKA, NO_STORE, Problems
 from tests.judge.tiered_kafka import kstore_settings
 from tests.zk.zk_brokers import create_topic, kstore_member, wait_for_isr
 

@@ -10,7 +10,7 @@ from confluent_kafka.admin import NewTopic
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.problems import read_problems
+from kstore.cli.inspection.problems import read_problems
 from kstore.cli.main import main
 from kstore.client.stores.directory import DirectoryStore
 from kstore.client.stores.initializing import initialize

@@ -21,7 +21,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 import kstore
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.problems import read_problems
+from kstore.cli.inspection.problems import read_problems
 from kstore.cli.main import main
 from kstore.protocol.problem_kinds import ProblemKind
 from kstore.server.config.authorizer_config import ZOOKEEPER_AUTHORIZER

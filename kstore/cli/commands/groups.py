@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from confluent_kafka import KafkaError
     from confluent_kafka.admin import AdminClient, ConsumerGroupDescription, ConsumerGroupListing, MemberDescription
 
-    from kstore.cli.figures.groups import Member
+    from kstore.cli.inspection.groups import Member
 
 
 LIST_COLUMNS = (
@@ -171,8 +171,8 @@ def group_state(group: "ConsumerGroupDescription | ConsumerGroupListing") -> str
 def run_list(options: argparse.Namespace) -> int:
     """librdkafka reads the list, because -X may have a login that only it knows."""
     from kstore.cli.clients.survey import optional_survey
-    from kstore.cli.figures.groups import SHARE, read_groups
-    from kstore.cli.figures.offsets import read_bounds
+    from kstore.cli.inspection.groups import SHARE, read_groups
+    from kstore.cli.inspection.offsets import read_bounds
 
     connection, admin = connect(options)
     with connection.errors():
@@ -241,7 +241,7 @@ def describe(connection: Connection, admin: "AdminClient", name: str) -> "Consum
 
 
 def member_of(member: "MemberDescription") -> "Member":
-    from kstore.cli.figures.groups import Member
+    from kstore.cli.inspection.groups import Member
 
     assigned = member.assignment.topic_partitions if member.assignment else []
     return Member(member.member_id, member.client_id, member.host, [(each.topic, each.partition) for each in assigned])
@@ -275,7 +275,7 @@ def offset_rows(
     connection: Connection, admin: "AdminClient", name: str, group: "ConsumerGroupDescription"
 ) -> list[JsonObject]:
     """The rows whose sum `groups list` and the console show."""
-    from kstore.cli.figures.groups import Group
+    from kstore.cli.inspection.groups import Group
 
     members = [member_of(each) for each in group.members]
     committed = committed_offsets(connection, admin, name)

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.groups import SHARE, Group, read_groups
-from kstore.cli.figures.offsets import read_bounds
+from kstore.cli.inspection.groups import SHARE, Group, read_groups
+from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key
 from kstore.model import JsonObject

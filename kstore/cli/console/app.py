@@ -18,7 +18,7 @@ from starlette.staticfiles import StaticFiles
 from kstore.cli.clients.pool import Pool
 from kstore.cli.console import arguments, browsing, views
 from kstore.cli.console.writes import WRITES
-from kstore.cli.figures.monitor import MIN_PAUSE_S, Monitor
+from kstore.cli.inspection.monitor import MIN_PAUSE_S, Monitor
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.model import JsonObject
 

@@ -18,9 +18,9 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
 from kstore.cli.console.last_matches import LastMatches
 from kstore.cli.console.query import Query
-from kstore.cli.figures.offsets import offsets_at, read_bounds
-from kstore.cli.figures.records import MAX_BYTES, Chunk, RangeReader, fetch, find_place
-from kstore.cli.figures.transactions import read_open_transactions
+from kstore.cli.inspection.offsets import offsets_at, read_bounds
+from kstore.cli.inspection.records import MAX_BYTES, Chunk, RangeReader, fetch, find_place
+from kstore.cli.inspection.transactions import read_open_transactions
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key, RequestedOffset
 from kstore.cli.values.json_lines import export_line

@@ -3,9 +3,9 @@
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
-from kstore.cli.figures.configs import read_broker_config, read_topic_configs
-from kstore.cli.figures.monitor import Figures, Monitor
-from kstore.cli.figures.topics import partition_row
+from kstore.cli.inspection.configs import read_broker_config, read_topic_configs
+from kstore.cli.inspection.monitor import Figures, Monitor
+from kstore.cli.inspection.topics import partition_row
 from kstore.cli.terminal.errors import CommandError
 from kstore.model import JsonObject
 

@@ -7,9 +7,9 @@ from kstore.cli import changes
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.console import arguments
-from kstore.cli.figures.groups import SHARE, read_groups
-from kstore.cli.figures.offsets import read_bounds
-from kstore.cli.figures.records import find_place
+from kstore.cli.inspection.groups import SHARE, read_groups
+from kstore.cli.inspection.offsets import read_bounds
+from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, size_text
 from kstore.cli.terminal.places import require, require_first_offsets

@@ -14,8 +14,8 @@ from typing import NamedTuple
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import reason
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.configs import read_topic_configs
-from kstore.cli.figures.moves import list_moves
+from kstore.cli.inspection.configs import read_topic_configs
+from kstore.cli.inspection.moves import list_moves
 from kstore.cli.logs.repair.stored import StoredLog, stored_logs
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text

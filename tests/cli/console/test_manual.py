@@ -7,7 +7,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from kstore.cli.figures.problems import WORDINGS
+from kstore.cli.inspection.problems import WORDINGS
 from tests.judge.browser import running_console
 
 ROOT = Path(__file__).parents[3]

@@ -9,8 +9,8 @@ from confluent_kafka import Producer
 from kstore.cli.clients.pool import Pool
 from kstore.cli.console import browsing, last_matches, writes
 from kstore.cli.console.app import STATIC
-from kstore.cli.figures.history import History
-from kstore.cli.figures.monitor import Monitor
+from kstore.cli.inspection.history import History
+from kstore.cli.inspection.monitor import Monitor
 from kstore.cli.terminal.errors import CommandError
 from tests.cli.run import commit
 from tests.judge.browser import Console, running_console

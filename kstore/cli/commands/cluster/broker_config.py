@@ -87,7 +87,7 @@ def run_config(options: argparse.Namespace) -> int:
 
 def _check_keys(survey: "Survey", options: argparse.Namespace, values: Mapping[str, str]) -> None:
     """A broker stores any key without using it, so the command has to notice a slip."""
-    from kstore.cli.figures.configs import read_broker_config
+    from kstore.cli.inspection.configs import read_broker_config
     from kstore.cli.terminal.habits import did_you_mean
     from kstore.server.config.config_keys import find_broker_key
 
@@ -120,7 +120,7 @@ def _change(client: ClusterClient, options: argparse.Namespace, values: Mapping[
 def _check_min_isr(client: ClusterClient, min_isr: int) -> None:
     """Warns of the topics that inherit the new value."""
     from kstore.cli.clients.survey import Survey
-    from kstore.cli.figures.configs import read_topic_configs
+    from kstore.cli.inspection.configs import read_topic_configs
 
     survey = Survey(client)
     replicas = {each.topic: len(each.replicas) for each in survey.partitions.values() if len(each.replicas) < min_isr}
@@ -131,7 +131,7 @@ def _check_min_isr(client: ClusterClient, min_isr: int) -> None:
 
 def _show(survey: "Survey", options: argparse.Namespace) -> None:
     """Shows the brokers that respond, even if others do not."""
-    from kstore.cli.figures.configs import DEFAULT, read_broker_config
+    from kstore.cli.inspection.configs import DEFAULT, read_broker_config
 
     rows: list[JsonObject] = []
     missing = []

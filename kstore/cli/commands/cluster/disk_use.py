@@ -12,7 +12,7 @@ from kstore.cli.terminal.output import Column, brokers_text, print_table, size_t
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
-    from kstore.cli.figures.disks import Disks
+    from kstore.cli.inspection.disks import Disks
 
 DIRECTORY_COLUMNS = (
     Column("BROKER", "broker", right=True),
@@ -45,7 +45,7 @@ def add_disks(group: Commands) -> None:
 def run_disks(options: argparse.Namespace) -> int:
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
-    from kstore.cli.figures.disks import read_disks
+    from kstore.cli.inspection.disks import read_disks
 
     with Pool.from_options(options) as pool:
         disks = read_disks(survey := Survey(pool))

@@ -23,7 +23,7 @@ from kstore.cli.commands.topics.placement import Placement, evacuate, spread
 from kstore.cli.commands.topics.plan import PLAN_COLUMNS, Plan, print_totals
 from kstore.cli.commands.topics.throttle import throttling
 from kstore.cli.commands.topics.waiting import Deadline, wait_for_moves
-from kstore.cli.figures.topics import is_internal, total
+from kstore.cli.inspection.topics import is_internal, total
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import Column, brokers_text, count_text, one_line, print_table, size_text, some_of, warn
 from kstore.cli.terminal.places import Key

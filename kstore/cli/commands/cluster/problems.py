@@ -9,7 +9,7 @@ from kstore.cli.terminal.output import brokers_text, heading, one_line, timestam
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
-    from kstore.cli.figures.problems import Problems
+    from kstore.cli.inspection.problems import Problems
 
 WIDTH = 100
 

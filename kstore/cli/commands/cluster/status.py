@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NoReturn
 from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.cluster.problems import print_problems
 from kstore.cli.commands.topics.min_isr import MIN_ISR
-from kstore.cli.figures.health import (
+from kstore.cli.inspection.health import (
     Status,
     as_json,
     partition_groups,
@@ -34,7 +34,7 @@ from kstore.cli.terminal.output import (
 )
 
 if TYPE_CHECKING:
-    from kstore.cli.figures.monitor import Figures
+    from kstore.cli.inspection.monitor import Figures
 
 POLL_S = 0.2
 CLEAR_SCREEN = "\x1b[H\x1b[2J"
@@ -174,7 +174,7 @@ def print_status(status: Status, more_columns: Sequence[Column], most: int | Non
     controller = "no controller" if status.controller is None else f"{node} {status.controller} controls"
     print(f"{heading(f'cluster {status.cluster_id}', sys.stdout)}: {controller}")
     if status.quorum is not None and status.quorum.voters:
-        from kstore.cli.figures.quorum import COLUMNS
+        from kstore.cli.inspection.quorum import COLUMNS
 
         print_table(COLUMNS, status.quorum.voters)
     rows = [
@@ -204,7 +204,7 @@ def print_status(status: Status, more_columns: Sequence[Column], most: int | Non
 def watch(options: argparse.Namespace) -> NoReturn:
     """Goes on while no broker answers. A terminal is redrawn, and a pipe gets one status after the other."""
     from kstore.cli.clients.pool import Pool
-    from kstore.cli.figures.monitor import Monitor
+    from kstore.cli.inspection.monitor import Monitor
 
     if options.wait or options.zookeeper:
         raise UsageError("--watch cannot be used with --wait or --zookeeper")

@@ -16,11 +16,11 @@ from kstore.cli.clients.partition import partitions_of
 from kstore.cli.clients.pool import Pool, is_security_key
 from kstore.cli.clients.survey import OPTIONAL_TIMEOUT_S, Survey
 from kstore.cli.commands.topics.min_isr import min_isr_of
-from kstore.cli.figures.health import Status, status_of, topics_out_of_sync, with_problems, with_quorum
-from kstore.cli.figures.monitor import surveyed_status
-from kstore.cli.figures.moves import read_moves, with_moves
-from kstore.cli.figures.problems import Problems, read_problems
-from kstore.cli.figures.quorum import read_quorum
+from kstore.cli.inspection.health import Status, status_of, topics_out_of_sync, with_problems, with_quorum
+from kstore.cli.inspection.monitor import surveyed_status
+from kstore.cli.inspection.moves import read_moves, with_moves
+from kstore.cli.inspection.problems import Problems, read_problems
+from kstore.cli.inspection.quorum import read_quorum
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
 

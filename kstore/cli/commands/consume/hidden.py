@@ -45,7 +45,7 @@ def find_hidden_if_possible(connection: Connection, consumer: "Consumer", keys: 
 def warn_of_hidden(options: argparse.Namespace, hidden: Mapping[Key, range]) -> None:
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
-    from kstore.cli.figures.transactions import read_open_transactions
+    from kstore.cli.inspection.transactions import read_open_transactions
 
     known: dict[Key, JsonObject] = {}
     # The names are missing with a login that only librdkafka has.

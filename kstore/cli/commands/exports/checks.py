@@ -13,8 +13,8 @@ from kstore.cli.commands.exports.replay import DELETION_ADVICE, check_replayed, 
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.commands.exports.target import PROBE, ExistingTopic
 from kstore.cli.commands.exports.writing import configure_groups, set_quotas
-from kstore.cli.figures.configs import DEFAULT, read_broker_config
-from kstore.cli.figures.groups import SHARE, Group
+from kstore.cli.inspection.configs import DEFAULT, read_broker_config
+from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, one_line, some_of
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC

@@ -22,7 +22,7 @@ from kstore.cli.commands.exports.report import losses_of, say
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.commands.exports.target import read_topics
 from kstore.cli.commands.remote.restore import Restore, Wanted
-from kstore.cli.figures.groups import Group
+from kstore.cli.inspection.groups import Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, warn
 from kstore.cli.terminal.places import Bounds

@@ -12,8 +12,8 @@ from kstore.cli.commands.exports.journal import read_journal
 from kstore.cli.commands.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.commands.exports.settings import INHERITED_KEYS
-from kstore.cli.figures.groups import SHARE, Group
-from kstore.cli.figures.moves import read_moves
+from kstore.cli.inspection.groups import SHARE, Group
+from kstore.cli.inspection.moves import read_moves
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress

@@ -13,10 +13,10 @@ from kstore.cli.commands import quotas
 from kstore.cli.commands.access import acls, users
 from kstore.cli.commands.exports.model import SavedAcl, SavedQuota, Settings
 from kstore.cli.commands.exports.session import Session, chunks
-from kstore.cli.figures import configs
-from kstore.cli.figures.groups import Group, read_groups
-from kstore.cli.figures.offsets import offsets_at, read_bounds
-from kstore.cli.figures.records import Chunk, fetch
+from kstore.cli.inspection import configs
+from kstore.cli.inspection.groups import Group, read_groups
+from kstore.cli.inspection.offsets import offsets_at, read_bounds
+from kstore.cli.inspection.records import Chunk, fetch
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import ARCHIVE_HINT, Bounds, Key, require, require_first_offsets
 from kstore.cluster.access.acl_filter import AclFilter

@@ -11,8 +11,8 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading
 from kstore.cli.commands.exports.model import JOURNAL_TOPIC, Export, SavedAcl, SavedQuota, Settings
 from kstore.cli.commands.exports.session import Session
-from kstore.cli.figures.groups import SHARE_VERSIONS, Group
-from kstore.cli.figures.offsets import offsets_at
+from kstore.cli.inspection.groups import SHARE_VERSIONS, Group
+from kstore.cli.inspection.offsets import offsets_at
 from kstore.cli.terminal.places import Key, require, require_first_offsets
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError

@@ -1,7 +1,7 @@
 """`kstore remote close`: confirms that a topic is no longer tiered, for leaders that have not seen that happen."""
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.configs import read_topic_configs
+from kstore.cli.inspection.configs import read_topic_configs
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id

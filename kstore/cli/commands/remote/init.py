@@ -6,9 +6,9 @@ from os.path import normpath
 from urllib.parse import unquote
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.configs import read_topic_configs
-from kstore.cli.figures.offsets import replica_offsets
-from kstore.cli.figures.problems import read_problems
+from kstore.cli.inspection.configs import read_topic_configs
+from kstore.cli.inspection.offsets import replica_offsets
+from kstore.cli.inspection.problems import read_problems
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of, warn
 from kstore.client.stores.archive_files import with_new_write_id

@@ -21,8 +21,8 @@ from kstore.cli.commands.remote.copying import choose_saved, copy_archives
 from kstore.cli.commands.remote.init import find_other_store
 from kstore.cli.commands.remote.listing import offsets_texts
 from kstore.cli.commands.topics.alter_configs import alter_topics
-from kstore.cli.figures.configs import read_topic_configs
-from kstore.cli.figures.offsets import replica_offsets
+from kstore.cli.inspection.configs import read_topic_configs
+from kstore.cli.inspection.offsets import replica_offsets
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, size_text, some_of, warn
 from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named

@@ -163,9 +163,9 @@ def add_changes(group: Commands) -> None:
 def run_list(options: argparse.Namespace) -> int:
     """librdkafka reads the list, because -X may have a login that only it knows."""
     from kstore.cli.clients.survey import optional_survey
-    from kstore.cli.figures.disks import partition_sizes, read_disks
-    from kstore.cli.figures.offsets import read_bounds
-    from kstore.cli.figures.topics import is_internal, topic_row
+    from kstore.cli.inspection.disks import partition_sizes, read_disks
+    from kstore.cli.inspection.offsets import read_bounds
+    from kstore.cli.inspection.topics import is_internal, topic_row
 
     connection = Connection(options)
     found = connection.metadata(connection.admin()).topics
@@ -180,7 +180,7 @@ def run_list(options: argparse.Namespace) -> int:
 
 
 def run_describe(options: argparse.Namespace) -> int:
-    from kstore.cli.figures.topics import is_internal, partition_row
+    from kstore.cli.inspection.topics import is_internal, partition_row
 
     connection = Connection(options)
     admin = connection.admin()

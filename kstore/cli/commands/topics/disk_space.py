@@ -6,7 +6,7 @@ A replica that leaves a disk does not count as free space, because it stays unti
 from collections import Counter
 from collections.abc import Mapping
 
-from kstore.cli.figures.disks import Disks
+from kstore.cli.inspection.disks import Disks
 from kstore.cli.terminal.places import Key
 
 HEADROOM_PERCENT = 5

@@ -25,8 +25,8 @@ from kstore.cli.commands.topics.throttle import (
     warning_of_throttle,
 )
 from kstore.cli.commands.topics.waiting import Deadline, wait_for_moves
-from kstore.cli.figures.disks import read_disks
-from kstore.cli.figures.moves import Move, copy_progress, list_moves
+from kstore.cli.inspection.disks import read_disks
+from kstore.cli.inspection.moves import Move, copy_progress, list_moves
 from kstore.cli.terminal.errors import FAILED, CommandError
 from kstore.cli.terminal.output import Column, print_table, size_text, warn
 from kstore.cli.terminal.places import Key, parse_topic

@@ -4,10 +4,10 @@ from collections import deque
 from collections.abc import Mapping
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.configs import read_broker_values, read_topic_configs
-from kstore.cli.figures.disks import read_disks
-from kstore.cli.figures.moves import Move
-from kstore.cli.figures.problems import read_problems
+from kstore.cli.inspection.configs import read_broker_values, read_topic_configs
+from kstore.cli.inspection.disks import read_disks
+from kstore.cli.inspection.moves import Move
+from kstore.cli.inspection.problems import read_problems
 from kstore.cli.terminal.output import size_text, some_of
 from kstore.cli.terminal.places import Key
 from kstore.protocol.problem_kinds import ProblemKind

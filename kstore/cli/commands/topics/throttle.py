@@ -11,9 +11,9 @@ from kstore.cli.commands.topics import log_dirs, stalls
 from kstore.cli.commands.topics.alter_configs import alter_broker, alter_topics
 from kstore.cli.commands.topics.plan import Plan
 from kstore.cli.commands.topics.waiting import Deadline
-from kstore.cli.figures.configs import read_topic_configs
-from kstore.cli.figures.disks import read_disks
-from kstore.cli.figures.moves import list_moves
+from kstore.cli.inspection.configs import read_topic_configs
+from kstore.cli.inspection.disks import read_disks
+from kstore.cli.inspection.moves import list_moves
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
 

@@ -7,8 +7,8 @@ import argparse
 from collections.abc import Collection, Iterator
 
 from kstore.cli.clients.survey import Survey, optional_survey
-from kstore.cli.figures.offsets import offsets_at, read_bounds
-from kstore.cli.figures.problems import KAFKA, NO_STORE, Problems, read_problems
+from kstore.cli.inspection.offsets import offsets_at, read_bounds
+from kstore.cli.inspection.problems import KAFKA, NO_STORE, Problems, read_problems
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, count_text, warn
 from kstore.model import EARLIEST_LOCAL_TIMESTAMP

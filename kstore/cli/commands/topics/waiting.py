@@ -14,7 +14,7 @@ from kstore.cli.clients.survey import OPTIONAL_TIMEOUT_S, Survey
 from kstore.cli.commands.topics import log_dirs
 from kstore.cli.commands.topics.log_dirs import DirectoryMove
 from kstore.cli.commands.topics.stalls import Causes, Pace
-from kstore.cli.figures.moves import Move, copy_progress, list_moves
+from kstore.cli.inspection.moves import Move, copy_progress, list_moves
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, some_of, warn
 from kstore.cli.terminal.places import Key

@@ -9,8 +9,8 @@ from kstore.cli.terminal.output import brokers_text
 from kstore.model import JsonObject
 
 if TYPE_CHECKING:
-    from kstore.cli.figures.problems import Problems
-    from kstore.cli.figures.quorum import Quorum
+    from kstore.cli.inspection.problems import Problems
+    from kstore.cli.inspection.quorum import Quorum
 
 UNDER_REPLICATED, UNAVAILABLE, UNREADABLE = 3, 4, 5
 STATES = (OFFLINE, UNDER_MIN_ISR, SHORT)

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 
-from kstore.cli.figures.topics import total
+from kstore.cli.inspection.topics import total
 from kstore.cli.terminal.output import some_of
 from kstore.cli.terminal.places import Key
 from kstore.model import JsonObject

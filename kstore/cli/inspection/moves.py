@@ -7,7 +7,7 @@ from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import raise_if_refused
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.disks import Disks
+from kstore.cli.inspection.disks import Disks
 from kstore.cli.terminal.places import Key
 from kstore.errors import ClusterAuthorizationError
 from kstore.model import JsonObject

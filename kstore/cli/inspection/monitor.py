@@ -7,19 +7,19 @@ from typing import NamedTuple
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures import health
-from kstore.cli.figures.archives import archive_rows
-from kstore.cli.figures.configs import read_topic_configs
-from kstore.cli.figures.disks import Disks, partition_sizes, read_disks
-from kstore.cli.figures.groups import Group, read_groups
-from kstore.cli.figures.health import Status
-from kstore.cli.figures.history import KEPT_S, History, Series
-from kstore.cli.figures.moves import Move, copy_progress, read_moves, with_moves
-from kstore.cli.figures.offsets import read_bounds
-from kstore.cli.figures.problems import UNREACHABLE, Problems, read_problems
-from kstore.cli.figures.quorum import read_quorum
-from kstore.cli.figures.topics import is_internal, topic_row, total
-from kstore.cli.figures.transactions import read_open_transactions
+from kstore.cli.inspection import health
+from kstore.cli.inspection.archives import archive_rows
+from kstore.cli.inspection.configs import read_topic_configs
+from kstore.cli.inspection.disks import Disks, partition_sizes, read_disks
+from kstore.cli.inspection.groups import Group, read_groups
+from kstore.cli.inspection.health import Status
+from kstore.cli.inspection.history import KEPT_S, History, Series
+from kstore.cli.inspection.moves import Move, copy_progress, read_moves, with_moves
+from kstore.cli.inspection.offsets import read_bounds
+from kstore.cli.inspection.problems import UNREACHABLE, Problems, read_problems
+from kstore.cli.inspection.quorum import read_quorum
+from kstore.cli.inspection.topics import is_internal, topic_row, total
+from kstore.cli.inspection.transactions import read_open_transactions
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
 from kstore.model import JsonObject

@@ -7,7 +7,7 @@ import math
 from collections.abc import Iterator
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.configs import Values, read_broker_values
+from kstore.cli.inspection.configs import Values, read_broker_values
 from kstore.log.topic_keys import BROKER_SYNONYMS
 
 POLICY = "cleanup.policy"

@@ -7,8 +7,8 @@ from types import MappingProxyType
 from typing import NamedTuple
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.archives import Archives, archive_rows, by_cause
-from kstore.cli.figures.retention import read_defaults
+from kstore.cli.inspection.archives import Archives, archive_rows, by_cause
+from kstore.cli.inspection.retention import read_defaults
 from kstore.cli.terminal.output import brokers_text
 from kstore.cli.terminal.progress import duration_text
 from kstore.errors import NONE, ClusterAuthorizationError

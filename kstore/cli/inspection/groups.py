@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.topics import total
+from kstore.cli.inspection.topics import total
 from kstore.cli.terminal.places import Bounds, Key
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.error_names import error_name

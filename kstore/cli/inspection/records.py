@@ -10,7 +10,7 @@ from kstore._native.batches.record import ABORT_MARKER, Record
 from kstore.cli.clients.last_records import offsets_of_last
 from kstore.cli.clients.refusals import DENIALS, DeniedError
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import offsets_at, read_bounds
+from kstore.cli.inspection.offsets import offsets_at, read_bounds
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import ARCHIVE_HINT, Bounds, ByTopic, Key, RequestedOffset, resolve
 from kstore.error_names import error_codes, error_name

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.figures.offsets import offsets_at
+from kstore.cli.inspection.offsets import offsets_at
 from kstore.cli.terminal.places import Bounds, ByTopic, Key
 from kstore.model import LATEST_TIMESTAMP, READ_COMMITTED, JsonObject
 from kstore.protocol.messages.describe_producers import DescribeProducersRequest
