@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from benchmarks.report import figures_of, report
 from benchmarks.runner import KSTORE, run_pairs
-from kstore.cli.changes import NewTopic, commit_offsets, produce
+from kstore.cli.admin.changes import NewTopic, commit_offsets, produce
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.commands.exports.writing import create_missing

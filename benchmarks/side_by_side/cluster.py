@@ -11,8 +11,8 @@ from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from benchmarks.side_by_side.brokers import CHECKOUT, KAFKA_FLAGS, SETTINGS, Broker, environment_of
+from kstore.cli.admin.elections import ELECT_VERSION, error_codes
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.commands.topics.elect import ELECT_VERSION, error_codes
 from kstore.cli.terminal.errors import CommandError
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
 from tests.judge.java import wait_until

@@ -5,10 +5,9 @@ import signal
 import sys
 from collections.abc import Sequence
 
-from kstore.cli.commands import completion, groups, quotas
-from kstore.cli.commands.access import acls, certs, users
+from kstore.cli.clients.completers import complete_if_asked
+from kstore.cli.commands import acls, certs, completion, groups, quotas, users
 from kstore.cli.commands.cluster import command as cluster
-from kstore.cli.commands.completers import complete_if_asked
 from kstore.cli.commands.consume import command as consume
 from kstore.cli.commands.produce import command as produce
 from kstore.cli.commands.remote import command as remote

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from kstore.cli.commands import offline
+from kstore.cli.clients import offline
 from kstore.testing import TopicRecord
 from tests.chaos.cluster import eventually
 from tests.cli.run import commit

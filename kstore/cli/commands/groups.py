@@ -7,12 +7,12 @@ from enum import Enum
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from kstore.cli.clients.completers import complete_groups
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import bounds, chosen_partitions, offsets_of_time
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.clients.reader import READER_CONFIG, Reader
-from kstore.cli.commands.completers import complete_groups
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import Column, count_text, heading, print_json, print_table
@@ -203,7 +203,7 @@ def run_list(options: argparse.Namespace) -> int:
 
 
 def run_describe(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.share_groups import find_share_group
+    from kstore.cli.admin.share_groups import find_share_group
 
     connection, admin = connect(options)
     for number, name in enumerate(options.groups):
@@ -297,7 +297,7 @@ class Move(NamedTuple):
 
 
 def run_reset(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.share_groups import find_share_group, reset_share_group
+    from kstore.cli.admin.share_groups import find_share_group, reset_share_group
 
     if (options.to is None) == (options.by is None):
         raise UsageError("give either --to or --by")

@@ -1,13 +1,13 @@
 """`kstore quotas`: byte rates of users and client ids (KIP-546)."""
 
 import argparse
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
 from kstore import units
+from kstore.cli.admin.quotas import alter, describe
 from kstore.cli.clients.cluster_client import ClusterClient
+from kstore.cli.clients.completers import COMPLETION_TIMEOUT
 from kstore.cli.clients.options import add_connection
-from kstore.cli.clients.refusals import raise_if_refused
-from kstore.cli.commands.completers import COMPLETION_TIMEOUT
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, one_line, print_table
@@ -16,20 +16,14 @@ from kstore.cluster.quotas.entity import (
     DEFAULT,
     ENTITY_TYPES,
     IP,
-    MATCH_DEFAULT,
-    MATCH_NAME,
     USER,
     Entity,
     Parts,
-    parts_of,
 )
-from kstore.cluster.quotas.keys import BYTE_RATES, CLIENT_KEYS, IP_KEYS, QuotaChanges, QuotaValues
+from kstore.cluster.quotas.keys import BYTE_RATES, CLIENT_KEYS, IP_KEYS
 from kstore.errors import InvalidRequestError
-from kstore.protocol.messages.alter_client_quotas import AlterClientQuotasRequest
-from kstore.protocol.messages.describe_client_quotas import DescribeClientQuotasRequest
 from kstore.units import SIZE_UNITS
 
-VERSION = 0
 COLUMNS = (Column("ENTITY", "entity"), Column("KEY", "key"), Column("VALUE", "value", right=True))
 METAVARS = {USER: "NAME", CLIENT_ID: "ID", IP: "ADDRESS"}
 
@@ -183,40 +177,3 @@ def given_entity(options: argparse.Namespace) -> Entity:
         return Entity.of(parts)
     except InvalidRequestError as error:
         raise UsageError(str(error)) from None
-
-
-def describe(client: ClusterClient, parts: Parts) -> dict[Entity, QuotaValues]:
-    """The quotas of all entities that have these parts."""
-    components = [
-        DescribeClientQuotasRequest.ComponentData(
-            entity_type=entity_type, match_type=MATCH_DEFAULT if name is DEFAULT else MATCH_NAME, match=name
-        )
-        for entity_type, name in parts.items()
-    ]
-    response = client.send(DescribeClientQuotasRequest(components=components), VERSION)
-    raise_if_refused(response)
-    try:
-        return {
-            Entity.of(parts_of(entry.entity)): {each.key: each.value for each in entry.values}
-            for entry in response.entries or ()
-        }
-    except InvalidRequestError as error:
-        raise CommandError(f"the broker has a quota of an unknown kind: {error}") from None
-
-
-def alter(client: ClusterClient, changes: Mapping[Entity, QuotaChanges], *, validate_only: bool = False) -> None:
-    request = AlterClientQuotasRequest(entries=[_entry(*each) for each in changes.items()], validate_only=validate_only)
-    raise_if_refused(*client.send(request, VERSION).entries)
-
-
-def _entry(entity: Entity, changes: QuotaChanges) -> AlterClientQuotasRequest.EntryData:
-    return AlterClientQuotasRequest.EntryData(
-        entity=[
-            AlterClientQuotasRequest.EntityData(entity_type=entity_type, entity_name=name)
-            for entity_type, name in entity.parts.items()
-        ],
-        ops=[
-            AlterClientQuotasRequest.OpData(key=key, value=value or 0.0, remove=value is None)
-            for key, value in changes.items()
-        ],
-    )

@@ -3,7 +3,7 @@
 import argparse
 import re
 
-from kstore.cli.changes import TopicExistsError, create_topic
+from kstore.cli.admin.changes import TopicExistsError, create_topic
 from kstore.cli.clients.options import key_values
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import raise_if_refused

@@ -8,7 +8,7 @@ import json
 import os
 import re
 import sys
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TextIO
 
 from kstore.times import timestamp_text as timestamp_text
@@ -152,3 +152,7 @@ def warn_of_open_transaction(
         f"{partition}: the open transaction{name} hides {count_text(len(hidden), 'offset')} from {hidden.start} on;"
         " --uncommitted shows them, and `kstore transactions list` the transactions"
     )
+
+
+def not_live_text(broker: int, alive: Collection[int]) -> str:
+    return f"broker {broker} is not live; live brokers are {', '.join(map(str, sorted(alive)))}"

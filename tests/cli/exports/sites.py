@@ -5,11 +5,11 @@ import shutil
 from pathlib import Path
 
 from kstore._native.batches.builder import BatchBuilder
-from kstore.cli import changes
+from kstore.cli.admin import changes
+from kstore.cli.admin.alter_configs import alter_groups
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.commands.exports import reading
 from kstore.cli.commands.exports.session import Session
-from kstore.cli.commands.topics.alter_configs import alter_groups
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.server.config.authorizer_config import STANDARD_AUTHORIZER
 

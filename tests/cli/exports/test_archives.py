@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.changes import commit_offsets, empty
+from kstore.cli.admin.changes import commit_offsets, empty
 from kstore.cli.clients.pool import Pool
 from kstore.cli.terminal.output import timestamp_text
 from kstore.client.stores.catalog import find_topic

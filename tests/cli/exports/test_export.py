@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from kstore.cli.changes import empty
+from kstore.cli.admin.changes import empty
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports import reading, session
 from kstore.cli.commands.exports.directory import ExportDirectory

@@ -8,7 +8,7 @@ import pytest
 
 from kstore._native.batches.batch import iter_batches
 from kstore._native.compression_types import GZIP, NONE, ZSTD
-from kstore.cli.changes import commit_offsets
+from kstore.cli.admin.changes import commit_offsets
 from kstore.cli.inspection.records import fetch
 from kstore.model import READ_COMMITTED
 from tests.cli.exports.sites import EXPORT, IMPORT, edit, numbered, saved

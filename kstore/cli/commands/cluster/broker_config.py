@@ -4,9 +4,9 @@ import argparse
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from kstore.cli.admin.min_isr import MIN_ISR, warn_of_min_isr
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection, key_values
-from kstore.cli.commands.topics.min_isr import MIN_ISR, warn_of_min_isr
 from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import Column, brokers_text, print_json, print_table, warn
@@ -66,7 +66,7 @@ def add_config(group: Commands) -> None:
 
 def run_config(options: argparse.Namespace) -> int:
     from kstore.cli.clients.survey import Survey
-    from kstore.cli.commands.topics.reassign import not_live_text
+    from kstore.cli.terminal.output import not_live_text
 
     values = without_units(key_values(options.set, "--set"))
     if both := sorted(values.keys() & options.delete):
@@ -106,7 +106,7 @@ def _check_keys(survey: "Survey", options: argparse.Namespace, values: Mapping[s
 
 
 def _change(client: ClusterClient, options: argparse.Namespace, values: Mapping[str, str | None]) -> None:
-    from kstore.cli.commands.topics.alter_configs import alter_broker
+    from kstore.cli.admin.alter_configs import alter_broker
 
     alter_broker(client, options.broker, values)
     if (min_isr := values.get(MIN_ISR)) is not None:

@@ -1,9 +1,9 @@
 """The subcommands of `kstore cluster`."""
 
-from kstore.cli.commands.access.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.after_restore import add_after_restore
 from kstore.cli.commands.cluster.after_snapshot import add_after_snapshot
 from kstore.cli.commands.cluster.broker_config import add_config
+from kstore.cli.commands.cluster.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.disk_use import add_disks
 from kstore.cli.commands.cluster.moving_options import add_moving
 from kstore.cli.commands.cluster.status import add_status

@@ -11,13 +11,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import groupby
 
+from kstore.cli.admin.elections import elect_preferred
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.cluster.removal import Removal, warn_of_replication_factors
 from kstore.cli.commands.topics.alter_replicas import start_moves
 from kstore.cli.commands.topics.cluster_state import State
-from kstore.cli.commands.topics.elect import elect_preferred
 from kstore.cli.commands.topics.move_check import check_moves
 from kstore.cli.commands.topics.placement import Placement, evacuate, spread
 from kstore.cli.commands.topics.plan import PLAN_COLUMNS, Plan, print_totals

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NoReturn
 
+from kstore.cli.admin.min_isr import MIN_ISR
 from kstore.cli.clients.options import add_connection
 from kstore.cli.commands.cluster.problems import print_problems
-from kstore.cli.commands.topics.min_isr import MIN_ISR
 from kstore.cli.inspection.health import (
     Status,
     as_json,

@@ -10,12 +10,12 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
+from kstore.cli.admin.min_isr import min_isr_of
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import DEFAULT_TIMEOUT, key_values
 from kstore.cli.clients.partition import partitions_of
 from kstore.cli.clients.pool import Pool, is_security_key
 from kstore.cli.clients.survey import OPTIONAL_TIMEOUT_S, Survey
-from kstore.cli.commands.topics.min_isr import min_isr_of
 from kstore.cli.inspection.health import Status, status_of, topics_out_of_sync, with_problems, with_quorum
 from kstore.cli.inspection.monitor import surveyed_status
 from kstore.cli.inspection.moves import read_moves, with_moves

@@ -8,12 +8,12 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.offline import OfflinePartitions, offline_text
 from kstore.cli.clients.offsets import chosen_partitions, offsets_at, start_offsets
 from kstore.cli.clients.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.commands.consume.consumed import record_of
 from kstore.cli.commands.consume.group_offsets import GroupOffsets
 from kstore.cli.commands.consume.hidden import find_hidden, find_hidden_if_possible, warn_of_hidden
-from kstore.cli.commands.offline import OfflinePartitions, offline_text
 from kstore.cli.commands.produce.records import SECONDS
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
+from kstore.cli.admin.share_groups import read_share_group
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.refusals import DENIALS
-from kstore.cli.commands.share_groups import read_share_group
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.model import LONG_MAX

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from kstore.cli.changes import NewTopic, create_topics
+from kstore.cli.admin.changes import NewTopic, create_topics
 from kstore.cli.clients.pool import NoResponseError
 from kstore.cli.clients.refusals import reason
 from kstore.cli.commands.exports.directory import MAIN_FILE, ExportDirectory

@@ -4,11 +4,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from copy import deepcopy
 
-from kstore.cli.changes import commit_offsets, set_start_offsets
+from kstore.cli.admin import acls
+from kstore.cli.admin.changes import commit_offsets, set_start_offsets
 from kstore.cli.clients.pool import MAX_IDLE
 from kstore.cli.clients.refusals import DeniedError, reason, refusal
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.access import acls
 from kstore.cli.commands.exports import writing
 from kstore.cli.commands.exports.archives import IMPORT_MARK
 from kstore.cli.commands.exports.checks import group_conflicts, refuse, topic_conflicts

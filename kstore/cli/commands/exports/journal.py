@@ -13,7 +13,7 @@ from collections.abc import Collection
 from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 
-from kstore.cli.changes import NewTopic, produce
+from kstore.cli.admin.changes import NewTopic, produce
 from kstore.cli.commands.exports.model import JOURNAL_TOPIC
 from kstore.cli.commands.exports.reading import read_offsets, read_records
 from kstore.cli.commands.exports.session import Session

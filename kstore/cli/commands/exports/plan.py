@@ -5,7 +5,7 @@ from dataclasses import astuple, dataclass, replace
 from enum import Enum
 from statistics import median_high
 
-from kstore.cli.changes import NewTopic
+from kstore.cli.admin.changes import NewTopic
 from kstore.cli.commands.exports import settings
 from kstore.cli.commands.exports.archives import Archive, Archives, Extent, Skip
 from kstore.cli.commands.exports.batches import Measured

@@ -5,12 +5,11 @@ from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from kstore._native.batches.record import Record
+from kstore.cli.admin import acls, quotas, users
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import raise_if_refused, refusal
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands import quotas
-from kstore.cli.commands.access import acls, users
 from kstore.cli.commands.exports.model import SavedAcl, SavedQuota, Settings
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.inspection import configs

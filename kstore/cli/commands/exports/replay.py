@@ -10,7 +10,7 @@ from itertools import count
 from operator import attrgetter
 
 from kstore._native.batches.record import Record
-from kstore.cli.changes import append_batch
+from kstore.cli.admin.changes import append_batch
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports.batches import by_partition, cut, encode
 from kstore.cli.commands.exports.directory import ExportDirectory

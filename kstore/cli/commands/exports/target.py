@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kstore.cli.changes import NewTopic, create_topics
+from kstore.cli.admin.changes import NewTopic, create_topics
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.refusals import PermanentError, refusal
 from kstore.cli.clients.survey import Survey

@@ -11,8 +11,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cli.clients.librdkafka import Connection
+from kstore.cli.clients.offline import OfflinePartitions, offline_text
 from kstore.cli.clients.options import key_values
-from kstore.cli.commands.offline import OfflinePartitions, offline_text
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place, places_text
 from kstore.cli.commands.produce.records import RecordToSend

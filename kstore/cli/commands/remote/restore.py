@@ -13,14 +13,14 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
-from kstore.cli.changes import create_topic
+from kstore.cli.admin.alter_configs import alter_topics
+from kstore.cli.admin.changes import create_topic
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.pool import RETRY_S
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.remote.copying import choose_saved, copy_archives
 from kstore.cli.commands.remote.init import find_other_store
 from kstore.cli.commands.remote.listing import offsets_texts
-from kstore.cli.commands.topics.alter_configs import alter_topics
 from kstore.cli.inspection.configs import read_topic_configs
 from kstore.cli.inspection.offsets import replica_offsets
 from kstore.cli.terminal.errors import CommandError, UsageError

@@ -1,5 +1,5 @@
 """`kstore topics`: topics, their leaders and their replicas.
 
-In dependency order: min_isr, balance, placement, elect, alter_configs, plan_file, log_dirs, stalls, waiting,
-cluster_state, plan, throttle, disk_space, move_check, alter_replicas, reassign, reassign_options, tiering, command.
+In dependency order: balance, placement, elect, plan_file, log_dirs, stalls, waiting, cluster_state, plan, throttle,
+disk_space, move_check, alter_replicas, reassign, reassign_options, tiering, command.
 """

@@ -6,13 +6,13 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from kstore.cli.admin.min_isr import MIN_ISR, check_min_isr
+from kstore.cli.clients.completers import add_topic
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offsets import bounds
 from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
 from kstore.cli.clients.partition import partitions_of
-from kstore.cli.commands.completers import add_topic
 from kstore.cli.commands.topics.elect import add_elect
-from kstore.cli.commands.topics.min_isr import MIN_ISR, check_min_isr
 from kstore.cli.commands.topics.reassign_options import add_reassign
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
@@ -259,7 +259,7 @@ def run_delete(options: argparse.Namespace) -> int:
 
 
 def run_empty(options: argparse.Namespace) -> int:
-    from kstore.cli.changes import empty
+    from kstore.cli.admin.changes import empty
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
 

@@ -2,21 +2,19 @@
 
 import argparse
 import sys
-from collections.abc import Collection
 
+from kstore.cli.admin.elections import KINDS, elect_leaders
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.refusals import reason
 from kstore.cli.terminal.arguments import Commands, add_command, add_json
-from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.cli.terminal.errors import FAILED, UsageError
 from kstore.cli.terminal.output import print_json
-from kstore.cli.terminal.places import Key, by_topic, parse_topic
+from kstore.cli.terminal.places import Key, parse_topic
 from kstore.errors import ElectionNotNeededError
-from kstore.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse
+from kstore.protocol.messages.elect_leaders import ElectLeadersResponse
 
-ELECT_VERSION = 2
-KINDS = {"preferred": 0, "unclean": 1}
 NOT_NEEDED = ElectionNotNeededError.code
 
 EXAMPLES = """
@@ -63,33 +61,10 @@ def run_elect(options: argparse.Namespace) -> int:
     if options.kind == "unclean" and not options.topics:
         raise UsageError("an unclean election loses records: name the partitions")
     with ClusterClient.from_options(options) as client:
-        answer = _elect(client, options.kind, named_partitions(client, options.topics) if options.topics else None)
+        answer = elect_leaders(
+            client, options.kind, named_partitions(client, options.topics) if options.topics else None
+        )
     return print_results(answer, as_json=options.json)
-
-
-def elect_preferred(client: ClusterClient, keys: Collection[Key]) -> None:
-    """Skips the partitions whose preferred replica is not in sync. Raises CommandError."""
-    if keys:
-        _elect(client, "preferred", keys)
-
-
-def _elect(client: ClusterClient, kind: str, keys: Collection[Key] | None) -> ElectLeadersResponse:
-    wanted = None
-    if keys is not None:
-        wanted = [
-            ElectLeadersRequest.TopicPartitions(topic=topic, partitions=partitions)
-            for topic, partitions in by_topic(keys).items()
-        ]
-    request = ElectLeadersRequest(election_type=KINDS[kind], topic_partitions=wanted, timeout_ms=client.timeout_ms)
-    answer = client.send_to_controller(request, ELECT_VERSION, codes=error_codes)
-    if answer.error_code:
-        raise CommandError(reason(answer.error_code, None))
-    return answer
-
-
-def error_codes(answer: ElectLeadersResponse) -> list[int]:
-    results = [each.error_code for topic in answer.replica_election_results for each in topic.partition_result]
-    return [answer.error_code, *results]
 
 
 def print_results(answer: ElectLeadersResponse, *, as_json: bool) -> int:

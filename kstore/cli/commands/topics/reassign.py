@@ -28,7 +28,7 @@ from kstore.cli.commands.topics.waiting import Deadline, wait_for_moves
 from kstore.cli.inspection.disks import read_disks
 from kstore.cli.inspection.moves import Move, copy_progress, list_moves
 from kstore.cli.terminal.errors import FAILED, CommandError
-from kstore.cli.terminal.output import Column, print_table, size_text, warn
+from kstore.cli.terminal.output import Column, not_live_text, print_table, size_text, warn
 from kstore.cli.terminal.places import Key, parse_topic
 from kstore.model import JsonObject
 
@@ -151,10 +151,6 @@ def check_brokers(plan: Plan) -> None:
     for key in plan.changes:
         if absent := plan.receivers(key) - set(plan.state.brokers):
             raise CommandError(f"{plan.name_of(key)}: {not_live_text(min(absent), plan.state.brokers)}")
-
-
-def not_live_text(broker: int, alive: Collection[int]) -> str:
-    return f"broker {broker} is not live; live brokers are {', '.join(map(str, sorted(alive)))}"
 
 
 # --- reassignments in progress ---

@@ -4,11 +4,11 @@ import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 
+from kstore.cli.admin.alter_configs import alter_broker, alter_topics
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.pool import NoResponseError
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.topics import log_dirs, stalls
-from kstore.cli.commands.topics.alter_configs import alter_broker, alter_topics
 from kstore.cli.commands.topics.plan import Plan
 from kstore.cli.commands.topics.waiting import Deadline
 from kstore.cli.inspection.configs import read_topic_configs

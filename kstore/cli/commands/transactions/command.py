@@ -4,8 +4,8 @@ import argparse
 import sys
 from typing import TYPE_CHECKING
 
+from kstore.cli.clients.completers import add_topic
 from kstore.cli.clients.options import add_connection
-from kstore.cli.commands.completers import add_topic
 from kstore.cli.commands.transactions.requests import ask_coordinator, describe, listed, time_text
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from kstore.cli.admin.acls import VERSION, acls_of, create, rows_of
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
 from kstore.cli.clients.refusals import HasError, raise_if_refused
@@ -25,11 +26,9 @@ from kstore.cluster.access.acl import (
 )
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.networks import network_of
-from kstore.protocol.messages.create_acls import CreateAclsRequest
 from kstore.protocol.messages.delete_acls import DeleteAclsRequest
-from kstore.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
+from kstore.protocol.messages.describe_acls import DescribeAclsRequest
 
-VERSION = 1
 COLUMNS = [
     Column(key.upper(), key) for key in ("resource", "pattern", "name", "principal", "host", "operation", "permission")
 ]
@@ -150,14 +149,6 @@ def selected(client: ClusterClient, options: argparse.Namespace, default: Patter
     return [acl for acl in acls if any(each.matches(acl) for each in filters)]
 
 
-def acls_of(resource: DescribeAclsResponse.DescribeAclsResource) -> list[Acl]:
-    pattern = Pattern(ResourceType(resource.resource_type), resource.resource_name, PatternType(resource.pattern_type))
-    return [
-        Acl(pattern, each.principal, each.host, Operation(each.operation), Permission(each.permission_type))
-        for each in resource.acls
-    ]
-
-
 def run_list(options: argparse.Namespace) -> int:
     with ClusterClient.from_options(options) as client:
         print_acls(selected(client, options, PatternType.MATCH), as_json=options.json)
@@ -188,13 +179,6 @@ def run_add(options: argparse.Namespace) -> int:
     return report(acls, [[result] for result in results], as_json=options.json)
 
 
-def create(client: ClusterClient, acls: Iterable[Acl]) -> Sequence[HasError]:
-    from kstore.cluster.access.records import acl_fields
-
-    creations = [CreateAclsRequest.AclCreation(**acl_fields(acl, "resource_pattern_type")) for acl in acls]
-    return client.send(CreateAclsRequest(creations=creations), VERSION).results
-
-
 def run_delete(options: argparse.Namespace) -> int:
     with ClusterClient.from_options(options) as client:
         acls = selected(client, options, PatternType.LITERAL)
@@ -220,18 +204,3 @@ def report(acls: list[Acl], results: Sequence[Sequence[HasError]], *, as_json: b
 
 def print_acls(acls: Iterable[Acl], *, as_json: bool) -> None:
     print_table(COLUMNS, rows_of(acls), as_json=as_json)
-
-
-def rows_of(acls: Iterable[Acl]) -> list[dict[str, str]]:
-    return [
-        {
-            "resource": acl.pattern.resource_type.label,
-            "pattern": acl.pattern.pattern_type.label,
-            "name": acl.pattern.name,
-            "principal": acl.principal,
-            "host": acl.host,
-            "operation": acl.operation.label,
-            "permission": acl.permission.label,
-        }
-        for acl in sorted(set(acls))
-    ]

@@ -4,18 +4,14 @@ import argparse
 import os
 import sys
 
+from kstore.cli.admin.users import alter, describe
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
-from kstore.cli.clients.refusals import raise_if_refused
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import Column, print_table
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS
 from kstore.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
-from kstore.protocol.messages.describe_user_scram_credentials import (
-    DescribeUserScramCredentialsRequest,
-    DescribeUserScramCredentialsResponse,
-)
 from kstore.security.names import scram_name_mistake
 from kstore.security.scram_credential import MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES, ScramCredential, salt_password
 
@@ -103,7 +99,7 @@ def run_add(options: argparse.Namespace) -> int:
         raise UsageError("the password is empty")
     mechanism, iterations = options.mechanism, options.iterations
     if (options.data_dir, options.zookeeper, options.server_config) != (None, None, None):
-        from kstore.cli.commands.access.offline_users import store_user
+        from kstore.cli.admin.offline_users import store_user
 
         store_user(options, {mechanism: ScramCredential.from_password(mechanism, password, iterations)})
     else:
@@ -153,17 +149,3 @@ def read_password() -> str:
     except EOFError:
         return ""
     return password
-
-
-def describe(
-    client: ClusterClient, names: list[str]
-) -> list[DescribeUserScramCredentialsResponse.DescribeUserScramCredentialsResult]:
-    users = [DescribeUserScramCredentialsRequest.UserName(name=name) for name in names]
-    response = client.send(DescribeUserScramCredentialsRequest(users=users), 0)
-    raise_if_refused(response, *response.results)
-    return list(response.results)
-
-
-def alter(client: ClusterClient, request: AlterUserScramCredentialsRequest) -> None:
-    response = client.send_to_controller(request, 0, codes=lambda found: [each.error_code for each in found.results])
-    raise_if_refused(*response.results)

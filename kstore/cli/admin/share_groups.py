@@ -40,7 +40,7 @@ def find_share_group(options: argparse.Namespace, name: str) -> ShareGroup | Non
 
 
 def reset_share_group(options: argparse.Namespace, name: str, offsets: Mapping[Key, int]) -> None:
-    from kstore.cli.changes import set_start_offsets
+    from kstore.cli.admin.changes import set_start_offsets
 
     with Pool.from_options(options) as pool:
         set_start_offsets(Survey(pool), name, offsets)

@@ -1,1 +1,0 @@
-"""Commands for security. Files in dependency order: acls, offline_users, users, certs, close_zookeeper."""
