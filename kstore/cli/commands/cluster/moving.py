@@ -15,15 +15,15 @@ from kstore.cli.admin.elections import elect_preferred
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.cluster.removal import Removal, warn_of_replication_factors
-from kstore.cli.commands.topics.alter_replicas import start_moves
-from kstore.cli.commands.topics.cluster_state import State
-from kstore.cli.commands.topics.move_check import check_moves
-from kstore.cli.commands.topics.placement import Placement, evacuate, spread
-from kstore.cli.commands.topics.plan import PLAN_COLUMNS, Plan, print_totals
-from kstore.cli.commands.topics.throttle import throttling
-from kstore.cli.commands.topics.waiting import Deadline, wait_for_moves
 from kstore.cli.inspection.topics import is_internal, total
+from kstore.cli.moves.alter_replicas import start_moves
+from kstore.cli.moves.cluster_state import State
+from kstore.cli.moves.move_check import check_moves
+from kstore.cli.moves.placement import Placement, evacuate, spread
+from kstore.cli.moves.plan import PLAN_COLUMNS, Plan, print_totals
+from kstore.cli.moves.removal import Removal, warn_of_replication_factors
+from kstore.cli.moves.throttle import throttling
+from kstore.cli.moves.waiting import Deadline, wait_for_moves
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import Column, brokers_text, count_text, one_line, print_table, size_text, some_of, warn
 from kstore.cli.terminal.places import Key

@@ -3,7 +3,7 @@
 import argparse
 
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.commands.topics.reassign_options import add_execution, check_execution
+from kstore.cli.moves.options import add_execution, check_execution
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 
 REBALANCE_EXAMPLES = """

@@ -7,16 +7,18 @@ from collections.abc import Collection, Mapping, Sequence
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import DeniedError
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.topics import log_dirs
-from kstore.cli.commands.topics.alter_replicas import cancel_moves, start_moves
-from kstore.cli.commands.topics.cluster_state import State
 from kstore.cli.commands.topics.elect import named_partitions
-from kstore.cli.commands.topics.move_check import check_moves
-from kstore.cli.commands.topics.placement import spread
-from kstore.cli.commands.topics.plan import PLAN_COLUMNS, Plan, print_totals
-from kstore.cli.commands.topics.plan_file import Entry, read_file
-from kstore.cli.commands.topics.stalls import Causes
-from kstore.cli.commands.topics.throttle import (
+from kstore.cli.inspection.disks import read_disks
+from kstore.cli.inspection.moves import Move, copy_progress, list_moves
+from kstore.cli.moves import log_dirs
+from kstore.cli.moves.alter_replicas import cancel_moves, start_moves
+from kstore.cli.moves.cluster_state import State
+from kstore.cli.moves.move_check import check_moves
+from kstore.cli.moves.placement import spread
+from kstore.cli.moves.plan import PLAN_COLUMNS, Plan, print_totals
+from kstore.cli.moves.plan_file import Entry, read_file
+from kstore.cli.moves.stalls import Causes
+from kstore.cli.moves.throttle import (
     moving_topics,
     remove_throttle,
     throttled_topics,
@@ -24,9 +26,7 @@ from kstore.cli.commands.topics.throttle import (
     unthrottle_finished,
     warning_of_throttle,
 )
-from kstore.cli.commands.topics.waiting import Deadline, wait_for_moves
-from kstore.cli.inspection.disks import read_disks
-from kstore.cli.inspection.moves import Move, copy_progress, list_moves
+from kstore.cli.moves.waiting import Deadline, wait_for_moves
 from kstore.cli.terminal.errors import FAILED, CommandError
 from kstore.cli.terminal.output import Column, not_live_text, print_table, size_text, warn
 from kstore.cli.terminal.places import Key, parse_topic

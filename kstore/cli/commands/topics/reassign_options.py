@@ -3,10 +3,9 @@
 import argparse
 
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.clients.options import add_connection
-from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
+from kstore.cli.moves.options import add_execution, check_execution
+from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import UsageError
-from kstore.units import parse_rate
 
 EXAMPLES = """
 kstore topics reassign orders events --brokers 1,2,3,4              shows the plan for four brokers
@@ -66,32 +65,6 @@ def add_reassign(group: Commands) -> None:
         help="with --brokers: the number of replicas of each partition",
     )
     add_execution(reassign)
-
-
-def add_execution(parser: argparse.ArgumentParser) -> None:
-    """The options of all commands that move replicas."""
-    parser.add_argument("--execute", action="store_true", help="move the partitions; without it the plan is only shown")
-    parser.add_argument(
-        "--wait", type=float, metavar="S", help="with --execute: wait up to S seconds until all are moved"
-    )
-    parser.add_argument(
-        "--throttle",
-        type=parse_rate,
-        metavar="RATE",
-        help="limit the copying to this many bytes per second on each broker, such as 10MB",
-    )
-    parser.add_argument(
-        "--force",
-        action="store_true",
-        help="move even if a broker would run out of disk space, delete records or refuse writes, or cannot be reached",
-    )
-    add_json(parser)
-    add_connection(parser, client_options=False)
-
-
-def check_execution(options: argparse.Namespace) -> None:
-    if options.wait is not None and not options.execute:
-        raise UsageError("--wait requires --execute")
 
 
 def broker_ids(text: str) -> list[int]:

@@ -8,10 +8,10 @@ from collections.abc import Sequence
 
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import raise_if_refused
-from kstore.cli.commands.topics.cluster_state import State
-from kstore.cli.commands.topics.throttle import throttled_brokers
 from kstore.cli.inspection.configs import read_broker_values
 from kstore.cli.inspection.quorum import read_quorum
+from kstore.cli.moves.cluster_state import State
+from kstore.cli.moves.throttle import throttled_brokers
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, count_text, warn
 from kstore.errors import BrokerIdNotRegisteredError

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 import pytest
 
 from kstore.cli.clients.partition import Partition
-from kstore.cli.commands.topics.disk_space import missing_bytes, required_bytes
-from kstore.cli.commands.topics.stalls import Pace
 from kstore.cli.inspection.disks import Disks
 from kstore.cli.inspection.health import status_of
 from kstore.cli.inspection.moves import copy_progress
 from kstore.cli.inspection.retention import stricter_keys
+from kstore.cli.moves.disk_space import missing_bytes, required_bytes
+from kstore.cli.moves.stalls import Pace
 
 FOREVER = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1", "delete.retention.ms": "100"}
 COMPACT, SHORT = {"cleanup.policy": "compact"}, {"retention.ms": "5"}

@@ -7,10 +7,10 @@ from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.pool import METADATA_VERSIONS
 from kstore.cli.clients.refusals import DeniedError
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.topics.placement import Placement
 from kstore.cli.inspection.disks import partition_sizes, read_disks
 from kstore.cli.inspection.moves import Move, list_moves
 from kstore.cli.inspection.problems import read_problems
+from kstore.cli.moves.placement import Placement
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, some_of, warn
 from kstore.cli.terminal.places import Key

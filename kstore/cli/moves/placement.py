@@ -6,7 +6,7 @@ topics together are spread evenly; few replicas move. Preferred leaders are spre
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from kstore.cli.commands.topics.balance import Balance
+from kstore.cli.moves.balance import Balance
 from kstore.cli.terminal.places import Key
 
 Placement = dict[Key, list[int]]

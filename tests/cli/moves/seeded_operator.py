@@ -10,7 +10,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.topics.throttle import throttled_topics
+from kstore.cli.moves.throttle import throttled_topics
 from tests.chaos.cluster import eventually
 from tests.cli.run import Kstore, Ran
 from tests.judge.kstore import KstoreServer

@@ -7,9 +7,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from kstore.cli.clients.pool import Pool
 from kstore.cli.commands.cluster import moving
-from kstore.cli.commands.topics import alter_replicas, cluster_state, stalls, throttle, waiting
-from kstore.cli.commands.topics.throttle import throttled_topics
 from kstore.cli.inspection.monitor import Monitor
+from kstore.cli.moves import alter_replicas, cluster_state, stalls, throttle, waiting
+from kstore.cli.moves.throttle import throttled_topics
 from kstore.protocol.problem_kinds import ProblemKind
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.handlers import describe_cluster, describe_log_dirs

@@ -7,7 +7,7 @@ from itertools import combinations, product
 
 import pytest
 
-from kstore.cli.commands.topics.placement import Placement, evacuate, spread
+from kstore.cli.moves.placement import Placement, evacuate, spread
 from kstore.cli.terminal.places import Key
 
 NO_RACKS: dict[int, str | None] = {}

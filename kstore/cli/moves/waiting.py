@@ -11,10 +11,10 @@ from kstore.cli.clients.options import DEFAULT_TIMEOUT
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import DeniedError
 from kstore.cli.clients.survey import OPTIONAL_TIMEOUT_S, Survey
-from kstore.cli.commands.topics import log_dirs
-from kstore.cli.commands.topics.log_dirs import DirectoryMove
-from kstore.cli.commands.topics.stalls import Causes, Pace
 from kstore.cli.inspection.moves import Move, copy_progress, list_moves
+from kstore.cli.moves import log_dirs
+from kstore.cli.moves.log_dirs import DirectoryMove
+from kstore.cli.moves.stalls import Causes, Pace
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, some_of, warn
 from kstore.cli.terminal.places import Key

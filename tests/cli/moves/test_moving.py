@@ -8,8 +8,8 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.cluster import moving
-from kstore.cli.commands.topics import cluster_state, waiting
-from kstore.cli.commands.topics.throttle import throttled_topics
+from kstore.cli.moves import cluster_state, waiting
+from kstore.cli.moves.throttle import throttled_topics
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.testing import EphemeralCluster
 from tests.chaos.cluster import eventually

@@ -8,12 +8,12 @@ from kstore.cli.admin.alter_configs import alter_broker, alter_topics
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.pool import NoResponseError
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.topics import log_dirs, stalls
-from kstore.cli.commands.topics.plan import Plan
-from kstore.cli.commands.topics.waiting import Deadline
 from kstore.cli.inspection.configs import read_topic_configs
 from kstore.cli.inspection.disks import read_disks
 from kstore.cli.inspection.moves import list_moves
+from kstore.cli.moves import log_dirs, stalls
+from kstore.cli.moves.plan import Plan
+from kstore.cli.moves.waiting import Deadline
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
 

@@ -6,11 +6,11 @@ A fact that cannot be read causes a warning, and never a refusal.
 from collections.abc import Collection, Iterator
 
 from kstore.cli.admin.min_isr import MIN_ISR, warn_of_min_isr
-from kstore.cli.commands.topics.disk_space import missing_bytes, required_bytes
-from kstore.cli.commands.topics.plan import Plan
 from kstore.cli.inspection import retention
 from kstore.cli.inspection.configs import Values, misdirected_brokers, read_broker_values, read_topic_values
 from kstore.cli.inspection.disks import Disks
+from kstore.cli.moves.disk_space import missing_bytes, required_bytes
+from kstore.cli.moves.plan import Plan
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import brokers_text, size_text, some_of, warn
 from kstore.cli.terminal.places import Key

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.commands.topics.plan_file import read_file
+from kstore.cli.moves.plan_file import read_file
 from kstore.cli.terminal.errors import UsageError
 from tests.cli.run import Kstore, Ran
 from tests.fix_kstore import StartKstore

@@ -3,9 +3,9 @@
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from kstore.cli.commands.topics.cluster_state import State
-from kstore.cli.commands.topics.log_dirs import DirectoryMove
-from kstore.cli.commands.topics.placement import Placement
+from kstore.cli.moves.cluster_state import State
+from kstore.cli.moves.log_dirs import DirectoryMove
+from kstore.cli.moves.placement import Placement
 from kstore.cli.terminal.output import Column, print_table, size_text
 from kstore.cli.terminal.places import Key
 from kstore.model import JsonObject

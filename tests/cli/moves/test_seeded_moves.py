@@ -8,8 +8,8 @@ from contextlib import closing
 
 import pytest
 
-from kstore.cli.commands.topics import cluster_state, waiting
-from tests.cli.seeded_operator import Operator
+from kstore.cli.moves import cluster_state, waiting
+from tests.cli.moves.seeded_operator import Operator
 from tests.judge.home import KAFKA_4
 from tests.judge.kafka import ZooKeeper
 from tests.judge.kraft import Quorum

@@ -6,9 +6,9 @@ from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import UNKNOWN_TOPIC, HasError, raise_if_refused, reason
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.topics.plan import Plan
 from kstore.cli.inspection.moves import Move, list_moves
 from kstore.cli.inspection.quorum import read_quorum
+from kstore.cli.moves.plan import Plan
 from kstore.cli.terminal.places import Key
 from kstore.errors import NONE, NoReassignmentInProgressError
 from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest as Request

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from kstore.cli.clients.pool import RETRY_S, Pool
 from kstore.cli.clients.refusals import reason
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.topics.plan_file import Entry
 from kstore.cli.inspection.disks import Disks, read_disks
+from kstore.cli.moves.plan_file import Entry
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key
 from kstore.error_names import error_codes
