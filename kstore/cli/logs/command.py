@@ -2,13 +2,12 @@
 
 import argparse
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
-from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
+from kstore.cli.terminal.errors import FAILED, UsageError, reporting
 from kstore.cli.terminal.places import parse_offset
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
 from kstore.cli.values.options import add_decoding
@@ -469,17 +468,6 @@ def run_backup(options: argparse.Namespace) -> int:
 
     back_up(options.sources, options.target, as_json=options.json, quiet=options.quiet)
     return 0
-
-
-@contextmanager
-def reporting(path: str, kind: type[CommandError] = CommandError) -> Iterator[None]:
-    """Turns the errors of the library into one line."""
-    try:
-        yield
-    except OSError as error:
-        raise UsageError(f"{error.filename or path}: {error.strerror or error}") from error
-    except (KstoreError, ValueError) as error:
-        raise kind(str(error)) from None
 
 
 def run_queues(options: argparse.Namespace) -> int:

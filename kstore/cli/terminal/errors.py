@@ -5,6 +5,15 @@
 2  wrong command line, or a file or directory that cannot be read
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from kstore.errors import KstoreError
+
+if TYPE_CHECKING:
+    pass
+
 FAILED = 1
 USAGE = 2
 
@@ -19,3 +28,14 @@ class UsageError(CommandError):
     """The command line, or a file that it names, is invalid."""
 
     status = USAGE
+
+
+@contextmanager
+def reporting(path: str, kind: type[CommandError] = CommandError) -> Iterator[None]:
+    """Turns the errors of the library into one line."""
+    try:
+        yield
+    except OSError as error:
+        raise UsageError(f"{error.filename or path}: {error.strerror or error}") from error
+    except (KstoreError, ValueError) as error:
+        raise kind(str(error)) from None

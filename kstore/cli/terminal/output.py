@@ -156,3 +156,7 @@ def warn_of_open_transaction(
 
 def not_live_text(broker: int, alive: Collection[int]) -> str:
     return f"broker {broker} is not live; live brokers are {', '.join(map(str, sorted(alive)))}"
+
+
+def offsets_texts(ranges: Iterable[range]) -> list[str]:
+    return [f"{each.start}..{each.stop - 1}" for each in ranges]

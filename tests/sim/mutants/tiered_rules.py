@@ -224,7 +224,7 @@ TIERED_MUTANTS = (
         "server.remote.claiming:_make_fit",
         "archive.deleted_offset",
         "archive.start_offset",
-        ("tests/cli/remote/test_rebuild.py",),
+        ("tests/cli/archives/test_rebuild.py",),
     ),
     Mutant(
         "read-unclaimed/1",

@@ -3,12 +3,11 @@
 import argparse
 from contextlib import nullcontext
 
+from kstore.cli.archives.opening import store_of, suggesting_rebuild
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.options import add_connection
-from kstore.cli.commands.remote.command import store_of, suggesting_rebuild
-from kstore.cli.logs.command import reporting
 from kstore.cli.terminal.arguments import Commands, add_command, integer
-from kstore.cli.terminal.errors import UsageError
+from kstore.cli.terminal.errors import UsageError, reporting
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
 
 EXPORT_EXAMPLES = """

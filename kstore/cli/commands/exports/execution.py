@@ -6,6 +6,7 @@ from copy import deepcopy
 
 from kstore.cli.admin import acls
 from kstore.cli.admin.changes import commit_offsets, set_start_offsets
+from kstore.cli.archives.restore import Restore, Wanted
 from kstore.cli.clients.pool import MAX_IDLE
 from kstore.cli.clients.refusals import DeniedError, reason, refusal
 from kstore.cli.clients.survey import Survey
@@ -21,7 +22,6 @@ from kstore.cli.commands.exports.replay import replay
 from kstore.cli.commands.exports.report import losses_of, say
 from kstore.cli.commands.exports.session import Session, chunks
 from kstore.cli.commands.exports.target import read_topics
-from kstore.cli.commands.remote.restore import Restore, Wanted
 from kstore.cli.inspection.groups import Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, warn

@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from kstore.cli.archives.restore import REPEAT_ADVICE, check_cluster
 from kstore.cli.clients.survey import Survey
 from kstore.cli.commands.exports.archives import Archives, find_archives
 from kstore.cli.commands.exports.batches import Measured, measure
@@ -24,7 +25,6 @@ from kstore.cli.commands.exports.report import (
 )
 from kstore.cli.commands.exports.session import Session
 from kstore.cli.commands.exports.target import read_target, surviving_topics
-from kstore.cli.commands.remote.restore import REPEAT_ADVICE, check_cluster
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, warn
 from kstore.client.stores.catalog import topics_of

@@ -6,6 +6,7 @@ from enum import Enum
 from statistics import median_high
 
 from kstore.cli.admin.changes import NewTopic
+from kstore.cli.archives.restore import CLOSED_TO_PRODUCERS
 from kstore.cli.commands.exports import settings
 from kstore.cli.commands.exports.archives import Archive, Archives, Extent, Skip
 from kstore.cli.commands.exports.batches import Measured
@@ -22,7 +23,6 @@ from kstore.cli.commands.exports.model import (
     has_shrunk,
 )
 from kstore.cli.commands.exports.target import Target
-from kstore.cli.commands.remote.restore import CLOSED_TO_PRODUCERS
 from kstore.cluster.quotas.entity import Entity
 
 # Release 0.7 wrote these words into the losses in its journal.

@@ -7,8 +7,7 @@ from kstore.cli.commands.exports.archives import Skip
 from kstore.cli.commands.exports.journal import part
 from kstore.cli.commands.exports.model import Export, SavedAcl
 from kstore.cli.commands.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan
-from kstore.cli.commands.remote.listing import offsets_texts
-from kstore.cli.terminal.output import Column, count_text, one_line, print_table, size_text, some_of
+from kstore.cli.terminal.output import Column, count_text, offsets_texts, one_line, print_table, size_text, some_of
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import BYTE_RATES
 from kstore.remote.expiry import Limits

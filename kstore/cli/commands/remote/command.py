@@ -1,19 +1,18 @@
 """The subcommands of `kstore remote`."""
 
 import argparse
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
+from kstore.cli.archives.opening import store_of, suggesting_rebuild
 from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_values
-from kstore.cli.logs.command import reporting
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
-from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
-from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
+from kstore.cli.terminal.errors import FAILED, UsageError, reporting
+from kstore.cli.terminal.store_options import add_store_options
 from kstore.units import without_units
 
 if TYPE_CHECKING:
-    from kstore.client.stores.store import Store
+    pass
 
 INIT_EXAMPLES = """
 kstore remote init s3://bucket/kstore -b broker:9092
@@ -198,31 +197,10 @@ def add_close(group: Commands) -> None:
     add_connection(parser, client_options=False)
 
 
-@contextmanager
-def suggesting_rebuild() -> Iterator[None]:
-    from kstore.remote.envelope import DamagedArchiveError, UnknownVersionError
-
-    try:
-        yield
-    except UnknownVersionError:
-        raise
-    except DamagedArchiveError as error:
-        raise CommandError(f"{error}; run `kstore remote rebuild`, and repeat this command") from None
-
-
-@contextmanager
-def store_of(options: argparse.Namespace) -> "Iterator[Store]":
-    from kstore.client.stores.opening import open_store, without_secrets
-
-    refuse_unused_store_options(options, options.url)
-    with reporting(without_secrets(options.url)):
-        yield open_store(options.url, endpoint=options.endpoint, region=options.region, is_patient=True)
-
-
 def run_init(options: argparse.Namespace) -> int:
+    from kstore.cli.archives.init import init
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
-    from kstore.cli.commands.remote.init import init
 
     if options.topic and not options.force:
         raise UsageError("--topic gives up records, so it needs --force")
@@ -249,8 +227,8 @@ def run_list(options: argparse.Namespace) -> int:
 
 
 def run_restore(options: argparse.Namespace) -> int:
+    from kstore.cli.archives.restore import Wanted, restore_topic
     from kstore.cli.clients.cluster_client import ClusterClient
-    from kstore.cli.commands.remote.restore import Wanted, restore_topic
 
     settings = without_units(key_values(options.config, "--config"))
     wanted = Wanted(options.new_name, options.replicas, settings, options.manifest)
@@ -260,7 +238,7 @@ def run_restore(options: argparse.Namespace) -> int:
 
 
 def run_rebuild(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.remote.rebuild import Choices, rebuild
+    from kstore.cli.archives.rebuild import Choices, rebuild
     from kstore.client.stores.catalog import find_topic
 
     with store_of(options) as store:
@@ -270,7 +248,7 @@ def run_rebuild(options: argparse.Namespace) -> int:
 
 
 def run_adopt(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.remote.adopt import adopt
+    from kstore.cli.archives.adopt import adopt
     from kstore.server.config.server_config import ServerConfig
 
     with reporting(options.server_config or options.data_dir), suggesting_rebuild():
@@ -283,9 +261,9 @@ def run_adopt(options: argparse.Namespace) -> int:
 
 
 def run_close(options: argparse.Namespace) -> int:
+    from kstore.cli.archives.close import close
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
-    from kstore.cli.commands.remote.close import close
 
     with store_of(options) as store, Pool.from_options(options) as pool:
         close(store, Survey(pool), options.topic)

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from functools import partial
 
 from kstore.cli.clients.survey import Survey
-from kstore.cli.terminal.output import Column, Row, print_table, size_text, some_of, timestamp_text, warn
+from kstore.cli.terminal.output import Column, Row, offsets_texts, print_table, size_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import NO_MANIFEST, ArchivedTopic, find_topic
@@ -35,10 +35,6 @@ PARTITION_COLUMNS = (
     Column("GIVEN UP", "given_up"),
     Column("SAVED MANIFESTS", "saved_manifests"),
 )
-
-
-def offsets_texts(ranges: Iterable[range]) -> list[str]:
-    return [f"{each.start}..{each.stop - 1}" for each in ranges]
 
 
 def show_topics(topics: list[ArchivedTopic], survey: Survey | None, *, as_json: bool) -> bool:

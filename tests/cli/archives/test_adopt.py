@@ -3,7 +3,7 @@ import shutil
 import pytest
 
 from kstore import LogStore, backup
-from kstore.cli.commands.remote.adopt import Adoption
+from kstore.cli.archives.adopt import Adoption
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.client.stores.mark_files import read_marks
 from kstore.clock import ManualClock

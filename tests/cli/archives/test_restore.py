@@ -7,7 +7,7 @@ import pytest
 
 from kstore import LogStore
 from kstore._native.batches.batch import iter_batches
-from kstore.cli.commands.remote import copying, restore
+from kstore.cli.archives import copying, restore
 from kstore.client.stores.catalog import find_topic
 from kstore.client.stores.directory import DirectoryStore
 from kstore.errors import MessageTooLargeError

@@ -15,16 +15,15 @@ from typing import NamedTuple, TypeVar
 
 from kstore.cli.admin.alter_configs import alter_topics
 from kstore.cli.admin.changes import create_topic
+from kstore.cli.archives.copying import choose_saved, copy_archives
+from kstore.cli.archives.init import find_other_store
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.pool import RETRY_S
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.remote.copying import choose_saved, copy_archives
-from kstore.cli.commands.remote.init import find_other_store
-from kstore.cli.commands.remote.listing import offsets_texts
 from kstore.cli.inspection.configs import read_topic_configs
 from kstore.cli.inspection.offsets import replica_offsets
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import count_text, size_text, some_of, warn
+from kstore.cli.terminal.output import count_text, offsets_texts, size_text, some_of, warn
 from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.later_objects import with_later_objects

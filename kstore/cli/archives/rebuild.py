@@ -5,9 +5,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from kstore.cli.commands.remote.listing import offsets_texts
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import some_of, warn
+from kstore.cli.terminal.output import offsets_texts, some_of, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.client.stores.archive_files import with_new_write_id
 from kstore.client.stores.background import map_ahead
