@@ -18,8 +18,8 @@ from benchmarks.report import figures_of, report
 from benchmarks.runner import KSTORE, run_pairs
 from kstore.cli.admin.changes import NewTopic, commit_offsets, produce
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.commands.exports.session import Session, chunks
-from kstore.cli.commands.exports.writing import create_missing
+from kstore.cli.exports.session import Session, chunks
+from kstore.cli.exports.writing import create_missing
 from tests.judge.kstore import KstoreServer
 
 SIZES = SMALL, LARGE = "200", "2000"

@@ -12,7 +12,7 @@ import pyarrow.parquet
 import pytest
 
 from kstore import Log, LogStore, ManualClock
-from kstore.cli.commands.produce.records import parse_record
+from kstore.cli.values.json_records import parse_record
 from tests.embedded.logs import NOW, fill, first_segment, flip
 from tests.embedded.reading.test_isolation import Transactions
 

@@ -17,8 +17,8 @@ from confluent_kafka import Producer
 from kstore import Broker, Record
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.commands.produce.limits import Limits
-from kstore.cli.commands.produce.records import parse_record
 from kstore.cli.terminal.errors import UsageError
+from kstore.cli.values.json_records import parse_record
 from tests.cli.run import Kstore
 from tests.judge.kstore import KstoreServer
 

@@ -8,9 +8,9 @@ import pytest
 from kstore import Log
 from kstore.cli.commands.produce.inputs import read_records
 from kstore.cli.commands.produce.json_items import read_items
-from kstore.cli.commands.produce.records import RecordToSend
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.progress import Progress
+from kstore.cli.values.json_records import RecordToSend
 from kstore.testing import EphemeralBroker, TopicRecord
 from tests.cli.run import Kstore, cached_parser
 

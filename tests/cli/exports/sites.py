@@ -8,8 +8,8 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore.cli.admin import changes
 from kstore.cli.admin.alter_configs import alter_groups
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.commands.exports import reading
-from kstore.cli.commands.exports.session import Session
+from kstore.cli.exports import reading
+from kstore.cli.exports.session import Session
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.server.config.authorizer_config import STANDARD_AUTHORIZER
 

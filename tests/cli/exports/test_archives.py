@@ -106,7 +106,7 @@ def test_records_written_between_two_runs_are_not_skipped(old, new, monkeypatch)
     old.run(EXPORT)
     new.create("t")
     with monkeypatch.context() as patch:
-        patch.setattr("kstore.cli.commands.exports.execution.commit_offsets", interrupt)
+        patch.setattr("kstore.cli.exports.execution.commit_offsets", interrupt)
         new.run(IMPORT, new.store, status=130)
     for site in (old, new):
         fill(site, "t", numbered(11))

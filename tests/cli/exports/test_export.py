@@ -9,8 +9,8 @@ from confluent_kafka import Producer
 
 from kstore.cli.admin.changes import empty
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports import reading, session
-from kstore.cli.commands.exports.directory import ExportDirectory
+from kstore.cli.exports import reading, session
+from kstore.cli.exports.directory import ExportDirectory
 from tests.cli.exports.sites import EXPORT, MAIN_FILE, WITH_ACLS, edit, numbered, saved, saved_files
 from tests.judge.java import wait_until
 

@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Consumer
 
 from kstore.cli.admin.changes import append_batch
-from kstore.cli.commands.exports import batches, importing, replay
+from kstore.cli.exports import batches, importing, replay
 from tests.cli.exports.sites import EXPORT, IMPORT, MAIN_FILE, PLAN, WITH_ACLS, edit, numbered, saved
 from tests.judge.java import wait_until
 

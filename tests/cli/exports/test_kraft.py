@@ -67,7 +67,7 @@ def test_export_and_import_outlast_the_loss_of_a_broker(stack, site_at, tmp_path
         if step.startswith("restoring"):
             servers[0].start()
 
-    monkeypatch.setattr("kstore.cli.commands.exports.execution.say", lose_broker)
+    monkeypatch.setattr("kstore.cli.exports.execution.say", lose_broker)
     assert "t: 3 offsets lost" in new.run(IMPORT, f"--store={store.address}").out
     assert not servers[0].is_running
     assert all((new.read("t", each), new.read("table", each)) == (LARGE[:2], numbered(4)) for each in range(3))

@@ -7,8 +7,8 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer
 
-from kstore.cli.commands.exports import execution, journal
-from kstore.cli.commands.exports.reading import read_group_settings
+from kstore.cli.exports import execution, journal
+from kstore.cli.exports.reading import read_group_settings
 from tests.cli.exports.sites import EXPORT, IMPORT, WITH_ACLS, edit, import_edited, numbered, saved
 from tests.judge.java import wait_until
 from tests.judge.kstore import KstoreServer

@@ -5,9 +5,9 @@ from kstore.cli.commands.cluster.after_snapshot import add_after_snapshot
 from kstore.cli.commands.cluster.broker_config import add_config
 from kstore.cli.commands.cluster.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.disk_use import add_disks
+from kstore.cli.commands.cluster.export_import import add_export, add_import
 from kstore.cli.commands.cluster.moving_options import add_moving
 from kstore.cli.commands.cluster.status import add_status
-from kstore.cli.commands.exports.command import add_export, add_import
 from kstore.cli.terminal.arguments import Commands, add_group
 
 

@@ -14,7 +14,6 @@ from kstore.cli.clients.reader import BATCH, READER_CONFIG, Reader
 from kstore.cli.commands.consume.consumed import record_of
 from kstore.cli.commands.consume.group_offsets import GroupOffsets
 from kstore.cli.commands.consume.hidden import find_hidden, find_hidden_if_possible, warn_of_hidden
-from kstore.cli.commands.produce.records import SECONDS
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import timestamp_text, warn
@@ -22,6 +21,7 @@ from kstore.cli.terminal.places import BEGINNING, Key, RequestedOffset
 from kstore.cli.terminal.streams import discard_output
 from kstore.cli.values.decoder import TEXT, Decoder
 from kstore.cli.values.filters import RecordFilter
+from kstore.cli.values.json_records import SECONDS
 from kstore.cli.values.options import Decoding, should_decode
 from kstore.model import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, LONG_MAX
 

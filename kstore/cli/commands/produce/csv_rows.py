@@ -5,8 +5,8 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import chain, dropwhile
 
-from kstore.cli.commands.produce.records import DECODER, is_export
 from kstore.cli.commands.produce.streams import TooLongError
+from kstore.cli.values.json_records import DECODER, is_export
 from kstore.model import JsonObject
 from kstore.text_file import guess_delimiter
 

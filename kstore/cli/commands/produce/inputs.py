@@ -13,7 +13,11 @@ from kstore.cli.commands.produce.csv_rows import read_rows, record_fields
 from kstore.cli.commands.produce.json_items import read_items
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place
-from kstore.cli.commands.produce.records import (
+from kstore.cli.commands.produce.streams import MARGIN, TooLongError, hint_for_lines, text_lines, unpacked, watched
+from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.cli.terminal.output import warn
+from kstore.cli.terminal.progress import Progress
+from kstore.cli.values.json_records import (
     ALL_FIELDS,
     KCAT_FIELDS,
     RecordToSend,
@@ -26,10 +30,6 @@ from kstore.cli.commands.produce.records import (
     record_to_send,
     resembles_export,
 )
-from kstore.cli.commands.produce.streams import MARGIN, TooLongError, hint_for_lines, text_lines, unpacked, watched
-from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import warn
-from kstore.cli.terminal.progress import Progress
 from kstore.text_file import read_lines
 
 DEFAULT_LIMITS = Limits()

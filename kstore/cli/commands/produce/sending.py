@@ -15,12 +15,12 @@ from kstore.cli.clients.offline import OfflinePartitions, offline_text
 from kstore.cli.clients.options import key_values
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place, places_text
-from kstore.cli.commands.produce.records import RecordToSend
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals
 from kstore.cli.terminal.output import count_text, print_json, warn
 from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
+from kstore.cli.values.json_records import RecordToSend
 
 if TYPE_CHECKING:
     from confluent_kafka import KafkaError, Message, Producer

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore.cli.commands.produce.records import resembles_export
 from kstore.cli.terminal.progress import Progress
+from kstore.cli.values.json_records import resembles_export
 from kstore.text_file import EncodingError, split_mark
 
 if TYPE_CHECKING:

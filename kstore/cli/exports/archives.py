@@ -8,8 +8,8 @@ from functools import partial
 from typing import NamedTuple
 
 from kstore.cli.archives.restore import settings_of
-from kstore.cli.commands.exports.directory import MAIN_FILE, NO_TIMESTAMP
-from kstore.cli.commands.exports.model import EDIT_HINT, Export, SavedTopic, Settings
+from kstore.cli.exports.directory import MAIN_FILE, NO_TIMESTAMP
+from kstore.cli.exports.model import EDIT_HINT, Export, SavedTopic, Settings
 from kstore.cli.terminal.errors import CommandError
 from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic, topics_of

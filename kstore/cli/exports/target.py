@@ -8,9 +8,9 @@ from kstore.cli.admin.changes import NewTopic, create_topics
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.refusals import PermanentError, refusal
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports import reading
-from kstore.cli.commands.exports.model import JOURNAL_TOPIC, Export, SavedAcl, SavedQuota, Settings
-from kstore.cli.commands.exports.session import Session
+from kstore.cli.exports import reading
+from kstore.cli.exports.model import JOURNAL_TOPIC, Export, SavedAcl, SavedQuota, Settings
+from kstore.cli.exports.session import Session
 from kstore.cli.inspection.groups import SHARE_VERSIONS, Group
 from kstore.cli.inspection.offsets import offsets_at
 from kstore.cli.terminal.places import Key, require, require_first_offsets

@@ -5,14 +5,14 @@ from collections.abc import Iterable, Iterator, Mapping
 from kstore.cli.admin.changes import NewTopic, create_topics
 from kstore.cli.clients.pool import NoResponseError
 from kstore.cli.clients.refusals import reason
-from kstore.cli.commands.exports.directory import MAIN_FILE, ExportDirectory
-from kstore.cli.commands.exports.journal import part
-from kstore.cli.commands.exports.model import EDIT_HINT
-from kstore.cli.commands.exports.plan import Left, Plan, TopicPlan
-from kstore.cli.commands.exports.replay import DELETION_ADVICE, check_replayed, has_other_records
-from kstore.cli.commands.exports.session import Session, chunks
-from kstore.cli.commands.exports.target import PROBE, ExistingTopic
-from kstore.cli.commands.exports.writing import configure_groups, set_quotas
+from kstore.cli.exports.directory import MAIN_FILE, ExportDirectory
+from kstore.cli.exports.journal import part
+from kstore.cli.exports.model import EDIT_HINT
+from kstore.cli.exports.plan import Left, Plan, TopicPlan
+from kstore.cli.exports.replay import DELETION_ADVICE, check_replayed, has_other_records
+from kstore.cli.exports.session import Session, chunks
+from kstore.cli.exports.target import PROBE, ExistingTopic
+from kstore.cli.exports.writing import configure_groups, set_quotas
 from kstore.cli.inspection.configs import DEFAULT, read_broker_config
 from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.terminal.errors import CommandError

@@ -6,7 +6,7 @@ from dataclasses import asdict, dataclass
 from hashlib import sha256
 from typing import Self
 
-from kstore.cli.commands.exports.typed_json import from_json
+from kstore.cli.exports.typed_json import from_json
 from kstore.cli.terminal.output import without_terminal_controls
 from kstore.cli.terminal.places import parse_time_ms
 from kstore.cluster.access.acl import WILDCARD, Acl, Operation, Pattern, PatternType, Permission, ResourceType

@@ -9,9 +9,9 @@ from kstore._native.batches.batch import HEADER_SIZE
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.compression_types import GZIP, NONE, ZSTD
-from kstore.cli.commands.exports.archives import Extent
-from kstore.cli.commands.exports.directory import NO_TIMESTAMP, ExportDirectory
-from kstore.cli.commands.exports.model import Export, SavedRecords, Settings
+from kstore.cli.exports.archives import Extent
+from kstore.cli.exports.directory import NO_TIMESTAMP, ExportDirectory
+from kstore.cli.exports.model import Export, SavedRecords, Settings
 from kstore.cli.terminal.progress import Progress
 
 BATCH_BYTES = 512 << 10

@@ -9,11 +9,11 @@ from collections.abc import Iterable, Iterator
 from kstore.cli.clients.pool import METADATA_VERSIONS
 from kstore.cli.clients.refusals import DENIALS
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports.directory import PREVIOUS_DIRECTORY, ExportDirectory
-from kstore.cli.commands.exports.journal import read_journal
-from kstore.cli.commands.exports.model import Export, has_shrunk
-from kstore.cli.commands.exports.reading import read_offsets
-from kstore.cli.commands.exports.session import Session
+from kstore.cli.exports.directory import PREVIOUS_DIRECTORY, ExportDirectory
+from kstore.cli.exports.journal import read_journal
+from kstore.cli.exports.model import Export, has_shrunk
+from kstore.cli.exports.reading import read_offsets
+from kstore.cli.exports.session import Session
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC

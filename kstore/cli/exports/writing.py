@@ -8,9 +8,9 @@ from kstore.cli.admin.changes import NewTopic, create_topics
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import raise_if_refused, refusal
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports.model import SavedGroup, SavedQuota, Settings
-from kstore.cli.commands.exports.reading import read_settings
-from kstore.cli.commands.exports.session import Session, chunks
+from kstore.cli.exports.model import SavedGroup, SavedQuota, Settings
+from kstore.cli.exports.reading import read_settings
+from kstore.cli.exports.session import Session, chunks
 from kstore.cli.terminal.errors import CommandError
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.quotas.entity import Entity

@@ -20,10 +20,10 @@ from typing import BinaryIO
 
 from kstore._native.batches.record import Record
 from kstore._native.system import calls
-from kstore.cli.commands.exports.model import EDIT_HINT, RECORDS_FILE, Export, SavedRecords
-from kstore.cli.commands.produce.records import DECODER, naming_errors, record_to_send
+from kstore.cli.exports.model import EDIT_HINT, RECORDS_FILE, Export, SavedRecords
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.values.json_lines import export_line
+from kstore.cli.values.json_records import DECODER, naming_errors, record_to_send
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.model import LONG_MAX
 from kstore.text_file import decode_text, read_lines

@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import zip_longest
 
-from kstore.cli.commands.exports.archives import Skip
-from kstore.cli.commands.exports.journal import part
-from kstore.cli.commands.exports.model import Export, SavedAcl
-from kstore.cli.commands.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan
+from kstore.cli.exports.archives import Skip
+from kstore.cli.exports.journal import part
+from kstore.cli.exports.model import Export, SavedAcl
+from kstore.cli.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan
 from kstore.cli.terminal.output import Column, count_text, offsets_texts, one_line, print_table, size_text, some_of
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import BYTE_RATES

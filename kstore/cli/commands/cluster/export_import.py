@@ -77,9 +77,9 @@ def add_import(group: Commands) -> None:
 
 
 def run_export(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.exports.directory import ExportDirectory
-    from kstore.cli.commands.exports.exporting import export_cluster
-    from kstore.cli.commands.exports.session import Session
+    from kstore.cli.exports.directory import ExportDirectory
+    from kstore.cli.exports.exporting import export_cluster
+    from kstore.cli.exports.session import Session
 
     directory = ExportDirectory(options.directory)
     with reporting(options.directory), ClusterClient.from_options(options) as client:
@@ -88,9 +88,9 @@ def run_export(options: argparse.Namespace) -> int:
 
 
 def run_import(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.exports.directory import ExportDirectory
-    from kstore.cli.commands.exports.importing import check_export, import_cluster
-    from kstore.cli.commands.exports.session import Session
+    from kstore.cli.exports.directory import ExportDirectory
+    from kstore.cli.exports.importing import check_export, import_cluster
+    from kstore.cli.exports.session import Session
 
     refuse_unused_store_options(options, options.url or "")
     directory = ExportDirectory(options.directory)

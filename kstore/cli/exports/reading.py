@@ -10,8 +10,8 @@ from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.refusals import raise_if_refused, refusal
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports.model import SavedAcl, SavedQuota, Settings
-from kstore.cli.commands.exports.session import Session, chunks
+from kstore.cli.exports.model import SavedAcl, SavedQuota, Settings
+from kstore.cli.exports.session import Session, chunks
 from kstore.cli.inspection import configs
 from kstore.cli.inspection.groups import Group, read_groups
 from kstore.cli.inspection.offsets import offsets_at, read_bounds

@@ -14,11 +14,11 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 
 from kstore.cli.admin.changes import NewTopic, produce
-from kstore.cli.commands.exports.model import JOURNAL_TOPIC
-from kstore.cli.commands.exports.reading import read_offsets, read_records
-from kstore.cli.commands.exports.session import Session
-from kstore.cli.commands.exports.typed_json import from_json
-from kstore.cli.commands.exports.writing import create_missing
+from kstore.cli.exports.model import JOURNAL_TOPIC
+from kstore.cli.exports.reading import read_offsets, read_records
+from kstore.cli.exports.session import Session
+from kstore.cli.exports.typed_json import from_json
+from kstore.cli.exports.writing import create_missing
 from kstore.cli.terminal.errors import CommandError
 
 PARTS_HEADER = "parts"

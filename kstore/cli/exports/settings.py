@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from kstore.cli.archives.restore import SIZE_KEY
-from kstore.cli.commands.exports.model import SavedTopic, Settings
+from kstore.cli.exports.model import SavedTopic, Settings
 from kstore.model import LONG_MAX
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.remote.recovery import longest_retention

@@ -10,18 +10,18 @@ from kstore.cli.archives.restore import Restore, Wanted
 from kstore.cli.clients.pool import MAX_IDLE
 from kstore.cli.clients.refusals import DeniedError, reason, refusal
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports import writing
-from kstore.cli.commands.exports.archives import IMPORT_MARK
-from kstore.cli.commands.exports.checks import group_conflicts, refuse, topic_conflicts
-from kstore.cli.commands.exports.directory import ExportDirectory
-from kstore.cli.commands.exports.journal import Claim, Entry, append_entry, create_journal, part, read_journal
-from kstore.cli.commands.exports.model import SavedAcl
-from kstore.cli.commands.exports.plan import Plan, TopicPlan
-from kstore.cli.commands.exports.reading import UNSUPPORTED, read_all_groups, read_offsets
-from kstore.cli.commands.exports.replay import replay
-from kstore.cli.commands.exports.report import losses_of, say
-from kstore.cli.commands.exports.session import Session, chunks
-from kstore.cli.commands.exports.target import read_topics
+from kstore.cli.exports import writing
+from kstore.cli.exports.archives import IMPORT_MARK
+from kstore.cli.exports.checks import group_conflicts, refuse, topic_conflicts
+from kstore.cli.exports.directory import ExportDirectory
+from kstore.cli.exports.journal import Claim, Entry, append_entry, create_journal, part, read_journal
+from kstore.cli.exports.model import SavedAcl
+from kstore.cli.exports.plan import Plan, TopicPlan
+from kstore.cli.exports.reading import UNSUPPORTED, read_all_groups, read_offsets
+from kstore.cli.exports.replay import replay
+from kstore.cli.exports.report import losses_of, say
+from kstore.cli.exports.session import Session, chunks
+from kstore.cli.exports.target import read_topics
 from kstore.cli.inspection.groups import Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, warn

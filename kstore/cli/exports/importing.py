@@ -6,15 +6,15 @@ from contextlib import contextmanager
 
 from kstore.cli.archives.restore import REPEAT_ADVICE, check_cluster
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports.archives import Archives, find_archives
-from kstore.cli.commands.exports.batches import Measured, measure
-from kstore.cli.commands.exports.checks import check_plan
-from kstore.cli.commands.exports.directory import MAIN_FILE, ExportDirectory
-from kstore.cli.commands.exports.execution import Execution
-from kstore.cli.commands.exports.journal import Journal, part, read_journal
-from kstore.cli.commands.exports.model import Export
-from kstore.cli.commands.exports.plan import Facts, make_plan
-from kstore.cli.commands.exports.report import (
+from kstore.cli.exports.archives import Archives, find_archives
+from kstore.cli.exports.batches import Measured, measure
+from kstore.cli.exports.checks import check_plan
+from kstore.cli.exports.directory import MAIN_FILE, ExportDirectory
+from kstore.cli.exports.execution import Execution
+from kstore.cli.exports.journal import Journal, part, read_journal
+from kstore.cli.exports.model import Export
+from kstore.cli.exports.plan import Facts, make_plan
+from kstore.cli.exports.report import (
     losses_of,
     say,
     show_departures,
@@ -23,8 +23,8 @@ from kstore.cli.commands.exports.report import (
     show_reset_advice,
     unsupported_parts,
 )
-from kstore.cli.commands.exports.session import Session
-from kstore.cli.commands.exports.target import read_target, surviving_topics
+from kstore.cli.exports.session import Session
+from kstore.cli.exports.target import read_target, surviving_topics
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, warn
 from kstore.client.stores.catalog import topics_of

@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from kstore._native.batches.record import Record
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports import reading, replacing
-from kstore.cli.commands.exports.directory import ExportDirectory
-from kstore.cli.commands.exports.journal import read_journal
-from kstore.cli.commands.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
-from kstore.cli.commands.exports.session import Session
-from kstore.cli.commands.exports.settings import INHERITED_KEYS
+from kstore.cli.exports import reading, replacing
+from kstore.cli.exports.directory import ExportDirectory
+from kstore.cli.exports.journal import read_journal
+from kstore.cli.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
+from kstore.cli.exports.session import Session
+from kstore.cli.exports.settings import INHERITED_KEYS
 from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.inspection.moves import read_moves
 from kstore.cli.terminal.errors import CommandError, UsageError

@@ -7,11 +7,11 @@ from statistics import median_high
 
 from kstore.cli.admin.changes import NewTopic
 from kstore.cli.archives.restore import CLOSED_TO_PRODUCERS
-from kstore.cli.commands.exports import settings
-from kstore.cli.commands.exports.archives import Archive, Archives, Extent, Skip
-from kstore.cli.commands.exports.batches import Measured
-from kstore.cli.commands.exports.journal import Claim, Journal, part
-from kstore.cli.commands.exports.model import (
+from kstore.cli.exports import settings
+from kstore.cli.exports.archives import Archive, Archives, Extent, Skip
+from kstore.cli.exports.batches import Measured
+from kstore.cli.exports.journal import Claim, Journal, part
+from kstore.cli.exports.model import (
     Commit,
     Export,
     SavedAcl,
@@ -22,7 +22,7 @@ from kstore.cli.commands.exports.model import (
     Settings,
     has_shrunk,
 )
-from kstore.cli.commands.exports.target import Target
+from kstore.cli.exports.target import Target
 from kstore.cluster.quotas.entity import Entity
 
 # Release 0.7 wrote these words into the losses in its journal.

@@ -12,11 +12,11 @@ from operator import attrgetter
 from kstore._native.batches.record import Record
 from kstore.cli.admin.changes import append_batch
 from kstore.cli.clients.survey import Survey
-from kstore.cli.commands.exports.batches import by_partition, cut, encode
-from kstore.cli.commands.exports.directory import ExportDirectory
-from kstore.cli.commands.exports.plan import TopicPlan
-from kstore.cli.commands.exports.reading import read_offsets, read_records, read_stable_end
-from kstore.cli.commands.exports.session import Session
+from kstore.cli.exports.batches import by_partition, cut, encode
+from kstore.cli.exports.directory import ExportDirectory
+from kstore.cli.exports.plan import TopicPlan
+from kstore.cli.exports.reading import read_offsets, read_records, read_stable_end
+from kstore.cli.exports.session import Session
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
