@@ -274,7 +274,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    $(BIN)/python -m pytest -n 2 -m "not kafka and not kcat" -p no:cacheprovider -p no:kstore -o timeout=1200 \
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
-	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/embedded/verifying tests/cli/test_log_repair.py \
+	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/embedded/verifying tests/cli/repair/test_log_repair.py \
 	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/embedded/test_batch_backlog.py \
 	    tests/embedded/zeros --ignore tests/embedded/zeros/test_disks.py \
 	    tests/server/network/test_event_loop.py \

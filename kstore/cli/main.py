@@ -9,12 +9,12 @@ from kstore.cli.clients.completers import complete_if_asked
 from kstore.cli.commands import acls, certs, completion, groups, quotas, users
 from kstore.cli.commands.cluster import command as cluster
 from kstore.cli.commands.consume import command as consume
+from kstore.cli.commands.log import command as log
 from kstore.cli.commands.produce import command as produce
 from kstore.cli.commands.remote import command as remote
 from kstore.cli.commands.topics import command as topics
 from kstore.cli.commands.transactions import command as transactions
 from kstore.cli.console import command as console
-from kstore.cli.logs import command as log
 from kstore.cli.terminal import habits
 from kstore.cli.terminal.arguments import Parser
 from kstore.cli.terminal.errors import CommandError

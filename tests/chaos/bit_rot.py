@@ -6,8 +6,8 @@ import re
 from contextlib import redirect_stdout, suppress
 from pathlib import Path
 
-from kstore.cli.logs.repair.command import repair
-from kstore.cli.logs.repair.plan import Action
+from kstore.cli.commands.log.repair import repair
+from kstore.cli.repair.plan import Action
 from kstore.cli.terminal.errors import UsageError
 from kstore.errors import KafkaError
 from tests.chaos.cluster import Cluster, UnknownError, eventually

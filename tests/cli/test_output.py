@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from kstore.cli.logs.rows import fields_text
+from kstore.cli.commands.log.rows import fields_text
 from kstore.cli.terminal.output import cell_text, encode_json, heading
 
 CONTROLS = ["\x1b[31m", "\x7f", "\x85", "\x9b31m", "\u2028", "\u202e", "\u2067"]

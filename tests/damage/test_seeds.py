@@ -9,7 +9,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from kstore.cli.logs.verify import verify
+from kstore.cli.commands.log.verify import verify
 from tests.damage.cluster import Cluster
 from tests.damage.harm import HARMS, batches_in
 from tests.marks import first_cases

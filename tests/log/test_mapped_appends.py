@@ -256,7 +256,9 @@ def test_tools_find_no_damage_after_a_kill(tmp_path, managers, capfd, rest):
 def test_dump_finds_no_damage_if_the_writer_passes_the_size_that_it_saw(tmp_path, managers, capfd, monkeypatch):
     log = mapped(create(managers(tmp_path)))
     fill(log, 1)
-    monkeypatch.setattr("kstore.cli.logs.dump.writer_of", lambda _: fill(log, 200, value=b"v" * 1000) or Writer.LIVE)
+    monkeypatch.setattr(
+        "kstore.cli.commands.log.dump.writer_of", lambda _: fill(log, 200, value=b"v" * 1000) or Writer.LIVE
+    )
     assert Kstore(capfd)("log", "dump", tmp_path / FIRST).status == 0
 
 

@@ -13,7 +13,7 @@ from copy import deepcopy
 from random import Random
 
 import kstore
-from kstore.cli.logs.verify import verify
+from kstore.cli.commands.log.verify import verify
 from tests.ordinary.model import HOUR_MS, Model, Settings
 from tests.ordinary.program import CURSOR, QUEUE, TOPIC, Program, Warnings, content_of
 

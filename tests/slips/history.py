@@ -8,7 +8,7 @@ from typing import NamedTuple
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from kstore.cli.logs.repair.stored import stored_logs
+from kstore.cli.repair.stored import stored_logs
 from kstore.client.stores.initializing import initialize
 from kstore.client.stores.opening import open_store
 from tests.chaos.cluster import eventually

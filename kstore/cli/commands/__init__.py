@@ -1,5 +1,5 @@
-"""One module or package for each command that talks to a cluster.
+"""One module or package for each command. A command imports no other one: what they share is in the packages beside.
 
 In dependency order: completion, acls, users, certs, topics, produce, consume, groups, transactions, quotas, remote,
-cluster.
+cluster, log.
 """

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.logs.dump import Dump, DumpOptions
+from kstore.cli.commands.log.dump import Dump, DumpOptions
 from kstore.embedded.verifying.files import describe_file
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig

@@ -54,7 +54,7 @@ def add_after_snapshot(group: Commands) -> None:
 def run(options: argparse.Namespace) -> int:
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.zookeeper import read_server_config
-    from kstore.cli.logs.restored_broker import prepare
+    from kstore.cli.repair.restored_broker import prepare
     from kstore.errors import ConfigError, DirectoryInUseError
 
     config = read_server_config(options.server_config)

@@ -15,7 +15,7 @@ from kstore.errors import KstoreError
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
-    from kstore.cli.logs.archives import Archives
+    from kstore.cli.commands.log.archives import Archives
 
 KINDS = ("log", "index", "timeindex", "txnindex", "snapshot", "checkpoint", "epochs", "offsets", "properties")
 
@@ -390,19 +390,19 @@ def archives_of(options: argparse.Namespace, paths: list[str], *, has_local_topi
         return None
     if paths[1:]:
         raise UsageError("the address of a store must be the only path")
-    from kstore.cli.logs.archives import Archives
+    from kstore.cli.commands.log.archives import Archives
 
     return Archives(paths[0], options.topic, options.endpoint, options.region)
 
 
 def run_dump(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.dump import Dump, DumpOptions
-    from kstore.cli.logs.files import find_files
+    from kstore.cli.commands.log.dump import Dump, DumpOptions
+    from kstore.cli.commands.log.files import find_files
 
     first_offset, last_offset = options.offsets or (0, LONG_MAX)
     shown = DumpOptions(options.json, options.records, options.full, not options.raw, first_offset, last_offset)
     if (archives := archives_of(options, options.paths)) is not None:
-        from kstore.cli.logs.archive_dump import ArchiveDump
+        from kstore.cli.commands.log.archive_dump import ArchiveDump
 
         if options.only not in (None, ("log",)):
             raise UsageError(f"--only {','.join(options.only)}: an archive has only the kind log")
@@ -431,7 +431,7 @@ def run_dump(options: argparse.Namespace) -> int:
 
 
 def run_verify(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.verify import print_check, verify
+    from kstore.cli.commands.log.verify import print_check, verify
 
     try:
         if (archives := archives_of(options, options.paths)) is None:
@@ -448,7 +448,7 @@ def run_verify(options: argparse.Namespace) -> int:
 
 
 def run_repair(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.repair.command import repair
+    from kstore.cli.commands.log.repair import repair
 
     try:
         return repair(options.path, options.backup, may_give_up=options.give_up, executes=options.execute)
@@ -457,21 +457,21 @@ def run_repair(options: argparse.Namespace) -> int:
 
 
 def run_export(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.export import export
+    from kstore.cli.commands.log.export import export
 
     export(options, archives_of(options, [options.path], has_local_topic=True))
     return 0
 
 
 def run_backup(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.backup import back_up
+    from kstore.cli.commands.log.backup import back_up
 
     back_up(options.sources, options.target, as_json=options.json, quiet=options.quiet)
     return 0
 
 
 def run_queues(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.queues import View, show_queues
+    from kstore.cli.commands.log.queues import View, show_queues
 
     view = next((each for each in View if getattr(options, each.name.lower(), False)), View.COUNTS)
     with reporting(options.path):
@@ -479,7 +479,7 @@ def run_queues(options: argparse.Namespace) -> int:
 
 
 def run_queue_change(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.queue_changes import QueueChange
+    from kstore.cli.commands.log.queue_changes import QueueChange
 
     known = [kind for kind in ("failed", "delayed", "waiting", "deleted") if kind in options]
     kinds = [kind for kind in known if getattr(options, kind)]
@@ -498,7 +498,7 @@ def run_queue_change(options: argparse.Namespace) -> int:
 
 
 def run_cursors(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.cursors import show_cursors
+    from kstore.cli.commands.log.cursors import show_cursors
 
     with reporting(options.path):
         place = archives_of(options, [options.path]) or options.path
@@ -506,7 +506,7 @@ def run_cursors(options: argparse.Namespace) -> int:
 
 
 def run_seek(options: argparse.Namespace) -> int:
-    from kstore.cli.logs.cursors import seek
+    from kstore.cli.commands.log.cursors import seek
 
     with reporting(options.path):
         seek(archives_of(options, [options.path]) or options.path, options.cursor, options.to, executes=options.execute)

@@ -7,8 +7,8 @@ from itertools import islice
 from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
-from kstore.cli.logs.repair.lost_markers import lost_markers
-from kstore.cli.logs.repair.stored import StoredLog
+from kstore.cli.repair.lost_markers import lost_markers
+from kstore.cli.repair.stored import StoredLog
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import warn
 from kstore.log.checks.direct_file import DirectFile, Pace

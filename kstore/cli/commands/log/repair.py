@@ -3,9 +3,9 @@
 import os
 from contextlib import ExitStack
 
-from kstore.cli.logs.repair.plan import Action, Planner, SegmentPlan
-from kstore.cli.logs.repair.rewrite import carry_out
-from kstore.cli.logs.repair.stored import StoredLog, root_of, stored_logs
+from kstore.cli.repair.plan import Action, Planner, SegmentPlan
+from kstore.cli.repair.rewrite import carry_out
+from kstore.cli.repair.stored import StoredLog, root_of, stored_logs
 from kstore.cli.terminal.errors import FAILED, UsageError
 from kstore.cli.terminal.output import count_text, size_text
 from kstore.cli.terminal.progress import Progress

@@ -1,8 +1,8 @@
 """`kstore log dump` for the store of tiered storage. It shows each object like a segment."""
 
-from kstore.cli.logs.archives import Archives
-from kstore.cli.logs.dump import Dump
-from kstore.cli.logs.rows import BATCH_TITLE
+from kstore.cli.commands.log.archives import Archives
+from kstore.cli.commands.log.dump import Dump
+from kstore.cli.commands.log.rows import BATCH_TITLE
 from kstore.cli.terminal.output import warn
 from kstore.client.stores.archive_files import ArchiveFiles
 from kstore.embedded.archives.walking import Walk, is_still_listed, walk_objects

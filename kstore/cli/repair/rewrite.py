@@ -10,7 +10,7 @@ from contextlib import closing
 from functools import partial
 
 from kstore._native.storage.new_files import open_file
-from kstore.cli.logs.repair.plan import Action, SegmentPlan
+from kstore.cli.repair.plan import Action, SegmentPlan
 from kstore.log.checks.direct_file import PIECE, DirectFile, is_any_readable
 from kstore.log.checks.scan import SegmentInfo
 from kstore.log.config import LogConfig

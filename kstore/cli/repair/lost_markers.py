@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import ABORT_MARKER, COMMIT_MARKER
-from kstore.cli.logs.repair.stored import StoredLog
+from kstore.cli.repair.stored import StoredLog
 from kstore.cli.terminal.errors import UsageError
 from kstore.errors import CorruptIndexError, CorruptRecordError
 from kstore.log.producers.producer_snapshots import decode_snapshot

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from kstore._native.storage.new_files import check_link
 from kstore._native.system_clock import SystemClock
-from kstore.cli.logs.queues import find_queues, look_at, name_of
+from kstore.cli.commands.log.queues import find_queues, look_at, name_of
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line
 from kstore.embedded.queues.counting import Counter, awaits_retry, find_transaction, missing_ranges

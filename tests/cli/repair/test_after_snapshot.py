@@ -5,7 +5,7 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from kstore.cli.clients.pool import Pool
-from kstore.cli.logs import restored_broker
+from kstore.cli.repair import restored_broker
 from kstore.log.dirs.meta_properties import MetaProperties, write_meta_properties
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, CLEANER_OFFSET_CHECKPOINT, INCARNATION_FILE, PARTITION_METADATA
 from kstore.log.partition.append import COORDINATOR

@@ -4,8 +4,8 @@ import os
 from typing import TYPE_CHECKING
 
 from kstore._native.storage.new_files import check_link
-from kstore.cli.logs.queue_changes import carry_out, choose_file, range_from
-from kstore.cli.logs.queues import find_logs
+from kstore.cli.commands.log.queue_changes import carry_out, choose_file, range_from
+from kstore.cli.commands.log.queues import find_logs
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import Column, Row, count_text, print_table, warn
 from kstore.embedded.queues.finished import CURSOR_MAGIC, first_words, reader_files
@@ -16,7 +16,7 @@ from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import KstoreError
 
 if TYPE_CHECKING:
-    from kstore.cli.logs.archives import Archives
+    from kstore.cli.commands.log.archives import Archives
 
 SUFFIX = ".cursor"
 COLUMNS = [

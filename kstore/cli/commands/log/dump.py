@@ -17,7 +17,7 @@ from typing import NamedTuple, TextIO
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.storage.file_records import FileRecords
-from kstore.cli.logs.rows import (
+from kstore.cli.commands.log.rows import (
     BATCH_TITLE,
     batch_line,
     batch_row,
@@ -26,7 +26,7 @@ from kstore.cli.logs.rows import (
     record_line,
     record_row,
 )
-from kstore.cli.logs.small_files import ROWS
+from kstore.cli.commands.log.small_files import ROWS
 from kstore.cli.terminal.output import encode_json, heading, size_text, timestamp_text, warn
 from kstore.cli.values.internal_topics import decode, decoder_of
 from kstore.embedded.verifying.files import (

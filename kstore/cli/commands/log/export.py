@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore._native.library.piece import Piece
-from kstore.cli.logs.export_formats import WRITERS
+from kstore.cli.commands.log.export_formats import WRITERS
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line, warn_of_open_transaction
 from kstore.cli.terminal.places import BEGINNING, END, Bounds, RequestedOffset
@@ -25,7 +25,7 @@ from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
 
 if TYPE_CHECKING:
-    from kstore.cli.logs.archives import Archives
+    from kstore.cli.commands.log.archives import Archives
 
 FORMATS = {".parquet": "parquet", ".csv": "csv", ".jsonl": "jsonl", ".ndjson": "jsonl"}
 

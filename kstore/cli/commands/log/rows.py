@@ -4,19 +4,15 @@ Keys, values and header values are strings if they are UTF-8. Otherwise they are
 `_base64`, so that a program can restore the bytes.
 """
 
-import sys
-
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
 from kstore._native.compression_types import COMPRESSION_NAMES
-from kstore.cli.terminal.output import one_line, terminal_text, timestamp_text
+from kstore.cli.terminal.output import one_line, timestamp_text
 from kstore.cli.values.internal_topics import Decoded
 from kstore.cli.values.json_lines import put_bytes
+from kstore.cli.values.texts import TIMESTAMP_TYPES, bytes_text, text_text
 from kstore.log.segment.batch_walk import Damage, OldMessage
 from kstore.model import JsonObject
-
-TIMESTAMP_TYPES = ("CreateTime", "LogAppendTime")
-SHOWN_CHARACTERS = 100
 
 
 def codec_name(codec: int) -> str:
@@ -140,44 +136,3 @@ def field_text(value: object) -> str:
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     return str(value)
-
-
-def bytes_text(value: bytes | None, full: bool) -> str:
-    """Bytes as quoted text or hexadecimal digits, shortened unless `full`."""
-    if value is None:
-        return "null"
-    most = len(value) if full else 4 * SHOWN_CHARACTERS
-    if value.isascii():
-        # The fast path for most text, in which each byte is a character.
-        size = len(value)
-        shown = text_text(
-            str(value if full or size <= SHOWN_CHARACTERS else value[: SHOWN_CHARACTERS + 1], "ascii"), full
-        )
-        return f"{shown} ({size} bytes)" if shown.endswith("…") else shown
-    try:
-        text = str(value[:most], "utf-8")
-    except UnicodeDecodeError as error:
-        # Show invalid UTF-8 as hex, unless the shortening may only have split the last character.
-        if len(value) <= most or error.start < most - 4:
-            return hex_text(value, full)
-        text = str(value[: error.start], "utf-8")
-    shown = text_text(text, full)
-    return f"{shown} ({len(value)} bytes)" if shown.endswith("…") or len(value) > most else shown
-
-
-def hex_text(value: bytes, full: bool) -> str:
-    if full or len(value) <= SHOWN_CHARACTERS // 2:
-        return "0x" + value.hex()
-    return f"0x{value[: SHOWN_CHARACTERS // 2].hex()}… ({len(value)} bytes)"
-
-
-def text_text(text: str, full: bool) -> str:
-    """Quoted text on one line, without control characters."""
-    cut = not full and len(text) > SHOWN_CHARACTERS
-    if cut:
-        text = text[:SHOWN_CHARACTERS]
-    if not text.isprintable() or '"' in text or "\\" in text:
-        text = text.replace("\\", "\\\\").replace('"', '\\"')
-        if not text.isprintable():
-            text = terminal_text(text) if sys.stdout.isatty() else one_line(text)
-    return f'"{text}"…' if cut else f'"{text}"'

@@ -16,7 +16,7 @@ from kstore.cli.clients.refusals import reason
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.configs import read_topic_configs
 from kstore.cli.inspection.moves import list_moves
-from kstore.cli.logs.repair.stored import StoredLog, stored_logs
+from kstore.cli.repair.stored import StoredLog, stored_logs
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text
 from kstore.cluster.topic_names import INTERNAL_TOPICS
