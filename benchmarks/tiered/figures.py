@@ -23,7 +23,7 @@ from benchmarks.side_by_side.machine import description, memory_mb
 from benchmarks.tiered.cloud import LATENCY_S, LOADS, Cloud, running_cloud
 from benchmarks.tiered.front import Front
 from benchmarks.tiered.loads import RECORD_BYTES, BareClient, Topic
-from kstore.server.metadata.tiered import SEGMENT_BYTES
+from kstore.cluster.tiered import SEGMENT_BYTES
 from tests.fix_minio import Minio
 from tests.judge import tiered_kafka
 from tests.judge.java import wait_until

@@ -12,8 +12,8 @@ from benchmarks.side_by_side.brokers import Broker
 from benchmarks.side_by_side.load import BATCH_16K, COMMON, UNHINDERED_CONSUMER, Run, load, times_of
 from benchmarks.side_by_side.partitions.counters import compiler_seconds
 from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.cluster.tiered import SEGMENT_BYTES
 from kstore.remote.objects import BLOCK_BYTES, OBJECT_BYTES
-from kstore.server.metadata.tiered import SEGMENT_BYTES
 from tests.fix_broker import Client
 from tests.judge.java import wait_until
 from tests.judge.topics import create_topic

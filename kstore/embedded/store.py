@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, NoReturn, cast, overload
 
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
+from kstore.cluster import tiered
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog, SnapshotWrite
 from kstore.cluster.topic_changes import TopicSize, config_records, delete_topics, grow_topic
@@ -45,7 +46,6 @@ from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_
 from kstore.server.backends.standalone.one_directory import leave_other_directories
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.metadata import tiered
 from kstore.server.metadata.catalog import Decision, log_config, reconfigured_partitions
 from kstore.server.metadata.lost_logs import log_lost, lost_logs
 from kstore.server.requests.effects import Effects

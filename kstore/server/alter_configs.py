@@ -10,6 +10,7 @@ from functools import partial
 from typing import NamedTuple
 
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
+from kstore.cluster.tiered import check_turning_off
 from kstore.cluster.topic_changes import TooManyRecordsError, check_size, config_records
 from kstore.cluster.topic_names import validate_topic_name
 from kstore.config_def import ConfigKey
@@ -31,7 +32,6 @@ from kstore.server.config.dynamic_config import (
 from kstore.server.config.stored_passwords import from_stored, to_stored
 from kstore.server.context import Context
 from kstore.server.groups.group_configs import GROUP_KEYS, check_group
-from kstore.server.metadata.tiered import check_turning_off
 
 FindKey = Callable[[str], ConfigKey | None]
 

@@ -14,7 +14,7 @@ from kstore.cli.inspection.problems import read_problems
 from kstore.cli.main import main
 from kstore.client.stores.directory import DirectoryStore
 from kstore.client.stores.initializing import initialize
-from kstore.server.metadata.tiered import KAFKAS_TOPIC
+from kstore.cluster.tiered import KAFKAS_TOPIC
 from tests.fix_tiered import TIERED
 from tests.judge.java import wait_until
 from tests.judge.tools import KafkaTools, config_command

@@ -18,6 +18,7 @@ from kstore.client.stores.catalog import ArchivedTopic, topics_of
 from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import Store
+from kstore.cluster import tiered
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.standalone_election import LoadedLog, claim_leadership, raise_epoch_above
@@ -42,7 +43,6 @@ from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_
 from kstore.server.config.dynamic_config import effective_config
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import raise_descriptor_limit
-from kstore.server.metadata import tiered
 from kstore.server.metadata.catalog import log_config
 from kstore.server.remote.local_log import DAMAGE
 

@@ -7,8 +7,8 @@ from kstore.cli.terminal.output import count_text
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.client.stores.store import Store
+from kstore.cluster import tiered
 from kstore.remote.manifest import Manifest
-from kstore.server.metadata import tiered
 
 
 def close(store: Store, survey: Survey, name: str) -> None:

@@ -15,11 +15,11 @@ from kstore.client.stores.archive_files import with_new_write_id
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.client.stores.initializing import NotInitializedError, initialize, is_initialized
 from kstore.client.stores.store import Store, SwapConflictError
+from kstore.cluster import tiered
 from kstore.model import EARLIEST_TIMESTAMP
 from kstore.remote.envelope import DamagedArchiveError
 from kstore.remote.manifest import Manifest
 from kstore.remote.recovery import given_up
-from kstore.server.metadata import tiered
 
 
 def init(store: Store, survey: Survey, *, is_forced: bool, topics: Sequence[str]) -> None:

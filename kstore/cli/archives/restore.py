@@ -28,12 +28,12 @@ from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, t
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import Store
+from kstore.cluster import tiered
 from kstore.model import LATEST_TIMESTAMP
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORE_NOTE, RESTORED
 from kstore.remote.recovery import longest_retention
 from kstore.remote.restore_notes import RestoreNote
-from kstore.server.metadata import tiered
 
 SIZE_KEY = "max.message.bytes"
 CLOSED_TO_PRODUCERS = {SIZE_KEY: "0"}

@@ -15,10 +15,10 @@ from kstore.client.stores.background import map_ahead
 from kstore.client.stores.catalog import ArchivedTopic, topics_of
 from kstore.client.stores.later_objects import with_later_objects
 from kstore.client.stores.store import Store
+from kstore.cluster import tiered
 from kstore.model import uuid_to_text
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORED
-from kstore.server.metadata import tiered
 
 # An import has this among the settings in the notes of its copies. `kstore remote restore` refuses that key.
 IMPORT_MARK = {tiered.KEY: "true"}

@@ -17,9 +17,9 @@ from kstore.cli.inspection.configs import DEFAULT, read_broker_config
 from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text, one_line, some_of
+from kstore.cluster import tiered
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from kstore.errors import TopicAlreadyExistsError
-from kstore.server.metadata import tiered
 
 FACTOR_KEYS = {
     GROUPS_TOPIC: "offsets.topic.replication.factor",

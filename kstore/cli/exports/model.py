@@ -9,12 +9,12 @@ from typing import Self
 from kstore.cli.exports.typed_json import from_json
 from kstore.cli.terminal.output import without_terminal_controls
 from kstore.cli.terminal.places import parse_time_ms
+from kstore.cluster import tiered
 from kstore.cluster.access.acl import WILDCARD, Acl, Operation, Pattern, PatternType, Permission, ResourceType
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.topic_names import INTERNAL_TOPICS, validate_topic_name
 from kstore.errors import KafkaError
 from kstore.remote.names import parse_topic_id
-from kstore.server.metadata import tiered
 
 VERSION = 1
 JOURNAL_TOPIC = "__kstore_imports"

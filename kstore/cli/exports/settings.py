@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 from kstore.cli.archives.restore import SIZE_KEY
 from kstore.cli.exports.model import SavedTopic, Settings
+from kstore.cluster import tiered
 from kstore.model import LONG_MAX
 from kstore.remote.expiry import SAME_AS_TOTAL
 from kstore.remote.recovery import longest_retention
-from kstore.server.metadata import tiered
 
 SEGMENT_KEY = "segment.bytes"
 MIN_ISR = "min.insync.replicas"

@@ -14,11 +14,11 @@ from kstore.cli.exports.session import Session
 from kstore.cli.inspection.groups import SHARE_VERSIONS, Group
 from kstore.cli.inspection.offsets import offsets_at
 from kstore.cli.terminal.places import Key, require, require_first_offsets
+from kstore.cluster import tiered
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
 from kstore.errors import UnsupportedVersionError
 from kstore.model import uuid_to_text
 from kstore.protocol.messages.describe_share_group_offsets import DescribeShareGroupOffsetsRequest
-from kstore.server.metadata import tiered
 
 # The name of a topic or a group in requests that create nothing.
 PROBE = f"{JOURNAL_TOPIC}-probe"

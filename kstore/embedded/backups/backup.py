@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from time import monotonic, sleep
 from typing import NamedTuple
 
+from kstore.cluster import tiered
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
@@ -19,7 +20,6 @@ from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import BackupError, KstoreError
 from kstore.log.file_table import ADOPT_FILE
 from kstore.model import TopicPartition
-from kstore.server.metadata import tiered
 
 Path = str | os.PathLike[str]
 """The path of a directory, as a str or a path object."""

@@ -40,9 +40,9 @@ class TailWarnings:
         paths = [entry.path for entry in os.scandir(self._metadata) if entry.name.endswith((LOG_SUFFIX, ".checkpoint"))]
         if not any(_contains(path, b"remote.storage.enable") for path in paths):
             return []
-        load("kstore.cluster.metadata_log.metadata_load", "kstore.server.metadata.tiered")
+        load("kstore.cluster.metadata_log.metadata_load", "kstore.cluster.tiered")
         from kstore.cluster.metadata_log.metadata_load import read_image
-        from kstore.server.metadata.tiered import tiered_topics
+        from kstore.cluster.tiered import tiered_topics
 
         return tiered_topics(read_image(self._metadata))
 

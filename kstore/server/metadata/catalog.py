@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from functools import cached_property
 
 from kstore._native.network.connection import Connection
+from kstore.cluster import tiered
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.layered import changed_keys
 from kstore.cluster.topic_changes import (
@@ -27,7 +28,7 @@ from kstore.replica.effects import SettingsChanged
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.describe_config import ConfigEntry, describe_topic
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.metadata import tiered
+from kstore.server.metadata import tiered_refusals
 from kstore.server.metadata.kept_descriptions import KeptDescriptions
 from kstore.server.requests.effects import Effects
 
@@ -129,7 +130,7 @@ def configure_logs(
     effects: Effects,
 ) -> None:
     """Applies the configuration of a topic to its logs, also if a log has no role yet."""
-    wanted, refusal = log_config(config, image.topic_config(topic)), tiered.refusal(config, image, topic)
+    wanted, refusal = log_config(config, image.topic_config(topic)), tiered_refusals.refusal(config, image, topic)
     warn_if_not_durable(topic, wanted, config)
     for key in keys:
         stored, partition = replicas.logs.logs.get(key), replicas.partitions.get(key)

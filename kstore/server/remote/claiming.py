@@ -8,6 +8,7 @@ from kstore.client.stores.archive_files import ArchiveFiles, LargeManifestError
 from kstore.client.stores.later_objects import inspect_object
 from kstore.client.stores.store import StoreError, SwapConflictError
 from kstore.cluster.standalone_election import raise_epoch_above
+from kstore.cluster.tiered import is_tiered
 from kstore.errors import DiskWaitError, KafkaError, KafkaStorageError
 from kstore.log.checks.epochs import epoch_at
 from kstore.log.storage.tiered_note import TieredNote
@@ -19,7 +20,6 @@ from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORED, ObjectName
 from kstore.remote.producers import ProducerTable
 from kstore.remote.rebuilding import FoundObject, extended, later_objects
-from kstore.server.metadata.tiered import is_tiered
 from kstore.server.remote import local_log, remedies
 from kstore.server.remote.archive import REPLACED_ALARM_MS, Alarm, Archive, describe_hole
 from kstore.server.remote.reader import DoubtError

@@ -4,11 +4,11 @@ import logging
 from itertools import islice
 
 from kstore.client.stores.archive_files import ArchiveFiles
+from kstore.cluster import tiered
 from kstore.errors import KafkaStorageError
 from kstore.log.storage.tiered_note import TieredNote
 from kstore.remote.claims import Verdict, judge_note
 from kstore.remote.manifest import Manifest
-from kstore.server.metadata import tiered
 from kstore.server.remote import claiming, remedies
 from kstore.server.remote.archive import Archive
 from kstore.server.remote.reader import DoubtError

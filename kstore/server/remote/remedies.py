@@ -1,8 +1,8 @@
 """The messages of a leader that needs a person. They name no partition, so that the status can combine them."""
 
+from kstore.cluster.tiered import DELETE_KEY, KEY
 from kstore.remote.manifest import Manifest
 from kstore.remote.recovery import longest_retention, with_reset_epoch
-from kstore.server.metadata.tiered import DELETE_KEY, KEY
 from kstore.server.remote.archive import Archive
 
 ADOPT = "if the original broker is gone, stop this one and run `kstore remote adopt`"

@@ -13,12 +13,12 @@ from kstore.client.stores.initializing import initialize, is_initialized, requir
 from kstore.client.stores.manifest_cache import ManifestCache
 from kstore.client.stores.store import Store
 from kstore.cluster.image import ClusterImage
+from kstore.cluster.tiered import may_have_archive
 from kstore.log.file_table import ADOPT_FILE
 from kstore.model import TopicPartition
 from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.core_context import CoreContext
 from kstore.server.lazy_threads import LazyThreads
-from kstore.server.metadata.tiered import may_have_archive
 from kstore.server.remote.cache import Cache
 from kstore.server.remote.replays import Replays
 from kstore.server.remote.settings_check import SettingsCheck

@@ -11,13 +11,13 @@ from contextlib import suppress
 from kstore.client.stores.archive_files import ArchiveFiles, with_new_write_id
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage, TopicImage
 from kstore.cluster.layered import changed_keys
+from kstore.cluster.tiered import is_tiered, is_turned_off
 from kstore.errors import KafkaError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.topic_keys import KEEP_EVERYTHING
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.remote.claims import JUST_TURNED_ON, Verdict, judge_note
 from kstore.remote.manifest import Manifest
-from kstore.server.metadata.tiered import is_tiered, is_turned_off
 from kstore.server.remote.shared import PartitionCalls, Shared
 
 # A leader that has seen the switch usually closes its manifest within this time.

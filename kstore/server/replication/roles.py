@@ -9,7 +9,7 @@ from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.one_source import take_standing
 from kstore.server.metadata.catalog import log_config
 from kstore.server.metadata.lost_logs import may_be_elected
-from kstore.server.metadata.tiered import refusal
+from kstore.server.metadata.tiered_refusals import refusal
 
 if TYPE_CHECKING:
     from kstore.server.core_context import CoreContext

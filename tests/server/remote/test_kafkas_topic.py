@@ -2,8 +2,8 @@
 
 import pytest
 
+from kstore.cluster.tiered import KAFKAS_TOPIC
 from kstore.errors import ConfigError
-from kstore.server.metadata.tiered import KAFKAS_TOPIC
 from kstore.server.remote import topic_rules
 from tests.fix_broker import batch
 

@@ -5,9 +5,9 @@ import threading
 import pytest
 
 from kstore.clock import ManualClock
+from kstore.cluster.tiered import SEGMENT_MS
 from kstore.errors import NotCachedError
 from kstore.model import LONG_MAX
-from kstore.server.metadata.tiered import SEGMENT_MS
 from kstore.server.remote import unarchived
 from tests.fix_broker import batch
 from tests.fix_tiered import value_of

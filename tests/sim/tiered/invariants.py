@@ -3,12 +3,12 @@
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from kstore.cluster.tiered import is_turned_off
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.remote.manifest import Manifest
 from kstore.remote.names import MANIFEST, MARKS, parse_object_name
 from kstore.remote.rows import GIVEN_UP, Row
-from kstore.server.metadata.tiered import is_turned_off
 from tests.sim.invariants import Violation
 from tests.sim.tiered.archives import StoredArchive
 

@@ -7,10 +7,10 @@ is that no object with an undeleted record is removed.
 import random
 from collections.abc import Mapping
 
+from kstore.cluster.tiered import DELETE_KEY, KEY, is_turned_off
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.remote.manifest import decode_manifest
 from kstore.remote.names import MANIFEST
-from kstore.server.metadata.tiered import DELETE_KEY, KEY, is_turned_off
 from tests.sim.broker import SimBroker
 from tests.sim.plan import TOPIC, Event, Plan
 from tests.sim.tiered.archives import StoredArchive

@@ -2,7 +2,7 @@
 
 import random
 
-from kstore.server.metadata.tiered import DELETE_KEY, KEY
+from kstore.cluster.tiered import DELETE_KEY, KEY
 from tests.sim.plan import PARTS, Event, Plan, plan_of
 from tests.sim.tiered.store import Trouble
 

@@ -3,10 +3,10 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from kstore.cluster.tiered import KEY, is_true
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.remote.names import parse_object_name
-from kstore.server.metadata.tiered import KEY, is_true
 from tests.sim.tiered.plan import SEGMENT_BYTES
 
 if TYPE_CHECKING:

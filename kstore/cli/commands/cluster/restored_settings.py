@@ -8,6 +8,7 @@ from kstore.client.stores.catalog import ArchivedTopic, topics_of
 from kstore.client.stores.initializing import require_initialized
 from kstore.client.stores.opening import open_store
 from kstore.client.stores.store import StoreError
+from kstore.cluster import tiered
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.zk.configs import ConfigStore
 from kstore.cluster.zk.session import ZkSession
@@ -17,7 +18,6 @@ from kstore.remote.recovery import longer_retention
 from kstore.server.config.dynamic_config import effective_config
 from kstore.server.config.remote_store import RemoteStoreConfig
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.metadata import tiered
 from kstore.server.metadata.catalog import log_config
 
 ALL_BROKERS = (BROKER_RESOURCE, "")

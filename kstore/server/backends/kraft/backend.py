@@ -20,6 +20,7 @@ from kstore.cluster.image import (
     ClusterImage,
     PartitionImage,
 )
+from kstore.cluster.tiered import may_have_archive
 from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, CoordinatorLoadInProgressError, NotControllerError
 from kstore.log.dirs.incarnation import Incarnation
@@ -45,7 +46,6 @@ from kstore.server.metadata.catalog import apply_configs
 from kstore.server.metadata.contact import LostContact
 from kstore.server.metadata.dialect import KRAFT
 from kstore.server.metadata.producer_ids import ProducerIds
-from kstore.server.metadata.tiered import may_have_archive
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
 from kstore.server.replication.full_disks import FullDisks

@@ -36,7 +36,7 @@ from kstore.server.config.control_plane import inter_broker_endpoint
 from kstore.server.context import Context
 from kstore.server.metadata.contact import LOST_AFTER_S, Contact
 from kstore.server.metadata.lost_logs import log_lost, lost_logs
-from kstore.server.metadata.tiered import refuse_tiered
+from kstore.server.metadata.tiered_refusals import refuse_tiered
 
 log = logging.getLogger(__name__)
 

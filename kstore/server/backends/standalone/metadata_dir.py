@@ -10,6 +10,7 @@ import os
 from collections.abc import Callable
 
 from kstore._native.storage.new_files import make_log_directory
+from kstore.cluster import tiered
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.bootstrap import QuorumVoter
 from kstore.cluster.metadata_log.metadata_load import mentions, read_image
@@ -26,7 +27,7 @@ from kstore.log.storage.lost_pages import unmark_failed
 from kstore.model import TopicPartition, random_uuid, uuid_to_text
 from kstore.server.config.endpoints import parse_endpoints
 from kstore.server.config.server_config import ServerConfig
-from kstore.server.metadata import tiered
+from kstore.server.metadata import tiered_refusals
 
 logger = logging.getLogger(__name__)
 
@@ -38,7 +39,7 @@ def open_metadata(
     logs: LogManager,
     *,
     now_ms: int,
-    check_tiered: Callable[[ServerConfig, ClusterImage, int], None] | None = tiered.refuse_tiered,
+    check_tiered: Callable[[ServerConfig, ClusterImage, int], None] | None = tiered_refusals.refuse_tiered,
 ) -> MetadataLog:
     """Marks the directories of `logs` as this node's, and opens the metadata log.
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kstore._native.system import calls
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
+from kstore.cluster.tiered import tiered_topics
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.configs import ConfigStore
@@ -42,7 +43,7 @@ from kstore.server.config.control_plane import control_plane_endpoint, inter_bro
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.config.stored_passwords import with_new_secret
 from kstore.server.metadata.lost_logs import is_missing, log_lost, lost_logs
-from kstore.server.metadata.tiered import refuse_tiered, tiered_topics
+from kstore.server.metadata.tiered_refusals import refuse_tiered
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
 from kstore.server.replication.peers import client_to
 from kstore.server.replication.replica_fetchers import ReplicaFetchers

@@ -1,15 +1,10 @@
-"""The settings of topics with tiered storage (KIP-405). `server/remote` has the rest, and is loaded only with a store.
-
-The local log of such a topic has only its latest records. A broker without a store, or with Kafka's archives, would
-hide the others, and cut the leader epochs that Kafka needs to find them. So it does not open or change such a log.
-"""
+"""The settings of topics with tiered storage (KIP-405). `remote` has the formats and rules of their archives."""
 
 from collections.abc import Container, Mapping
 
 from kstore.cluster.image import TOPIC_RESOURCE, ClusterImage
-from kstore.errors import ConfigError, InvalidConfigError
+from kstore.errors import InvalidConfigError
 from kstore.log.config import LogConfig
-from kstore.server.config.server_config import ServerConfig
 
 KEY = "remote.storage.enable"
 DELETE_KEY = "remote.log.delete.on.disable"
@@ -75,34 +70,3 @@ def check_not_kafkas(topic: str, keys: Container[str]) -> None:
     """Raises InvalidConfigError for settings after which a broker with a store would refuse its own archives."""
     if topic == KAFKAS_TOPIC and KEY in keys:
         raise InvalidConfigError(f"{KEY}: on {topic}, this key would mark all archives as those of Apache Kafka")
-
-
-def obstacle(config: ServerConfig, image: ClusterImage) -> str | None:
-    """Why this broker cannot serve tiered topics, or None if it can."""
-    if has_kafkas_archives(image):
-        return f"the topic {KAFKAS_TOPIC} shows that the remote storage is Apache Kafka's, which kstore cannot read"
-    if config.remote_store is None:
-        return "this broker has no remote storage (remote.log.storage.system.enable and rsm.config.url)"
-    return None
-
-
-def refusal(config: ServerConfig, image: ClusterImage, topic: str) -> str | None:
-    """Why the replicas of this topic must be offline here, or None."""
-    found = obstacle(config, image) if is_tiered(image, topic) else None
-    return found and f"the topic has {KEY}=true, but {found}"
-
-
-def refuse_tiered(config: ServerConfig, image: ClusterImage, broker_id: int) -> None:
-    """Raises ConfigError if the broker has a replica of a tiered topic that it cannot serve."""
-    names = [
-        name
-        for name in tiered_topics(image)
-        if name in image.topics and any(broker_id in each.replicas for each in image.topics[name].partitions.values())
-    ]
-    if names and (found := obstacle(config, image)):
-        raise ConfigError(
-            f"topic {', '.join(names)} has {KEY}=true, and its older records would be unreachable, because {found}."
-            " If kstore has archived them, only a broker with the address of that store can use this directory. If"
-            " Apache Kafka has, let Kafka move the replicas to other brokers, or copy the records to a topic without"
-            " remote storage and delete this one"
-        )
