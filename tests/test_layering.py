@@ -154,6 +154,21 @@ def test_lower_layers_do_not_use_the_native_packages_of_the_server() -> None:
     assert min(layers()[name] for name in outside) == layers()["server"]
 
 
+def command_of(module: str) -> str | None:
+    found = re.match(r"kstore\.cli\.(commands\.\w+|console|container)", module)
+    return found[1] if found else None
+
+
+def test_only_main_imports_a_command() -> None:
+    found = [
+        f"{own} imports {name}"
+        for source in SOURCES
+        for name in imports_of(source)
+        if (own := module_name(source)) != "kstore.cli.main" and command_of(name) not in (None, command_of(own))
+    ]
+    assert found == [], "move the shared work into a package of kstore/cli that is named for it"
+
+
 BACKENDS = "kstore.server.backends."
 # Code about ZooKeeper outside the broker's back end: its znodes, and the check of its configuration keys.
 KNOWS_ZOOKEEPER = (f"{BACKENDS}zookeeper", "kstore.server.config.")
