@@ -318,7 +318,7 @@ endef
 # The rows on the model of a cloud volume need root, here and in bench-release.
 define run_pytest_benchmarks
 @$(PYTHON) tests/setup/prepare.py fuse
-$(BIN)/pytest $(patsubst %,benchmarks/bench_%.py,$(or $(ONLY),*)) -k '$(ROWS)' \
+$(BIN)/pytest $(patsubst %,benchmarks/*/bench_%.py,$(or $(ONLY),*)) -k '$(ROWS)' \
     -p no:cacheprovider --benchmark-only --benchmark-autosave \
     --benchmark-group-by=group --benchmark-sort=name --benchmark-columns=min,median,iqr,rounds \
     $(if $(COMPARE),--benchmark-compare=$(COMPARE)) $(if $(TABLE),--table $(TABLE))

@@ -31,22 +31,22 @@ def built_checkout(path: str) -> str:
 
 
 BENCHMARKS = {
-    "page": Benchmark("performance", "measures and writes the first table of docs/performance.md (40 minutes)"),
+    "page": Benchmark("page.performance", "measures and writes the first table of docs/performance.md (40 minutes)"),
     "kafka": Benchmark("side_by_side.suite", "all figures of the loads of that table, and of Kafka Streams"),
     "profile": Benchmark("side_by_side.partitions.profiling", "a load of the cluster on kstore alone, for a profiler"),
     "apis": Benchmark("apis.check", "each API beside Kafka; fails if a regular request costs more CPU (10 minutes)"),
     "growth": Benchmark("growth.check", "fails if a cost grows faster than the work"),
     "churn": Benchmark("growth.churn", "a broker's memory while 100,000 clients come and go (15 minutes)"),
-    "idle-broker": Benchmark("idle_broker", "the CPU time of brokers without clients (20 minutes)"),
-    "console": Benchmark("console", "the console with 10,000 partitions, and with a million Avro records"),
-    "export": Benchmark("export", "`cluster export` and `cluster import` with 200 and 2,000 topics and groups"),
-    "commands": Benchmark("commands", "`kstore produce` and `consume` beside an earlier release (3 minutes)"),
-    "release": Benchmark("library_releases", "the library beside an earlier release"),
-    "idle-workers": Benchmark("idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
-    "fixtures": Benchmark("fixtures", "the start of the test fixtures"),
+    "idle-broker": Benchmark("broker.idle_broker", "the CPU time of brokers without clients (20 minutes)"),
+    "console": Benchmark("tools.console", "the console with 10,000 partitions, and with a million Avro records"),
+    "export": Benchmark("tools.export", "`cluster export` and `cluster import` with 200 and 2,000 topics and groups"),
+    "commands": Benchmark("tools.commands", "`kstore produce` and `consume` beside an earlier release (3 minutes)"),
+    "release": Benchmark("library.library_releases", "the library beside an earlier release"),
+    "idle-workers": Benchmark("library.idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
+    "fixtures": Benchmark("tools.fixtures", "the start of the test fixtures"),
     "volume": Benchmark("cloud_volume.small_producer", "a small producer beside a large client on a cloud volume"),
     "eviction": Benchmark(
-        "eviction", "the often-read records that stay cached during a replay (2 minutes for each side)"
+        "broker.eviction", "the often-read records that stay cached during a replay (2 minutes for each side)"
     ),
     "volume-cluster": Benchmark("cloud_volume.cluster", "three brokers on cloud volumes, and a catch-up"),
     "durable": Benchmark("cloud_volume.durable", "a single broker with --durable on a cloud volume (an hour)"),
@@ -55,12 +55,14 @@ BENCHMARKS = {
     "hung-disk": Benchmark(
         "cloud_volume.hung_disk", "the pause of clients when the disk of one broker hangs (40 minutes)"
     ),
-    "consumers": Benchmark("consumer_protocol", "a member joins a large group of the consumer protocol (10 minutes)"),
-    "shares": Benchmark("share_groups", "the CPU time for a share group (10 minutes)"),
+    "consumers": Benchmark(
+        "coordinators.consumer_protocol", "a member joins a large group of the consumer protocol (10 minutes)"
+    ),
+    "shares": Benchmark("coordinators.share_groups", "the CPU time for a share group (10 minutes)"),
     "tiered": Benchmark("tiered.figures", "CPU, memory, requests and speed of tiered storage (9 minutes)"),
     "secured": Benchmark("secured.figures", "transactions and offset commits with TLS, logins and ACLs (15 minutes)"),
     "first-use": Benchmark("cloud_volume.first_use", "a producer's wait while others first use a feature (3 minutes)"),
-    "kraft": Benchmark("kraft", "brokers under a KRaft controller (10 minutes)"),
+    "kraft": Benchmark("broker.kraft", "brokers under a KRaft controller (10 minutes)"),
 }
 # The options of all benchmarks, by the name of their parameter.
 OPTIONS: dict[str, dict[str, Any]] = {

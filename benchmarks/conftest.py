@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from benchmarks.cloud_volume.volume import cloud_volume, local_disk, why_no_cloud_volume
-from benchmarks.optional import MISSING, why_missing
+from benchmarks.library.optional import MISSING, why_missing
 from benchmarks.side_by_side.machine import describe
 
 # `pytest benchmarks` runs these comparisons of throughput. The other files run when they are named.

@@ -30,7 +30,7 @@ from typing import Any, NamedTuple
 import pytest
 
 import kstore
-from benchmarks.peers import ENGINES, BareWrite, Engine, keys_of
+from benchmarks.library.peers import ENGINES, BareWrite, Engine, keys_of
 from benchmarks.runner import Result
 
 ROUNDS = 15

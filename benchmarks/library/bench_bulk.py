@@ -15,10 +15,10 @@ from typing import Any
 
 import pytest
 
-from benchmarks import bulk_loads
-from benchmarks.bench_peers import interleave
-from benchmarks.bulk_loads import JSON, TOTAL_BYTES, Seconds
-from benchmarks.optional import MISSING, why_missing
+from benchmarks.library import bulk_loads
+from benchmarks.library.bench_peers import interleave
+from benchmarks.library.bulk_loads import JSON, TOTAL_BYTES, Seconds
+from benchmarks.library.optional import MISSING, why_missing
 from benchmarks.report import ratio_of_pairs
 from tests.judge.home import REPOSITORY
 

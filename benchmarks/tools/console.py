@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from confluent_kafka.schema_registry import SchemaRegistryClient
 
-from benchmarks.kraft import wait_until_idle
+from benchmarks.broker.kraft import wait_until_idle
 from benchmarks.side_by_side.cluster import started
 from benchmarks.side_by_side.machine import memory_mb, process_times
 from tests.judge.browser import Browser, running_console

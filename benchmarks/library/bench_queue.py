@@ -20,8 +20,8 @@ from typing import Any
 import pytest
 
 import kstore
-from benchmarks.bench_peers import interleave, seconds_of
-from benchmarks.optional import installed, why_missing
+from benchmarks.library.bench_peers import interleave, seconds_of
+from benchmarks.library.optional import installed, why_missing
 
 with suppress(ModuleNotFoundError):
     import litequeue

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from functools import partial
 
-from benchmarks import idle_tasks
+from benchmarks.library import idle_tasks
 from benchmarks.report import figures_of, report
 from benchmarks.runner import KSTORE, PEER, run_pairs
 from tests.judge.home import REPOSITORY

@@ -16,7 +16,7 @@ from struct import Struct
 from typing import Protocol
 
 import kstore
-from benchmarks.optional import installed
+from benchmarks.library.optional import installed
 
 with suppress(ModuleNotFoundError):
     import lmdb

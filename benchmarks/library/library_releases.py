@@ -12,8 +12,8 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from benchmarks import library_loads
 from benchmarks.cloud_volume.volume import cloud_volume
+from benchmarks.library import library_loads
 from benchmarks.report import figure_of, ratio_text, report
 from benchmarks.runner import KSTORE, PEER, run_pairs, say
 from tests.judge.home import REPOSITORY

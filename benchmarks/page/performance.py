@@ -127,7 +127,7 @@ def is_worse(figure: Figure) -> bool:
 
 
 def write_pages(root: Path, figures: Mapping[str, Figure], whole: str) -> None:
-    from benchmarks.ratio_chart import Bar, draw  # Only this step needs matplotlib.
+    from benchmarks.page.ratio_chart import Bar, draw  # Only this step needs matplotlib.
 
     summary = SUMMARY.format(table([row for row in ROWS if row.is_in_readme], figures, is_whole=False))
     for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):

@@ -21,8 +21,8 @@ from typing import Any
 import pytest
 
 import kstore
-from benchmarks.bench_peers import CYCLE_RECORDS, DURABLE_ROUNDS, Round, compare_with_each, seconds_of
-from benchmarks.writers import WRITERS, create
+from benchmarks.library.bench_peers import CYCLE_RECORDS, DURABLE_ROUNDS, Round, compare_with_each, seconds_of
+from benchmarks.library.writers import WRITERS, create
 from tests.judge.gunicorn import Gunicorn, gunicorn
 
 PROCESSES = 4
@@ -95,7 +95,7 @@ def test_web_application(benchmark: Any, tmp_path: Path) -> None:
         rounds = {}
         for name in ("kstore", "sqlite3"):
             create(name, tmp_path / name)
-            application = f"benchmarks.writers:web_application({name!r}, {str(tmp_path / name)!r})"
+            application = f"benchmarks.library.writers:web_application({name!r}, {str(tmp_path / name)!r})"
             rounds[name] = partial(request_round, stack.enter_context(gunicorn(application, environment={})))
         compare_with_each(benchmark, "requests to gunicorn with four workers", REQUESTS, rounds)
 

@@ -1,4 +1,4 @@
-"""One engine's side of `bench_bulk.py`: `python -m benchmarks.bulk_loads ENGINE CODEC VALUE_BYTES DIRECTORY`.
+"""One engine's side of `bench_bulk.py`: `python -m benchmarks.library.bulk_loads ENGINE CODEC VALUE_BYTES DIRECTORY`.
 
 It runs a round for each line of its input, and prints the elapsed seconds and the CPU seconds. Each engine imports only
 its own libraries.

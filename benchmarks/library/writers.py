@@ -7,7 +7,7 @@ from typing import NamedTuple
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 import kstore
-from benchmarks.optional import installed
+from benchmarks.library.optional import installed
 
 
 class Writer(NamedTuple):

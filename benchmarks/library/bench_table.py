@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 import kstore
-from benchmarks.bench_peers import compare_with_each, read_round
+from benchmarks.library.bench_peers import compare_with_each, read_round
 
 KEYS = 1_000_000
 LOOK_UPS = 5000

@@ -1,0 +1,1 @@
+"""The library, compared with embedded databases and with an earlier release."""

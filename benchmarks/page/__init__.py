@@ -1,0 +1,1 @@
+"""Writes the table and the chart of `docs/performance.md`."""

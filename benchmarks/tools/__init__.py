@@ -1,0 +1,1 @@
+"""The commands, the console and the test fixtures."""
