@@ -1,6 +1,6 @@
 """`kstore cluster status`: the brokers of a cluster, its problems, and the partitions that lack a leader or replicas.
 
-`figures/health.py` decides the exit status.
+`inspection/health.py` decides the exit status.
 """
 
 import argparse
