@@ -1,4 +1,4 @@
-"""`make roll-test FROM=CHECKOUT`: processes of an earlier release and of this code share a log and a queue."""
+"""`make roll-test FROM=CHECKOUT`: processes of the previous release and of this code share a log and a queue."""
 
 import os
 import shutil
@@ -10,16 +10,13 @@ from pathlib import Path
 import pytest
 
 import kstore
-from tests.embedded.logs import fill_flushed, open_log, wait_for, zeros_of
+from tests.embedded.logs import fill_flushed, open_log, zeros_of
 
 OPEN = """
 import sys, kstore
 assert kstore.__file__.startswith(sys.argv[1]), kstore.__file__
 options = {"delete_finished": "jobs", "segment_bytes": 20_000, "flush_ms": int(sys.argv[3])}
-try:
-    log = kstore.Log.open(sys.argv[2], shared=True, **options)
-except kstore.InvalidConfigError:
-    sys.exit(print("refused"))
+log = kstore.Log.open(sys.argv[2], shared=True, **options)
 queue = log.queue("jobs")
 print("joined", flush=True)
 if name := sys.stdin.readline().strip():
@@ -55,11 +52,6 @@ def member(checkout, path, argument=1000, program=OPEN):
     assert process.returncode == 0
 
 
-def answer_of(checkout, path, flush_ms):
-    with member(checkout, path, flush_ms) as process:
-        return process.answer
-
-
 @pytest.fixture(params=["old first", "new first"])
 def checkouts(request, old):
     return [old, NEW][:: 1 if request.param == "old first" else -1]
@@ -80,29 +72,9 @@ def old():
     return Path(os.environ["FROM"]).resolve()
 
 
-def is_release(checkout, *versions):
-    return any(f'"{version}.' in (checkout / "kstore/_version.py").read_text() for version in versions)
-
-
-def answer_to_other_options(old):
-    """Releases after 0.3.0 share a log whatever their options are."""
-    return "refused" if is_release(old, "0.3") else "joined"
-
-
-def test_other_options_are_refused_only_by_release_0_3(tmp_path, checkouts, old):
-    with member(checkouts[0], tmp_path):
-        assert answer_of(checkouts[1], tmp_path, 5) == answer_to_other_options(old)
-
-
-def test_old_release_joins_when_all_members_have_its_options(tmp_path, old):
-    with ExitStack() as first:
-        first.enter_context(member(NEW, tmp_path, 1))
-        with member(NEW, tmp_path, 2) as second:
-            assert second.answer == "joined"
-            assert answer_of(old, tmp_path, 1) == answer_of(old, tmp_path, 2) == answer_to_other_options(old)
-            first.close()
-            wait_for(lambda: answer_of(old, tmp_path, 2) == "joined")
-            assert answer_of(old, tmp_path, 1) == answer_to_other_options(old)
+def test_releases_share_a_log_with_different_options(tmp_path, checkouts):
+    with member(checkouts[0], tmp_path) as first, member(checkouts[1], tmp_path, 5) as second:
+        assert first.answer == second.answer == "joined"
 
 
 # --- zeros ahead of the end ---
@@ -113,12 +85,12 @@ def appends_and_reads(process, count):
     return process.stdout.readline() == "True\n"
 
 
-def test_reload_from_the_old_release_adds_zeros_when_its_last_process_has_left(tmp_path, old):
+def test_log_gets_zeros_during_and_after_a_reload_from_the_old_release(tmp_path, old):
     with ExitStack() as running:
         process = running.enter_context(member(old, tmp_path, "shared", APPEND))
         with open_log(tmp_path, shared=True, segment_bytes=20_000) as log:
             fill_flushed(log, 50)
-            assert (zeros_of(log) == 0) == is_release(old, "0.3", "0.4")
+            assert zeros_of(log) > 0
             assert appends_and_reads(process, 300)
             running.close()
             fill_flushed(log)

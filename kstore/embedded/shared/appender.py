@@ -115,9 +115,6 @@ class Appender(Guard, AppenderCore):
     @abstractmethod
     def join(self) -> SharedPage: ...
 
-    @abstractmethod
-    def _has_older_member(self) -> bool: ...
-
     @property
     def page(self) -> SharedPage:
         assert self._page is not None
@@ -177,8 +174,6 @@ class Appender(Guard, AppenderCore):
             if not segment.fits(size, batch.last_offset, batch.max_timestamp, now_ms):
                 check_fits_a_segment(self.topic_partition, self.config, size)
                 segment = self._segment_at(self._roll())
-            if self._has_older_member():
-                self._zeros.hold_back()  # Each of its appends would remove the zeros again, with an fsync.
             self._write(segment, batch)
         self._segment = segment
 

@@ -113,9 +113,6 @@ class SharedHost(Appender):
             self._repeat(self._try_to_join)
         return self.page
 
-    def _has_older_member(self) -> bool:
-        return self._membership.has_older_member
-
     def _try_to_join(self) -> bool:
         self.check()
         if self._page is not None:

@@ -1,9 +1,8 @@
 """The locks of one process on a shared log. The system ends them with the process.
 
-    .lock             a shared lock, which keeps out Kafka and all other exclusive owners. It ends before NO_ZEROS, so a
-                      lock there is that of a release up to 0.4.0, and one at OLD_RELEASE is that of 0.3.0. A member
-                      also has the byte PRESENT, and for 0.3.0 a shared flock. These show it even if the other file
-                      was deleted
+    .lock             a shared lock, which keeps out Kafka and all other exclusive owners. It ends before OLD_RELEASE,
+                      so a lock there is that of a release up to 0.4.0. A member also has the byte PRESENT, which shows
+                      it even if the other file was deleted
     .kstore_shared    [ SharedPage | the options of the members, as JSON ], and these locks:
 
     flock                        the appender that changes the end of the log
@@ -13,8 +12,9 @@
     region 1 + TURN, MAINTAINER  the byte with the number of the process that has that byte
     region 8 + Subject           shared by the members: the byte with the CRC-32 of their options for the subject
 
-Release 0.3.0 knows no regions, and joins only if it has the stored options. So a member with other ones is refused
-beside it, and otherwise stores SEVERAL in their place.
+A process refuses to join one of a release up to 0.4.0, but cannot keep it from joining later. Release 0.3.0 knows no
+regions, and joins only if it has the stored options, so members that differ store SEVERAL in their place. A shared
+flock on `.lock` is its PRESENT.
 
 The portable build takes no flock beside byte locks: none on `.lock`, and that of appenders on `.kstore_appends`.
 """
@@ -40,9 +40,9 @@ from kstore._native.system.byte_locks import (
     locked_range,
     try_lock,
 )
-from kstore.embedded.process.locks import becomes_true, try_flock
+from kstore.embedded.process.locks import becomes_true
 from kstore.embedded.shared.member_options import MemberOptions, Subject
-from kstore.errors import ConfigError, InvalidConfigError
+from kstore.errors import ConfigError
 from kstore.late_imports import hold_across_forks
 from kstore.log.dirs.dir_lock import holder_of, in_use, pid_in, process_number
 from kstore.log.file_table import APPENDS_FILE, LOCK_FILE, SHARED_FILE
@@ -52,9 +52,8 @@ logger = logging.getLogger(__name__)
 
 TURN, MAINTAINER, MEMBER = range(3)
 REGION = 2**56
-OLD_RELEASE = 2**62
-NO_ZEROS = OLD_RELEASE - 1
-PRESENT = OLD_RELEASE + 1
+OLD_RELEASE = 2**62 - 1
+PRESENT = 2**62 + 1
 SEVERAL = "(several)"
 NETWORK_FILE_SYSTEMS = (b"nfs", b"nfs4", b"cifs", b"smb3", b"ceph", b"afs", b"lustre", b"fuse.sshfs", b"fuse.glusterfs")
 
@@ -84,8 +83,13 @@ class Membership:
             raise ConfigError(f"{self._root}: shared=True needs a local file system, not {kind.decode()}")
         path = os.path.join(self._root, LOCK_FILE)
         descriptor = _forks.run_locked(self._open_file, path)
-        if not try_lock(descriptor, SHARED, 0, NO_ZEROS):
+        if not try_lock(descriptor, SHARED, 0, OLD_RELEASE):
             raise in_use(path, holder_of(descriptor))
+        if locked_range(descriptor, OLD_RELEASE, 1) is not None:
+            raise ConfigError(
+                f"{self._root} is open in a process of kstore 0.4.0 or older, which cannot share it with this release."
+                " Stop that process, or upgrade it to 0.7 first"
+            )
         self.descriptor = self.appends_descriptor = _forks.run_locked(self._open_file, self._path)
         if not calls.KEEPS_LOCKS_APART:
             self.appends_descriptor = _forks.run_locked(self._open_file, os.path.join(self._root, APPENDS_FILE))
@@ -130,19 +134,9 @@ class Membership:
         if calls.KEEPS_LOCKS_APART:
             fcntl.flock(self._files[0], fcntl.LOCK_SH)
 
-    def _is_no_member_present(self) -> bool:
-        found = locked_range(descriptor := self._files[0].fileno(), PRESENT, 1)
-        # A lock of the whole file may be that of a process of 0.3.0 which waits for the TURN.
-        return found != (PRESENT, 1) and try_flock(descriptor) if calls.KEEPS_LOCKS_APART else found is None
-
     @property
     def is_alone(self) -> bool:
         return locked_range(self.descriptor, MEMBER, 1) is None
-
-    @property
-    def has_older_member(self) -> bool:
-        """True if a process has the log open whose release writes no zeros ahead of the end."""
-        return locked_range(self._files[0].fileno(), NO_ZEROS, 1) is not None
 
     def _byte_for(self, subject: Subject) -> int:
         return (8 + subject) * REGION + 1 + crc32(self._own_options.subjects[subject].encode(errors="replace"))
@@ -157,22 +151,16 @@ class Membership:
 
     def create_page(self) -> SharedPage:
         """Overwrites the file, which needs no new block on a full disk."""
-        if not becomes_true(self._is_no_member_present):
+        if not becomes_true(lambda: locked_range(self._files[0].fileno(), PRESENT, 1) is None):
             raise ConfigError(f"{self._path} was deleted or replaced: close the log in all processes")
         self._write(0, bytes(PAGE_BYTES))
         self._store(self._own_options.values)
         return self._map()
 
     def open_page(self) -> SharedPage:
-        """Raises ConfigError, and InvalidConfigError if a member of release 0.3.0 has other options."""
+        """Raises ConfigError."""
         stored, own = self._stored_options(), self._own_options.values
         differing = [name for name, theirs in stored.items() if own.get(name, theirs) != theirs]
-        if differing and not becomes_true(lambda: locked_range(self._files[0].fileno(), OLD_RELEASE, 1) is None):
-            name = differing[0]
-            raise InvalidConfigError(
-                f"{name}: {self._root} is shared with the value {stored[name]}, not {own[name]}, by a process of kstore"
-                " 0.3.0. Upgrade all processes first, and change the option afterwards"
-            )
         page = self._map()
         if not self.all_agree_on(Subject.ALL):
             page[HAS_SEVERAL_OPTIONS] = True
@@ -187,7 +175,7 @@ class Membership:
         return page
 
     def store_own_options(self, page: SharedPage) -> None:
-        """Lets release 0.3.0 join again, when all members agree."""
+        """All members agree again."""
         self._store(self._own_options.values)
         page[HAS_SEVERAL_OPTIONS] = False
 

@@ -11,7 +11,6 @@ import pytest
 import kstore
 from kstore._native.batches.batch import HEADER_SIZE
 from kstore._native.storage.mapped_tail import PIECE_BYTES
-from kstore._native.system.byte_locks import SHARED, try_lock
 from tests.embedded.logs import fill, fill_flushed, first_segment, offsets, open_log, zeros_of
 from tests.fix_broker import Client, batch
 
@@ -142,17 +141,6 @@ def test_members_that_never_flush_append_over_the_zeros_of_another(tmp_path):
             fill_flushed(flushing, 1)
         assert zeros_of(other) > 0
         assert [record.value for record in other] == [b"value %d" % each for each in range(4016)]
-
-
-def test_shared_log_gets_no_zeros_while_an_older_release_has_it_open(tmp_path):
-    """`tests/promises/share.py` tries the real release."""
-    with open_log(tmp_path, shared=True) as log:
-        with (tmp_path / ".lock").open() as older:
-            assert try_lock(older.fileno(), SHARED, 0, 2**62)
-            fill_flushed(log, 30)
-            assert zeros_of(log) == 0
-        fill_flushed(log)
-        assert zeros_of(log) > 0
 
 
 # --- brokers ---
