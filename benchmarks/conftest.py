@@ -8,6 +8,7 @@ import pytest
 
 from benchmarks.cloud_volume.volume import cloud_volume, local_disk, why_no_cloud_volume
 from benchmarks.library.optional import MISSING, why_missing
+from benchmarks.report import verdict
 from benchmarks.side_by_side.machine import describe
 
 # `pytest benchmarks` runs these comparisons of throughput. The other files run when they are named.
@@ -41,12 +42,11 @@ def measure(benchmark: Any) -> Callable[..., Any]:
 
 @pytest.fixture
 def goal(benchmark: Any) -> Callable[[float, float, str], None]:
-    """goal(measured, limit, unit) reports a value above its limit. It does not fail, because the host may be slow."""
+    """goal(measured, limit, unit) reports whether a value is within its limit. It never fails: the host may be slow."""
 
     def check(measured: float, limit: float, unit: str) -> None:
-        if measured > limit:
-            line = f"Missed goal: {benchmark.name} takes {measured:,.3f} {unit}, the goal is {limit:,g} {unit}"
-            benchmark.extra_info.setdefault("lines", []).append(line)
+        line = f"{benchmark.name} takes {measured:,.3f} {unit}. Goal: {verdict(measured, limit)}"
+        benchmark.extra_info.setdefault("lines", []).append(line)
 
     return check
 

@@ -38,6 +38,7 @@ class Figure(NamedTuple):
     is_kafka_cold: bool = False
     limit: str = ""  # the best value that the clients or the machine allow
     notes: str = ""
+    bound: float | None = None  # a goal for the median of kstore's own values
 
     @property
     def ratio(self) -> Ratio:
@@ -56,9 +57,17 @@ def figure_of(
     return Figure(name, unit, peer, kstore, goal)
 
 
-def figures_of(name: str, results: Mapping[str, Sequence[object]], units: Mapping[str, str]) -> list[Figure]:
-    """One figure for each attribute of the results that is a key of `units`."""
-    return [figure_of(f"{name}-{field}", unit, results, attrgetter(field)) for field, unit in units.items()]
+def figures_of(
+    name: str,
+    results: Mapping[str, Sequence[object]],
+    units: Mapping[str, str],
+    goals: Mapping[str, float] | None = None,
+    bounds: Mapping[str, float] | None = None,
+) -> list[Figure]:
+    """One figure for each attribute of the results that is a key of `units`. Goals and bounds have the same keys."""
+    goals, bounds = goals or {}, bounds or {}
+    figures = {key: figure_of(f"{name}-{key}", unit, results, attrgetter(key)) for key, unit in units.items()}
+    return [figure._replace(goal=goals.get(key), bound=bounds.get(key)) for key, figure in figures.items()]
 
 
 def number(value: float) -> str:
@@ -81,12 +90,18 @@ def ratio_text(figure: Figure, *, with_interval: bool = True) -> str:
     return f"{ratio.median:.2f}{interval}{', Kafka not warm' if figure.is_kafka_cold else ''}"
 
 
+def verdict(value: float, goal: float, *, is_more_better: bool = False) -> str:
+    is_met = value >= goal if is_more_better else value <= goal
+    return f"{number(goal)}, {'met' if is_met else 'not met'}"
+
+
 def goal_text(figure: Figure) -> str:
+    if figure.bound is not None:
+        side = "at least" if figure.is_more_better else "at most"
+        return f"{side} {verdict(median(figure.kstore), figure.bound, is_more_better=figure.is_more_better)}"
     if figure.goal is None or not any(figure.peer):
         return ""
-    ratio = figure.ratio.median
-    is_met = ratio >= figure.goal if figure.is_more_better else ratio <= figure.goal
-    return f"{number(figure.goal)}, {'met' if is_met else 'not met'}"
+    return verdict(figure.ratio.median, figure.goal, is_more_better=figure.is_more_better)
 
 
 def markdown(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:

@@ -101,8 +101,7 @@ def test_exporter_asks_for_one_partition_at_a_time(tmp_path: Path) -> None:
 def test_report_has_the_longest_wait_of_all_runs() -> None:
     samples = [Sample(1, 0, 1, wait_s) for wait_s in (0.005, 0.4, 0.005)]
     text = report([Result(new_partitions.LOADS[0], {KSTORE: samples})])
-    assert "| 400 |" in text
-    assert "Loads that miss a goal: metadata-storm-new (wait)." in text
+    assert "| 400 | 100, not met |" in text
 
 
 def result(name: str, *ratios: float) -> Result:

@@ -1,8 +1,9 @@
 """The runner and the report that all benchmarks share."""
 
 from itertools import count
+from types import SimpleNamespace
 
-from benchmarks.report import Figure, figure_of, ratio_of_pairs, report
+from benchmarks.report import Figure, figure_of, figures_of, goal_text, ratio_of_pairs, report
 from benchmarks.runner import KSTORE, MAX_STEADY_RUNS, PEER, SIDES, WarmUp, run_pairs, warm_up_until_steady
 
 
@@ -53,3 +54,13 @@ def test_report_shows_medians_ratio_and_goal() -> None:
 
 def test_report_of_kstore_alone_has_no_columns_for_a_peer() -> None:
     assert report([Figure("cpu", "s", [], [1], goal=0.5)]).startswith("| figure | unit | kstore |\n")
+
+
+def test_bound_judges_the_median_of_kstore_alone() -> None:
+    results = {KSTORE: [SimpleNamespace(wait=each, lost=0) for each in (1, 9, 30)]}
+    wait, lost = figures_of("load", results, {"wait": "ms", "lost": "records"}, bounds={"wait": 10, "lost": 0})
+    assert [goal_text(each) for each in (wait, lost, wait._replace(is_more_better=True))] == [
+        "at most 10, met",
+        "at most 0, met",
+        "at least 10, not met",
+    ]

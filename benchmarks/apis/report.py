@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 
 from benchmarks.apis.contest import KAFKA, Result
 from benchmarks.apis.rows.row import Row
-from benchmarks.report import markdown, number
+from benchmarks.report import markdown, number, verdict
 from benchmarks.runner import KSTORE
 
 # The report names a row if the responses of one side are so many times larger, because the work may then differ too.
@@ -56,9 +56,16 @@ def row_table(rows: Iterable[Result]) -> str:
     return markdown(("row", "one request or sequence", "sent", *COMMON_HEADER, *WAIT_HEADER), map(line, rows))
 
 
+def goal_cells(result: Result) -> list[str]:
+    """The CPU has no verdict if kstore ran alone."""
+    values = result.ratio, 1000 * result.longest_wait_s(KSTORE), result.median(KSTORE).peak_mb
+    pairs = zip(values, result.case.goals, strict=True)
+    return [verdict(value, goal) if goal and value is not None else "" for value, goal in pairs]
+
+
 def load_table(loads: Iterable[Result]) -> str:
     def line(result: Result) -> list[str]:
-        ratio_goal, wait_goal, memory_goal = (str(goal or "") for goal in result.case.goals)
+        ratio_goal, wait_goal, memory_goal = goal_cells(result)
         sides = [result.median(side) for side in result.samples]
         elapsed = " / ".join(time_text(each.elapsed_s) for each in sides)
         memory = " / ".join(f"{each.peak_mb:.0f}" for each in sides if each.peak_mb)
@@ -72,14 +79,6 @@ def load_table(loads: Iterable[Result]) -> str:
 def costlier_rows(results: Iterable[Result], *, is_regular: bool) -> list[str]:
     rows = [result for result in measured_rows(results) if result.case.form.is_regular == is_regular]
     return [result.case.name for result in rows if (result.ratio or 0) > result.case.form.max_ratio]
-
-
-def missed_goals(result: Result) -> list[str]:
-    ours = result.median(KSTORE)
-    figures = {"CPU": result.ratio or 0, "wait": 1000 * result.longest_wait_s(KSTORE), "memory": ours.peak_mb}
-    return [
-        name for (name, value), goal in zip(figures.items(), result.case.goals, strict=True) if goal and value > goal
-    ]
 
 
 def unequal_responses(results: Iterable[Result]) -> list[str]:
@@ -102,9 +101,6 @@ def report(results: Sequence[Result]) -> str:
         parts.append(f"{COLD_NOTE}\n")
     findings = {
         "Responses that differ in size, Kafka / kstore": unequal_responses(results),
-        "Loads that miss a goal": [
-            f"{each.case.name} ({', '.join(missed)})" for each in loads if (missed := missed_goals(each))
-        ],
         "Rare rows that cost more than on Kafka": costlier_rows(results, is_regular=False),
         "Regular rows that cost more than on Kafka": costlier_rows(results, is_regular=True),
     }

@@ -34,6 +34,7 @@ class Replay(NamedTuple):
 
 
 UNITS = {"still_cached": "%", "seconds": "s", "cpu_s": "s", "read_gb": "GB"}
+MIN_CACHED_PERCENT = 90
 
 
 @contextmanager
@@ -97,5 +98,6 @@ def main(against: str | None = None, rounds: int = 3) -> None:
     figures = []
     for partitions in OLD_PARTITIONS:
         name = f"partitions-{partitions}"
-        figures += figures_of(name, run_pairs(versions, partial(run, partitions), rounds, title=name), UNITS)
+        cached, *costs = figures_of(name, run_pairs(versions, partial(run, partitions), rounds, title=name), UNITS)
+        figures += [cached._replace(bound=MIN_CACHED_PERCENT, is_more_better=True), *costs]
     print(report(figures, peer_title(against)))

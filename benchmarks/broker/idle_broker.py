@@ -19,7 +19,7 @@ from benchmarks.apis.scene import Scene
 from benchmarks.apis.stage import Stage, staged
 from benchmarks.apis.timing import usage_of
 from benchmarks.growth.site import allow_all_open_files
-from benchmarks.report import markdown, ratio_of_pairs
+from benchmarks.report import markdown, ratio_of_pairs, verdict
 from benchmarks.runner import say
 from benchmarks.side_by_side.brokers import KAFKA
 
@@ -113,8 +113,9 @@ def main(only: Sequence[str] = CHOICES["only"]) -> bool:
         base, measured = rates[row.base], rates[row.measured]
         ratio = ratio_of_pairs(base, measured).median
         ratio_of_sums = sum(measured) / sum(base)  # The median leaves out the work that only one round has.
-        has_missed |= row.goal is not None and max(ratio, ratio_of_sums) > row.goal
+        worse = max(ratio, ratio_of_sums)
+        has_missed |= row.goal is not None and worse > row.goal
         figures = median(base), median(measured), ratio, ratio_of_sums
-        lines.append([row.title, *(f"{each:.2f}" for each in figures), str(row.goal or "")])
+        lines.append([row.title, *(f"{each:.2f}" for each in figures), verdict(worse, row.goal) if row.goal else ""])
     print(markdown(("idle", "CPU, ms/s: first", "second", "ratio", "ratio of the sums", "goal"), lines))
     return has_missed

@@ -35,6 +35,7 @@ class Round(NamedTuple):
 
 
 UNITS = {"steady_p99_ms": "ms", "catch_up_p99_ms": "ms", "in_sync_s": "s"}
+GOALS = {"steady_p99_ms": 1, "catch_up_p99_ms": 1}
 
 
 class Side:
@@ -86,4 +87,4 @@ def main(against: str | None = None, alone: bool = False, rounds: int = 3) -> No
     with prepared() as top, JavaClients(top / "log") as clients, ExitStack() as stack:
         sides = {side: Side(version, top / side, clients, stack) for side, version in versions.items()}
         results = run_pairs(sides, lambda side: sides[side].run_round(), rounds, title="cluster", swaps=False)
-    print(report(figures_of("cluster", results, UNITS), peer_title(against)))
+    print(report(figures_of("cluster", results, UNITS, None if against else GOALS), peer_title(against)))

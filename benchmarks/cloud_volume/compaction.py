@@ -19,7 +19,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from benchmarks.cloud_volume.volume import Volume, cloud_volume
 from benchmarks.report import Figure, figures_of, report
-from benchmarks.runner import run_pairs
+from benchmarks.runner import PEER, run_pairs
 from benchmarks.side_by_side.brokers import (
     KAFKA,
     Broker,
@@ -70,6 +70,7 @@ class Cost(NamedTuple):
 
 
 UNITS = {"seconds": "s", "cpu_s": "s", "written_gb": "GB", "added_mb": "MB", "records_kept": "records"}
+GOALS, BOUNDS = {"cpu_s": 0.35}, {"added_mb": 64}
 
 
 def records_of(load: Load) -> Iterator[tuple[bytes, bytes]]:
@@ -169,7 +170,7 @@ def measure(name: str, load: Load, versions: Versions, rounds: int) -> list[Figu
             versions, lambda side: run_round(versions[side], volume, source), rounds, title=name, swaps=False
         )
     assert len({cost.records_kept for of_side in costs.values() for cost in of_side}) == 1, costs
-    return figures_of(name, costs, UNITS)
+    return figures_of(name, costs, UNITS, GOALS if versions.get(PEER) == KAFKA else None, BOUNDS)
 
 
 def main(
@@ -182,4 +183,9 @@ def main(
         print(report(figures[name], peer_title(against)), end="\n\n", flush=True)
     if figures.keys() >= {"twice", "large"}:
         pairs = zip(figures["twice"], figures["large"], strict=True)
-        print(report([large._replace(peer=twice.kstore) for twice, large in pairs], peer="kstore with `twice`"))
+        print(
+            report(
+                [large._replace(peer=twice.kstore, goal=None, bound=None) for twice, large in pairs],
+                peer="kstore with `twice`",
+            )
+        )

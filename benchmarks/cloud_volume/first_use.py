@@ -30,6 +30,7 @@ CHOICES = {"only": ("cached", "evicted")}
 CODEC_PACKAGES = ("cramjam", "lz4", "snappy", "zlib_ng", "zstandard")
 TRAFFIC = Traffic("small", 1, 200)
 SETTLING_S = 3
+MAX_WAIT_MS = {"cached": 10, "evicted": 25}
 UNITS = {
     "first": "ms of longest wait",
     "second": "ms of longest wait",
@@ -108,5 +109,5 @@ def main(
             install(checkout, volume.path / side)
         for state in only:
             samples = run_pairs(checkouts, partial(measure, volume, producer, state), rounds, title=state)
-            figures += figures_of(state, samples, UNITS)
+            figures += figures_of(state, samples, UNITS, bounds={"first": MAX_WAIT_MS[state]})
     print(report(figures, "other kstore"))

@@ -22,7 +22,7 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartit
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from benchmarks.cloud_volume.volume import Volume, cloud_volume
-from benchmarks.report import figures_of, report
+from benchmarks.report import figures_of, report, verdict
 from benchmarks.runner import KSTORE, run_pairs
 from tests.judge.java import java_command, wait_until
 from tests.judge.kafka import ZooKeeper
@@ -190,12 +190,15 @@ def main(
             [KSTORE], lambda _: run_round(back_end, CASES[name], seconds), rounds, title=f"{back_end}-{name}"
         )
 
-    figures, has_failed = [], False
+    figures, pauses_s, lost = [], [], 0
     for back_end, name in product(on, only):
         if (back_end, name) == ("kraft", "controller"):
             continue
         results = measure(back_end, name)
         figures += figures_of(f"{back_end}-{name}", results, UNITS)
-        has_failed |= any(each.lost or max(each.java_s, each.librdkafka_s) > LIMIT_S for each in results[KSTORE])
+        pauses_s += [max(each.java_s, each.librdkafka_s) for each in results[KSTORE]]
+        lost += sum(each.lost for each in results[KSTORE])
     print(f"Hangs of {seconds:g} s\n\n{report(figures)}")
-    return has_failed
+    longest_s = max(pauses_s, default=0)
+    print(f"The longest pause of all rounds: {longest_s:.1f} s. Goal: {verdict(longest_s, LIMIT_S)}")
+    return lost > 0 or longest_s > LIMIT_S

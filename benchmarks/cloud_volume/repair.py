@@ -30,6 +30,7 @@ from tests.log.build import append, batch, open_log
 TOPIC, SEGMENT_BYTES, BATCH_BYTES, WATCH_S = "old", 1 << 30, 256, 10
 # The broker reads a repaired segment again.
 REST_S = 12
+BOUNDS = {"CPU with the scrub, % of a core": 1, "cached bytes after the scrub": 0}
 
 
 def fill(directory: Path, timestamp: int) -> None:
@@ -127,4 +128,4 @@ def main(rounds: int = 3) -> None:
     for name, value in measure(rounds):
         results[name].append(value)
         say(f"{name}: {value:.1f}")
-    print(report([Figure(name, "", [], values) for name, values in results.items()]))
+    print(report([Figure(name, "", [], values, bound=BOUNDS.get(name)) for name, values in results.items()]))

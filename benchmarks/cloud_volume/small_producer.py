@@ -46,6 +46,9 @@ class Waits(NamedTuple):
 
 
 UNITS = {"p99_ms": "ms", "longest_ms": "ms", "seconds": "s", "cpu_s": "s"}
+# By row: the ratios to Kafka, and the bounds of kstore's own values.
+GOALS = {"steady": {"p99_ms": 0.5}, "burst": {"p99_ms": 0.5}, "replay": {"longest_ms": 1}}
+BOUNDS = {"scrub": {"longest_ms": 25}}
 
 
 def settings_for(bootstrap: str) -> dict[str, object]:
@@ -211,5 +214,5 @@ def main(
             results = run_pairs(versions, partial(run, load, Path(top, "table")), rounds, title=load, swaps=False)
             for row in results[KSTORE][0]:
                 waits = {side: [each[row] for each in of_side] for side, of_side in results.items()}
-                figures += figures_of(row, waits, UNITS)
+                figures += figures_of(row, waits, UNITS, None if against else GOALS.get(row), BOUNDS.get(row))
     print(f"File system: {file_system}\n\n{report(figures, peer_title(against))}")

@@ -45,6 +45,7 @@ class Round(NamedTuple):
 
 
 UNITS = {"cpu_s": "s", "join_s": "s", "revoked": "partitions", "longest_delay_s": "s"}
+GOALS = {"cpu_s": 0.5}
 
 
 class Clients:
@@ -157,4 +158,4 @@ def main(against: str | None = None, alone: bool = False, rounds: int = 5, warm_
             count = warm_up_rounds if version.startswith("kafka-") else 1
             run_pairs([side], lambda each: sides[each](), count, title="warm-up")
         results = run_pairs(sides, lambda side: sides[side](), rounds, title="join", swaps=False)
-    print(report(figures_of("join", results, UNITS), peer_title(against)))
+    print(report(figures_of("join", results, UNITS, None if against else GOALS), peer_title(against)))

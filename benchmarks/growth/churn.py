@@ -9,6 +9,7 @@ from typing import NamedTuple
 from benchmarks.growth.clients import GROUP, TOPIC, join_request, leave, rebalance
 from benchmarks.growth.requests import check
 from benchmarks.growth.site import wait_for
+from benchmarks.report import verdict
 from benchmarks.side_by_side.machine import memory_mb
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
@@ -94,6 +95,7 @@ def main(only: Sequence[str] = CHOICES["only"], clients: int = 100_000) -> bool:
         warm = samples[WARM_UP_SAMPLES:]
         kept_bytes = 1e6 * linear_regression(range(len(warm)), warm).slope / (clients // SAMPLES)
         has_leak |= kept_bytes > VISITS[name].max_kept_bytes
-        print(f"{name}: {kept_bytes:.0f} bytes stay for each of {clients:,} clients")
+        goal = verdict(kept_bytes, VISITS[name].max_kept_bytes)
+        print(f"{name}: {kept_bytes:.0f} bytes stay for each of {clients:,} clients. Goal: {goal}")
         print("  MB:", *(f"{each:.1f}" for each in samples), flush=True)
     return has_leak

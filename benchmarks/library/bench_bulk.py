@@ -19,8 +19,16 @@ from benchmarks.library import bulk_loads
 from benchmarks.library.bench_peers import interleave
 from benchmarks.library.bulk_loads import JSON, TOTAL_BYTES, Seconds
 from benchmarks.library.optional import MISSING, why_missing
-from benchmarks.report import ratio_of_pairs
+from benchmarks.report import ratio_of_pairs, verdict
 from tests.judge.home import REPOSITORY
+
+# The ratios of the speeds, by peer, codec and clock.
+GOALS = {
+    ("lmdb", "none", "cpu"): 1.5,
+    ("bare zstd", "zstd", "wall"): 1.15,
+    ("Parquet", "lz4", "wall"): 0.6,
+    ("Parquet", "zstd", "wall"): 0.8,
+}
 
 
 def start(*arguments: object) -> subprocess.Popen[str]:
@@ -43,9 +51,10 @@ def compare(benchmark: Any, directory: Path, ours: str, peer: str, codec: str, v
         rates = {name: [TOTAL_BYTES / 1e6 / getattr(each[name], clock) for each in rounds] for name in processes}
         ratio = ratio_of_pairs(rates[peer], rates[ours])
         cells = ", ".join(f"{name} {median(own):,.0f}" for name, own in rates.items())
-        benchmark.extra_info.setdefault("lines", []).append(
-            f"{label}, {title}: {ratio.median:.2f} [{ratio.low:.2f}, {ratio.high:.2f}] times {peer}; MB/s: {cells}"
-        )
+        line = f"{label}, {title}: {ratio.median:.2f} [{ratio.low:.2f}, {ratio.high:.2f}] times {peer}; MB/s: {cells}"
+        if goal := GOALS.get((peer, codec, clock)):
+            line += f". Goal: {verdict(ratio.median, goal, is_more_better=True)}"
+        benchmark.extra_info.setdefault("lines", []).append(line)
 
 
 @pytest.mark.skipif("lmdb" in MISSING, reason=why_missing("lmdb"))

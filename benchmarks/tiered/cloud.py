@@ -172,16 +172,16 @@ def scans(cloud: Cloud) -> Iterator[Figure]:
     for _ in range(cloud.rounds):
         cloud.restart(sum(topic.partitions for topic in goals))
         seconds.append(seconds_of(lambda: consume(hourly, counts[hourly])))
-    yield Figure("consume-300-hours", "s", [], seconds, limit="2.6")
+    yield Figure("consume-300-hours", "s", [], seconds, bound=2.6)
 
 
 def claims(cloud: Cloud) -> Iterator[Figure]:
-    for count, limit in ((1000, "4.4"), (2000, "10")):
+    for count, bound in ((1000, 4.4), (2000, 10)):
         cloud.relay.delay_s = 0
         produce(cloud.create(f"t{count}", 1000), [b"x"] * 1000)
         wait_until(lambda count=count: cloud.claims() >= count, timeout=120, what="the first claims")
         cloud.relay.delay_s = LATENCY_S
-        yield Figure(f"claim-{count}", "s", [], [cloud.restart(count) for _ in range(cloud.rounds)], limit=limit)
+        yield Figure(f"claim-{count}", "s", [], [cloud.restart(count) for _ in range(cloud.rounds)], bound=bound)
 
 
 def slow_replay(cloud: Cloud) -> Iterator[Figure]:
@@ -192,8 +192,8 @@ def slow_replay(cloud: Cloud) -> Iterator[Figure]:
     cloud.relay.downloaded.clear()
     consume(topic, count, pause_s=0.5)
     served = count * len(value)
-    limit = f"1.25, plus {CACHE_BYTES / served:.2f} for the cache"
-    yield Figure("slow-replay", "bytes for each one read", [], [cloud.relay.downloaded.total() / served], limit=limit)
+    bound = 1.25 + CACHE_BYTES / served
+    yield Figure("slow-replay", "bytes for each one read", [], [cloud.relay.downloaded.total() / served], bound=bound)
 
 
 def early_day(cloud: Cloud) -> Iterator[Figure]:
@@ -208,7 +208,7 @@ def early_day(cloud: Cloud) -> Iterator[Figure]:
     cloud.relay.downloaded.clear()
     day = read_frame(cloud.address, cloud.relay.endpoint, "t", since=first_ms + DAY_MS, before=first_ms + 2 * DAY_MS)
     assert len(day) == 360
-    yield Figure("early-day", "% of the archive", [], [100 * cloud.relay.downloaded.total() / size], limit="10")
+    yield Figure("early-day", "% of the archive", [], [100 * cloud.relay.downloaded.total() / size], bound=10)
 
 
 def longest_wait_ms(bootstrap: str, seconds: float) -> float:
@@ -241,8 +241,8 @@ def large_manifest(cloud: Cloud) -> Iterator[Figure]:
             produce(topic, segment, small).wait_for_release()
             waits.append(longest.result())
             downloads.append(round(cloud.relay.downloaded["manifest"] / manifest.table_bytes, 1))
-    yield Figure("large-manifest-downloads", "for each segment", [], downloads, limit="1")
-    yield Figure("large-manifest-wait", "ms, a producer's longest", [], waits, limit="5")
+    yield Figure("large-manifest-downloads", "for each segment", [], downloads, bound=1)
+    yield Figure("large-manifest-wait", "ms, a producer's longest", [], waits, bound=5)
 
 
 def hints(cloud: Cloud) -> Iterator[Figure]:

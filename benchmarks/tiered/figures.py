@@ -54,7 +54,7 @@ def cpu_with_s3(setup: Setup) -> Iterator[Figure]:
         for name, sides, goal in (("upload", uploads, 3.5), ("read", reads, 1.45)):
             runs = run_pairs(SIDES, lambda side, sides=sides: sides[side](), 1 + setup.rounds, title=name)
             yield Figure(f"{name}-s3", CPU, runs[PEER][1:], runs[KSTORE][1:], goal)  # The first round warms up.
-        yield Figure("read-s3-memory", "MB at the peak", [], [memory_mb(broker.pid, "VmHWM")], limit="115")
+        yield Figure("read-s3-memory", "MB at the peak", [], [memory_mb(broker.pid, "VmHWM")], bound=115)
 
 
 def cpu_with_directory(setup: Setup) -> Iterator[Figure]:
@@ -86,14 +86,14 @@ def distant_store(setup: Setup) -> Iterator[Figure]:
             topic.append(SIZE / 4)
             wait_until(lambda: len(topic.base_offsets()) == 1, timeout=60, what=f"the release of {segments} segments")
         gigabytes = topic.read().gigabytes
-        yield Figure("puts", "per GB", [], [front.requests["PUT"] / gigabytes], limit="100")
-        yield Figure("gets", "per GB", [], [front.requests["GET"] / gigabytes], limit="1,300")
+        yield Figure("puts", "per GB", [], [front.requests["PUT"] / gigabytes], bound=100)
+        yield Figure("gets", "per GB", [], [front.requests["GET"] / gigabytes], bound=1300)
         front.delay_s = LATENCY_S
         rates = [megabytes_per_s(topic.read()) for _ in range(setup.rounds)]
-        yield Figure("read-30ms", "MB/s", [], rates, limit="at least 70")
+        yield Figure("read-30ms", "MB/s", [], rates, bound=70, is_more_better=True)
         front.requests.clear()
         time.sleep(IDLE_S)
-        yield Figure("idle", "requests in ten task intervals", [], [front.requests.total()], limit="0")
+        yield Figure("idle", "requests in ten task intervals", [], [front.requests.total()], bound=0)
 
 
 def disk(setup: Setup) -> Iterator[Figure]:
@@ -106,7 +106,7 @@ def disk(setup: Setup) -> Iterator[Figure]:
             time.sleep(2)
             sizes.append(sum(512 * each.stat().st_blocks for each in broker.partition_directory("t").iterdir()))
     yield Figure(
-        "disk", "segments above local.retention.bytes", [], [(max(sizes) - LOCAL_BYTES) / SEGMENT_BYTES], limit="2"
+        "disk", "segments above local.retention.bytes", [], [(max(sizes) - LOCAL_BYTES) / SEGMENT_BYTES], bound=2
     )
 
 
@@ -126,9 +126,7 @@ def memory(setup: Setup) -> Iterator[Figure]:
             return memory_mb(broker.pid, "VmHWM")
 
     peaks = run_pairs(SIDES, peak_mb, min(3, setup.rounds), title="memory")
-    yield Figure(
-        "added-memory", "MB", [], [b - a for a, b in zip(peaks[PEER], peaks[KSTORE], strict=True)], limit="128"
-    )
+    yield Figure("added-memory", "MB", [], [b - a for a, b in zip(peaks[PEER], peaks[KSTORE], strict=True)], bound=128)
 
 
 def in_cloud(load: Callable[[Cloud], Iterator[Figure]], setup: Setup) -> Iterator[Figure]:

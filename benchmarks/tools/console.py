@@ -12,6 +12,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from confluent_kafka.schema_registry import SchemaRegistryClient
 
 from benchmarks.broker.kraft import wait_until_idle
+from benchmarks.report import verdict
 from benchmarks.side_by_side.cluster import started
 from benchmarks.side_by_side.machine import memory_mb, process_times
 from tests.judge.browser import Browser, running_console
@@ -22,7 +23,7 @@ from tests.judge.schemas import avro_orders, running_registry
 TOPICS, PARTITIONS, GROUPS, RECORDS = 1000, 10, 100, 500_000
 ROUNDS = 5
 AVRO_RECORDS, AVRO_PARTITIONS, DIFFERENT_ORDERS, SEARCH_ROUNDS = 1_000_000, 6, 10_000, 3
-MAX_MEMORY_MB = 150
+MAX_PAGE_S, MAX_MEMORY_MB = 2, 150
 # The address of each page, and an element that it has when it is complete.
 PAGES = {
     "overview": ("tr", "up"),
@@ -61,6 +62,10 @@ def seconds_of(browser: Browser, url: str, element: tuple[str, str]) -> float:
     return time.monotonic() - began
 
 
+def print_memory(largest_mb: float) -> None:
+    print(f"largest resident memory: {largest_mb:.0f} MB. Goal: {verdict(largest_mb, MAX_MEMORY_MB)}")
+
+
 def measure_pages() -> None:
     with ExitStack() as stack:
         cluster = started(stack, "kstore", Path(stack.enter_context(tempfile.TemporaryDirectory())) / "cluster")
@@ -75,7 +80,8 @@ def measure_pages() -> None:
         print(f"the first page after the start: {seconds_of(browser, console.url, PAGES['overview']):.2f} s")
         for page, element in PAGES.items():
             seconds = [seconds_of(browser, f"{console.url}#/{page}", element) for _ in range(ROUNDS)]
-            print(f"{page}: median {median(seconds):.2f} s, longest {max(seconds):.2f} s")
+            goal = verdict(median(seconds), MAX_PAGE_S)
+            print(f"{page}: median {median(seconds):.2f} s, longest {max(seconds):.2f} s. Goal: {goal}")
         seconds_of(browser, f"{console.url}#/topics/topic-0", PAGES["topics/topic-0"])
         searching = time.monotonic()
         browser.find("[name=search]").send_keys("in no record\n")
@@ -83,7 +89,7 @@ def measure_pages() -> None:
         print(f"search: {RECORDS / (time.monotonic() - searching):,.0f} records of 200 bytes per second")
         pid = console.process.pid
         print(f"CPU: {process_times(pid).total / (time.monotonic() - began):.2f} cores")
-        print(f"largest resident memory: {memory_mb(pid, 'VmHWM'):.0f} MB")
+        print_memory(memory_mb(pid, "VmHWM"))
 
 
 def fill_with_avro(bootstrap: str, registry_url: str) -> None:
@@ -147,8 +153,8 @@ def measure_avro() -> None:
         print(
             f"search through {AVRO_RECORDS:,} Avro records, {name}: median {median(each[name] for each in rounds):.1f}"
         )
-    print(f"largest resident memory: {largest_mb:.0f} MB")
-    if largest_mb >= MAX_MEMORY_MB:
+    print_memory(largest_mb)
+    if largest_mb > MAX_MEMORY_MB:
         raise SystemExit(f"the console must stay below {MAX_MEMORY_MB} MB")
 
 

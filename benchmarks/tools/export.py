@@ -14,7 +14,7 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from benchmarks.report import figures_of, report
+from benchmarks.report import figures_of, report, verdict
 from benchmarks.runner import KSTORE, run_pairs
 from kstore.cli.admin.changes import NewTopic, commit_offsets, produce
 from kstore.cli.clients.cluster_client import ClusterClient
@@ -82,7 +82,9 @@ def main(rounds: int = 5, directory: str | None = None) -> bool:
         for size in SIZES:
             figures += figures_of(f"{command}-{size}", {KSTORE: costs[size]}, {"time": "s", "memory": "MB"})
         ratio = median(each.time for each in costs[LARGE]) / median(each.time for each in costs[SMALL])
-        print(f"{command}: {LARGE} topics take {ratio:.1f} times as long as {SMALL}; the goal is at most {MAX_RATIO}")
-        has_failed |= ratio > MAX_RATIO or any(each.memory >= MAX_MEGABYTES for each in costs[LARGE])
+        largest_mb = max(each.memory for each in costs[LARGE])
+        print(f"{command}: {LARGE} topics take {ratio:.1f} times as long as {SMALL}. Goal: {verdict(ratio, MAX_RATIO)}")
+        print(f"{command}: {LARGE} topics need {largest_mb:.0f} MB. Goal: {verdict(largest_mb, MAX_MEGABYTES)}")
+        has_failed |= ratio > MAX_RATIO or largest_mb > MAX_MEGABYTES
     print(report(figures))
     return has_failed
