@@ -35,7 +35,7 @@ class Scene(ExitStack):
 
     def __init__(self, request: pytest.FixtureRequest, kstore: Kstore) -> None:
         super().__init__()
-        self._request, self._kstore = request, kstore
+        self._request, self.kstore = request, kstore
         self.config = dict(AUTHORIZER)
         self.size = 1
 
@@ -63,7 +63,7 @@ class Scene(ExitStack):
 
     def run(self, line):
         """Prepares or checks something with a command that has to succeed."""
-        ran = self._kstore(*line.format_map(self).split())
+        ran = self.kstore(*line.format_map(self).split())
         assert ran.status == 0, ran
         return ran
 
