@@ -40,7 +40,7 @@ from kstore.server.app import App
 from kstore.server.backends.standalone.topics import Topics
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.lazy_threads import LazyThreads
-from kstore.server.requests.purgatory import FetchPurgatory
+from kstore.server.waiting.purgatory import FetchPurgatory
 
 logger = logging.getLogger(__name__)
 

@@ -48,8 +48,8 @@ from kstore.server.backends.standalone.topics import Topics
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata.catalog import Decision, log_config, reconfigured_partitions
 from kstore.server.metadata.lost_logs import log_lost, lost_logs
-from kstore.server.requests.effects import Effects
-from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
+from kstore.server.waiting.effects import Effects
+from kstore.server.waiting.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.times import Time
 
 if TYPE_CHECKING:

@@ -34,7 +34,7 @@ from kstore.replica.leader import NO_EPOCH
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.log_replay import RECORDS_PER_STEP, new_last_records
-from kstore.server.requests.effects import Effects
+from kstore.server.waiting.effects import Effects
 
 logger = logging.getLogger(__name__)
 

@@ -1,6 +1,6 @@
 """Events of the replica layer. Its functions return them; they never call back.
 
-`server/requests/effects.py` is the one place that reacts to them.
+`server/waiting/effects.py` is the one place that reacts to them.
 """
 
 from kstore._native.replica.leader import HighWatermarkAdvanced as HighWatermarkAdvanced

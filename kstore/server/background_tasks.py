@@ -22,8 +22,8 @@ from kstore.server.context import Context
 from kstore.server.lazy_threads import LazyThreads
 from kstore.server.metadata.backend import Periodic
 from kstore.server.network.listener import SWEEP_MS, Listeners
-from kstore.server.requests.disk_threads import DiskWork, resolve
 from kstore.server.time_slices import TimeSlices
+from kstore.server.waiting.disk_threads import DiskWork, resolve
 
 if TYPE_CHECKING:
     from kstore.server.healing.healer import Healer

@@ -14,18 +14,18 @@ from kstore.server.lazy_threads import LazyThreads
 from kstore.server.metadata.backend import MetadataBackend
 from kstore.server.metadata.catalog import Catalog
 from kstore.server.metadata.producer_ids import ProducerIds
-from kstore.server.requests.cold_reads import ColdReads
-from kstore.server.requests.damage_counts import DamageCounts
-from kstore.server.requests.disk_threads import DiskThreads
-from kstore.server.requests.effects import Effects
-from kstore.server.requests.fetch_session import FetchSessionCache
-from kstore.server.requests.flusher import Flusher
-from kstore.server.requests.held_writers import HeldWriters
-from kstore.server.requests.hung_disks import HungDisks
-from kstore.server.requests.journals import Journals
-from kstore.server.requests.log_starts import LogStarts
-from kstore.server.requests.loop_relief import LoopRelief
 from kstore.server.topic_stats import Traffic
+from kstore.server.waiting.cold_reads import ColdReads
+from kstore.server.waiting.damage_counts import DamageCounts
+from kstore.server.waiting.disk_threads import DiskThreads
+from kstore.server.waiting.effects import Effects
+from kstore.server.waiting.fetch_session import FetchSessionCache
+from kstore.server.waiting.flusher import Flusher
+from kstore.server.waiting.held_writers import HeldWriters
+from kstore.server.waiting.hung_disks import HungDisks
+from kstore.server.waiting.journals import Journals
+from kstore.server.waiting.log_starts import LogStarts
+from kstore.server.waiting.loop_relief import LoopRelief
 
 if TYPE_CHECKING:
     from kstore._native.network.poller import Poller

@@ -8,7 +8,7 @@ from kstore.log.journal import replay, waiting
 from kstore.log.journal.journal import Journal
 from kstore.log.journal.presence import remove_journal
 from kstore.log.partition import partition_log
-from kstore.server.requests.journals import Journals
+from kstore.server.waiting.journals import Journals
 
 
 def change_with_live_entries():

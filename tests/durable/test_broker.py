@@ -13,7 +13,7 @@ from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, JOURNAL_DIR
 from kstore.log.journal import journal
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.main import load_config, new_parser
-from kstore.server.requests import journal_keeper
+from kstore.server.waiting import journal_keeper
 from tests.durable.crashed import FIRST, durable_broker, journal_of, leftovers, produce
 from tests.fix_broker import Client, batch, produce_request
 from tests.fix_metrics import collect

@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from kstore.server.lazy_threads import LazyThreads
-from kstore.server.requests.disk_threads import THREADS, DiskThreads
+from kstore.server.waiting.disk_threads import THREADS, DiskThreads
 from tests.judge.java import wait_until
 
 

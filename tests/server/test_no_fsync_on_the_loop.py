@@ -17,7 +17,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.server.app import App
-from kstore.server.requests.disk_threads import BACKGROUND_THREADS, DiskWork
+from kstore.server.waiting.disk_threads import BACKGROUND_THREADS, DiskWork
 from kstore.testing import EphemeralCluster
 from kstore.testing.waiting import wait_for
 from tests.fix_broker import Client, StartBroker, batch, produce_request

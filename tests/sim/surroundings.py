@@ -23,7 +23,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory
 from kstore.log.storage.disk_space import DiskSpace
 from kstore.replica.partition import Partition
-from kstore.server.requests.disk_threads import DiskThreads, ThreadWork
+from kstore.server.waiting.disk_threads import DiskThreads, ThreadWork
 from tests.sim import disk, kazoo_client, listeners
 from tests.sim.broker import Complaints
 from tests.sim.loop import SimLoop

@@ -17,7 +17,7 @@ class EffectsCore:
     def deliver(self, effects: tuple[Effect, ...]) -> None: ...
     def end_turn(self) -> None: ...
 
-    # The steps that `Effects` in `server/requests/effects.py` adds:
+    # The steps that `Effects` in `server/waiting/effects.py` adds:
 
     @abstractmethod
     def dispatch(self, effect: Effect) -> None:

@@ -24,7 +24,7 @@ class FlusherCore:
     ) -> None: ...
     def _continue(self, waiters: list[tuple[FlushRequest, Partition]], ended: list[FlushRequest]) -> int: ...
 
-    # The steps that `Flusher` in `server/requests/flusher.py` adds:
+    # The steps that `Flusher` in `server/waiting/flusher.py` adds:
 
     @abstractmethod
     def _exception_of(self, failure: BaseException) -> Exception:

@@ -1,4 +1,4 @@
-"""The flushes that responses wait for. `server/requests/flusher.py` explains the fields, and has the rare steps."""
+"""The flushes that responses wait for. `server/waiting/flusher.py` explains the fields, and has the rare steps."""
 
 cimport cython
 from libc.errno cimport EINTR

@@ -20,8 +20,8 @@ from kstore.server.other_brokers import OtherBrokers
 from kstore.server.replication.peers import client_to
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 from kstore.server.replication.tombstone_guard import QUESTIONS_MS, TombstoneGuard
-from kstore.server.requests.effects import Replication
 from kstore.server.time_slices import TimeSlices
+from kstore.server.waiting.effects import Replication
 
 log = logging.getLogger(__name__)
 

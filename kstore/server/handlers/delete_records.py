@@ -32,10 +32,10 @@ from kstore.protocol.schema import as_structs
 from kstore.replica.partition import Partition
 from kstore.server.access.actions import DELETE_TOPIC
 from kstore.server.context import Context
-from kstore.server.requests.purgatory import DelayedRequest
 from kstore.server.responses.failure import kept_body
 from kstore.server.responses.respond import complete_request, respond, run_for
 from kstore.server.time_slices import in_slices, run_slice
+from kstore.server.waiting.purgatory import DelayedRequest
 from kstore.steps import Steps
 
 INVALID_LOW_WATERMARK = -1

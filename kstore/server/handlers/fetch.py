@@ -112,7 +112,7 @@ class FetchHandler(FetchHandlerCore):
     # --- old records ---
 
     def respond_when_cached(self, fetch: Fetch, max_wait_ms: int) -> object:
-        """Lets a thread read the missing data into the page cache (`requests/cold_reads.py`). Returns PENDING."""
+        """Lets a thread read the missing data into the page cache (`waiting/cold_reads.py`). Returns PENDING."""
         deadline_ms = self.context.clock.monotonic_ms() + max_wait_ms
         run_for(self.context, fetch.request, self._read_cold(fetch, deadline_ms))
         return PENDING

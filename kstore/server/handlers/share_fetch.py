@@ -26,10 +26,10 @@ from kstore.protocol.messages.share_fetch import ShareFetchRequest
 from kstore.protocol.messages.share_fetch import ShareFetchResponse as Response
 from kstore.server.context import Context
 from kstore.server.handlers.share_acknowledge import ShareRequest, identify
-from kstore.server.requests.cold_reads import warm_all
 from kstore.server.responses.respond import error_fields, respond, run_for
 from kstore.server.shares.sessions import OPENING_EPOCH, ShareSession
 from kstore.server.shares.share_partition import SharePartition
+from kstore.server.waiting.cold_reads import warm_all
 
 BATCH_OPTIMIZED, RECORD_LIMIT = 0, 1
 # The batches are copied into the response. Only the first one may exceed this.

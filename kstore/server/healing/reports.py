@@ -6,7 +6,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.damaged_range import DamagedRange
 from kstore.log.segment.segment import Segment
 from kstore.server.core_context import CoreContext
-from kstore.server.requests.damage_counts import Repair
+from kstore.server.waiting.damage_counts import Repair
 
 logger = logging.getLogger(__name__)
 

@@ -30,7 +30,7 @@ from kstore.server.config.describe_config import ConfigEntry, describe_topic
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered_refusals
 from kstore.server.metadata.kept_descriptions import KeptDescriptions
-from kstore.server.requests.effects import Effects
+from kstore.server.waiting.effects import Effects
 
 log = logging.getLogger(__name__)
 refusals = RateLimitedLogger(log)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from prometheus_client.core import CounterMetricFamily, Metric
 
 from kstore.server.metrics.replication_metrics import gauge
-from kstore.server.requests.hung_disks import HungDisks
+from kstore.server.waiting.hung_disks import HungDisks
 
 
 def stall_metrics(hung: HungDisks) -> Iterator[Metric]:

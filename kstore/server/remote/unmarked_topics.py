@@ -23,7 +23,7 @@ from kstore.model import uuid_to_text
 from kstore.remote.marks import is_topic_name
 from kstore.remote.names import parse_topic_id
 from kstore.server.core_context import CoreContext
-from kstore.server.requests.disk_threads import DiskWork
+from kstore.server.waiting.disk_threads import DiskWork
 
 logger = logging.getLogger(__name__)
 

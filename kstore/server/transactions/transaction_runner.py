@@ -12,10 +12,10 @@ from kstore.coordinator.transaction.transaction import Markers
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.coordinators.shard_runner import LogSettings, ShardRunner
-from kstore.server.requests.purgatory import DelayedRequest
 from kstore.server.transactions.marker_repair import MarkerRepair
 from kstore.server.transactions.marker_writer import MarkerWriter
 from kstore.server.transactions.stored_producers import StoredProducers
+from kstore.server.waiting.purgatory import DelayedRequest
 
 if TYPE_CHECKING:
     from kstore.server.config.server_config import ServerConfig

@@ -31,10 +31,10 @@ from kstore.server.access.authorizer import Authorizer
 from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.handlers import fetch
 from kstore.server.quotas.client_quotas import ClientQuotas
-from kstore.server.requests.effects import Effects
-from kstore.server.requests.fetch_session import EVICTION_MS, FetchSessionCache
-from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from kstore.server.topic_stats import Traffic
+from kstore.server.waiting.effects import Effects
+from kstore.server.waiting.fetch_session import EVICTION_MS, FetchSessionCache
+from kstore.server.waiting.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 from tests.fix_broker import batch
 
 VERSION = 17

@@ -10,7 +10,7 @@ from kstore._native.compression_types import GZIP, LZ4, SNAPPY, ZSTD
 from kstore.errors import InvalidRecordError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from kstore.server.requests.loop_relief import LoopRelief
+from kstore.server.waiting.loop_relief import LoopRelief
 from tests.fix_broker import batch, produce_request
 from tests.server.handlers.test_produce import COUNT, LAST_OFFSET_DELTA, lying
 

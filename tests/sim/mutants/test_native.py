@@ -28,7 +28,7 @@ COMPLETES_EARLY = Mutant(
     "_native.requests.purgatory:OffsetWatch.on_change",
     "offset >= self.end_offset",
     "True",
-    ("tests/server/requests/test_purgatory.py",),
+    ("tests/server/waiting/test_purgatory.py",),
 )
 
 
@@ -46,4 +46,4 @@ def test_missing_function_is_refused() -> None:
 def test_native_mutant_fails_its_named_test() -> None:
     with COMPLETES_EARLY.prepared() as start, start(1) as process:
         failed = process.submit(failing_test, COMPLETES_EARLY.named_tests).result()
-    assert failed.startswith("tests/server/requests/test_purgatory.py::")
+    assert failed.startswith("tests/server/waiting/test_purgatory.py::")

@@ -32,8 +32,8 @@ from kstore.server.config.server_config import ServerConfig
 from kstore.server.descriptors import room_for_partitions
 from kstore.server.metadata.catalog import Catalog, Decision, apply_configs, log_config, warn_if_not_durable
 from kstore.server.metadata.lost_logs import lost_logs
-from kstore.server.requests.effects import Effects
 from kstore.server.time_slices import TimeSlices
+from kstore.server.waiting.effects import Effects
 
 log = logging.getLogger(__name__)
 

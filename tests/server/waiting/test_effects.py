@@ -8,8 +8,8 @@ import pytest
 
 from kstore.model import TopicPartition
 from kstore.replica.effects import HighWatermarkAdvanced
-from kstore.server.requests.effects import Effects
-from kstore.server.requests.purgatory import DelayedRequest, DeletePurgatory, FetchPurgatory, ProducePurgatory
+from kstore.server.waiting.effects import Effects
+from kstore.server.waiting.purgatory import DelayedRequest, DeletePurgatory, FetchPurgatory, ProducePurgatory
 
 KEY = TopicPartition("orders", 0)
 

@@ -1,5 +1,5 @@
 from kstore.model import TopicPartition
-from kstore.server.requests.purgatory import DelayedRequest, ProducePurgatory
+from kstore.server.waiting.purgatory import DelayedRequest, ProducePurgatory
 
 A = TopicPartition("a", 0)
 B = TopicPartition("b", 1)

@@ -21,7 +21,7 @@ from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
 from kstore.log.storage.log_dir import LogDir
-from kstore.server.requests.disk_threads import DiskThreads
+from kstore.server.waiting.disk_threads import DiskThreads
 
 log = logging.getLogger(__name__)
 

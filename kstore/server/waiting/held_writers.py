@@ -9,7 +9,7 @@ from kstore.isolation import isolated
 from kstore.log.storage.back_pressure import Resume
 from kstore.log.storage.log_dir import LogDir
 from kstore.log.storage.writeback import Writeback
-from kstore.server.requests.disk_threads import resolve
+from kstore.server.waiting.disk_threads import resolve
 
 CHECK_S = 0.005
 

@@ -8,7 +8,7 @@ from kstore.errors import (
     InvalidFetchSessionEpochError,
 )
 from kstore.protocol.messages.fetch import FetchRequest
-from kstore.server.requests.fetch_session import EVICTION_MS, FOLLOWER_SESSION_TIMEOUT_MS, FetchSessionCache
+from kstore.server.waiting.fetch_session import EVICTION_MS, FOLLOWER_SESSION_TIMEOUT_MS, FetchSessionCache
 
 ID = b"t" * 16
 CONSUMER = (-1, -1)

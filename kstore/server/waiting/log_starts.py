@@ -14,7 +14,7 @@ from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.log_dir import LogDir
-from kstore.server.requests.disk_threads import DiskThreads, DiskWork
+from kstore.server.waiting.disk_threads import DiskThreads, DiskWork
 
 
 class Waiter(NamedTuple):

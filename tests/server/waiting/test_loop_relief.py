@@ -4,7 +4,7 @@ from queue import SimpleQueue
 
 import pytest
 
-from kstore.server.requests.loop_relief import REQUESTS_PER_THREAD, LoopLoad, LoopRelief
+from kstore.server.waiting.loop_relief import REQUESTS_PER_THREAD, LoopLoad, LoopRelief
 
 
 class Loop:

@@ -19,7 +19,7 @@ from kstore.replica.effects import (
     LogStartAdvanced,
     LowWatermarkMoved,
 )
-from kstore.server.requests.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
+from kstore.server.waiting.purgatory import DeletePurgatory, FetchPurgatory, ProducePurgatory
 
 
 class PartitionCoordinator(Protocol):

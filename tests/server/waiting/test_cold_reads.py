@@ -10,7 +10,7 @@ import pytest
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.list_offsets import ListOffsetsRequest
-from kstore.server.requests import cold_reads
+from kstore.server.waiting import cold_reads
 from tests.fix_broker import Broker, Client, StartBroker, batch, fetch_request, records_in
 from tests.fix_cold import evict, nothing_read_by_this_thread
 from tests.server.quotas.requests import set_quota

@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
-from kstore.server.requests import disk_threads
-from kstore.server.requests.disk_threads import (
+from kstore.server.waiting import disk_threads
+from kstore.server.waiting.disk_threads import (
     BACKGROUND_SHARE,
     BACKGROUND_THREADS,
     CATCH_UP_S,

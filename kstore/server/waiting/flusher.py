@@ -21,8 +21,8 @@ from kstore.log.dirs.background_work import FlushWork
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
-from kstore.server.requests.disk_threads import DiskThreads, DiskWork, resolve
-from kstore.server.requests.effects import Effects
+from kstore.server.waiting.disk_threads import DiskThreads, DiskWork, resolve
+from kstore.server.waiting.effects import Effects
 
 # Gets the error of each partition that was not flushed.
 OnFlushed = Callable[[dict[Partition, KafkaError]], object]

@@ -11,7 +11,7 @@ from kstore.log.storage.log_dir import LogDir
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
-    from kstore.server.requests.journal_keeper import JournalKeeper
+    from kstore.server.waiting.journal_keeper import JournalKeeper
 
 
 class Journals:
