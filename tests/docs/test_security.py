@@ -15,6 +15,10 @@ from tests.judge.kstore import KstoreServer
 PAGE = (Path(__file__).parents[2] / "docs" / "security" / "setup.md").read_text()
 
 
+def section(heading):
+    return PAGE.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+
+
 def blocks(text, language):
     return re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
@@ -29,8 +33,8 @@ def run(block):
 @pytest.mark.extended
 def test_closed_broker_does_what_the_page_shows(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    page = PAGE.replace(":9093", f":{free_port()}")
-    for name, text in zip(("server", "admin"), blocks(page, "properties"), strict=False):
+    page = section("One secured broker").replace(":9093", f":{free_port()}")
+    for name, text in zip(("server", "admin"), blocks(page, "properties"), strict=True):
         Path(f"{name}.properties").write_text(text)
     before, after = blocks(page, "console")
     run(before)

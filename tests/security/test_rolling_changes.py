@@ -1,4 +1,4 @@
-"""A cluster is closed step by step as docs/security/cluster.md says, and kstore replaces closed Kafka brokers and back.
+"""A cluster is closed step by step as docs/security/setup.md says, and kstore replaces closed Kafka brokers and back.
 
 The same producer and the same member of a group stay connected during all restarts.
 """
@@ -14,8 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from kstore.cli.clients.client_config import ClientProperties
 from kstore.cli.main import main
 from tests.chaos.cluster import eventually
-from tests.docs.test_security import PAGE, blocks
-from tests.judge.home import REPOSITORY
+from tests.docs.test_security import blocks, section
 from tests.judge.java import free_port
 from tests.judge.kafka import KafkaBroker, ZooKeeper
 from tests.judge.kstore import KstoreServer
@@ -24,8 +23,8 @@ from tests.zk.zk_brokers import QUICK
 
 pytestmark = [pytest.mark.kafka, pytest.mark.slow, pytest.mark.timeout(1200)]
 
-_, CLIENT = blocks(PAGE, "properties")
-STEPS = blocks((REPOSITORY / "docs/security/cluster.md").read_text(), "properties")
+_, CLIENT = blocks(section("One secured broker"), "properties")
+STEPS = blocks(section("Secure a running cluster"), "properties")
 BROKERS = (1, 2, 3)
 PATIENCE_S = 180
 
