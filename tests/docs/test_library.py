@@ -52,9 +52,9 @@ def test_the_examples_print_what_is_shown(
         assert printed.getvalue().replace(str(tmp_path), "") == expected, source
 
 
-def run_first_example(page: str) -> dict:
+def run_first_example(page: str, containing: str = "") -> dict:
     namespace: dict = {}
-    exec(BLOCK.findall((GUIDES / page).read_text())[0][1], namespace)
+    exec(next(source for _, source in BLOCK.findall((GUIDES / page).read_text()) if containing in source), namespace)
     return namespace
 
 
@@ -77,7 +77,8 @@ def test_logging_handler_lets_a_thread_log_while_another_waits_for_the_log(tmp_p
             thread.submit(handler.handle, logging.makeLogRecord({"msg": "finalizer"})).result(30)
         appended.append(message)
 
-    handler = run_first_example("shutdown.md")["LogHandler"](SimpleNamespace(append=append))
+    example = run_first_example("processes.md", containing="class LogHandler")
+    handler = example["LogHandler"](SimpleNamespace(append=append))
     with ThreadPoolExecutor(1) as thread:
         handler.handle(logging.makeLogRecord({"msg": "request"}))
     assert appended == ["finalizer", "request"]
