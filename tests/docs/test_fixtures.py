@@ -12,9 +12,7 @@ from tests.judge.java import free_port
 from tests.testing.helpers import run_pytest
 
 DOCS = Path(__file__).parents[2] / "docs"
-# The first page has the imports and the tested function, which the others use too.
-PAGES = sorted((DOCS / "testing").glob("*.md"), key=lambda page: (page.name != "pytest.md", page.name))
-GUIDE = "".join(page.read_text() for page in PAGES)
+GUIDE = "".join(page.read_text() for page in sorted((DOCS / "testing").glob("*.md")))
 CONFTEST = re.search(r"(?s)# conftest\.py\n.*?(?=```)", GUIDE)[0]
 AT_IMPORT = """
 import os
@@ -26,6 +24,35 @@ def test_address_was_known_before_the_collection(kstore_broker):
     assert kstore_broker.bootstrap_servers == SERVERS
     assert Producer({"bootstrap.servers": SERVERS}).list_topics(timeout=60).brokers
 """
+# The guide says that these work, but does not show them. They run after its examples, with its imports and fixtures.
+NOT_SHOWN = """
+from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
+from confluent_kafka.serialization import MessageField, SerializationContext
+
+from kstore import MessageTooLargeError
+
+def test_options_apply_to_all_tests(kstore_broker):
+    with pytest.raises(MessageTooLargeError):
+        kstore_broker.fill("words", ["a" * 200_000])
+    assert kstore_broker.brokers == {1: f"{kstore_broker.host}:{kstore_broker.port}"}
+
+def test_expired_token_is_refused(new_kstore_broker, kstore_issuer):
+    broker = new_kstore_broker(config=kstore_issuer.broker_config())
+    config = {"bootstrap.servers": broker.bootstrap_servers, **kstore_issuer.client_config("alice")}
+    expired, errors = kstore_issuer.token("alice", lifetime_s=-60), []
+    own_token = {"sasl.oauthbearer.method": "default", "oauth_cb": lambda _: (expired, 4e9)}
+    refused = Producer(config | own_token, error_cb=errors.append)
+    while "invalid_token" not in str(errors):
+        refused.poll(0.1)
+
+def test_registry_in_memory(kstore_broker):
+    registry = SchemaRegistryClient.new_client({"url": "mock://"})
+    context = SerializationContext("orders", MessageField.VALUE)
+    kstore_broker.fill("orders", [AvroSerializer(registry, '"string"')("tea", context)])
+    [record] = kstore_broker.read("orders")
+    assert AvroDeserializer(registry)(record.value, context) == "tea"
+"""
 
 
 def blocks(language):
@@ -34,7 +61,7 @@ def blocks(language):
 
 @pytest.mark.extended
 def test_python_examples_pass(tmp_path):
-    source = blocks("python").replace("19092", str(free_port())).replace(CONFTEST, "")
+    source = blocks("python").replace("19092", str(free_port())).replace(CONFTEST, "") + NOT_SHOWN
     output = run_pytest(tmp_path, source)
     assert output.splitlines()[-1].startswith(f"{source.count('def test_')} passed"), output
 
