@@ -1,4 +1,4 @@
-"""The examples of docs/tools print what they show, one after the other on one kstore-server."""
+"""The examples of the command line print what they show, one after the other on one kstore-server."""
 
 import os
 import re
@@ -14,8 +14,8 @@ from tests.fix_kstore import StartKstore
 
 ROOT = Path(__file__).parents[2]
 # The first page creates the topic that the others use.
-PAGES = ("records.md", "import.md", "admin.md", "log-files.md", "verify.md")
-CLI = "".join((ROOT / "docs" / "tools" / name).read_text() for name in PAGES)
+PAGES = ("tools/start.md", "tools/admin.md", "failures/damage.md")
+CLI = "".join((ROOT / "docs" / name).read_text() for name in PAGES)
 # A size depends on how the producer has put the records into batches.
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z|(?<=\"timestamp\":)\d+|(?<=producer )\d{16}|(?<=3  )\d{3} B")
 CLUSTER = re.compile(r"(?<=cluster )[\w-]{22}|(?<=127\.0\.0\.1:)\d+")
@@ -60,6 +60,6 @@ def test_every_code_of_a_finding_is_told() -> None:
         for code in re.findall(r'(?:damaged|note|tell)\(\s*[^"]*?"([a-z-]+)"', source.read_text())
     }
     used |= set(re.findall(r'^    code = "([a-z-]+)"', "".join(s.read_text() for s in sources), re.MULTILINE))
-    told = set(re.findall(r"`([a-z-]+)`", CLI + (ROOT / "docs/library/archives.md").read_text()))
+    told = set(re.findall(r"`([a-z-]+)`", (ROOT / "docs/failures/damage.md").read_text()))
     assert len(used) > 15
     assert used <= told
