@@ -61,5 +61,6 @@ def test_every_code_of_a_finding_is_told() -> None:
     }
     used |= set(re.findall(r'^    code = "([a-z-]+)"', "".join(s.read_text() for s in sources), re.MULTILINE))
     told = set(re.findall(r"`([a-z-]+)`", (ROOT / "docs/failures/damage.md").read_text()))
+    used.discard("leader-epoch-checkpoint")  # a file name, which precedes the code in one call
     assert len(used) > 15
     assert used <= told
