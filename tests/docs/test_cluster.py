@@ -1,4 +1,4 @@
-"""docs/cluster/try.md and setup.md: the commands print what is shown, and the keys are Kafka's and have an effect."""
+"""docs/cluster/setup.md: the commands print what is shown, and the keys are Kafka's and have an effect."""
 
 import contextlib
 import os
@@ -19,10 +19,10 @@ from tests.judge.java import free_port
 from tests.judge.kafka import ZooKeeper
 
 ROOT = Path(__file__).parents[2]
-WALK = (ROOT / "docs/cluster/try.md").read_text()
 SETUP = (ROOT / "docs/cluster/setup.md").read_text()
 SECTION = re.compile(r"^## (.+?)\n(.*?)(?=^## |\Z)", re.MULTILINE | re.DOTALL)
 SECTIONS = dict(SECTION.findall(SETUP))
+WALK = SECTIONS["Try a cluster on one machine"]
 # The cluster id and the controller differ from run to run.
 CLUSTER_ID = re.compile(r"cluster [\w-]{22}:")
 CONTROLLER = re.compile(r"broker \d controls")
@@ -97,13 +97,13 @@ def logs(directory: Path) -> str:
 
 
 def test_the_files_of_nodes_are_understood(tmp_path: Path) -> None:
-    for page in (WALK, SETUP):
-        for text in blocks("properties", page):
-            file = tmp_path / "server.properties"
-            file.write_text(text)
-            config = ServerConfig.from_file(str(file))
-            assert config.zookeeper_connect
-            assert config.notes == []
+    for section in (WALK, SECTIONS["Three machines"]):
+        (text,) = blocks("properties", section)
+        file = tmp_path / "server.properties"
+        file.write_text(text)
+        config = ServerConfig.from_file(str(file))
+        assert config.zookeeper_connect
+        assert config.notes == []
 
 
 def test_every_option_of_the_table_is_kafkas_and_has_an_effect() -> None:
