@@ -1,4 +1,4 @@
-"""The procedure of docs/cluster/restore-zookeeper.md for ZooKeeper's data."""
+"""The procedure of docs/cluster/restore.md for ZooKeeper's data."""
 
 import shutil
 from contextlib import ExitStack
