@@ -3,7 +3,7 @@
 #   docker compose -f examples/compose-cluster.yaml up
 #
 # kstore is no KRaft controller for other nodes, so the brokers meet in ZooKeeper.
-# docs/cluster/back-ends.md has the other choice.
+# docs/cluster/setup.md has the other choice.
 name: kstore-cluster
 
 x-broker: &broker

@@ -119,7 +119,7 @@ FILES = {
         ),
         KnownFile(
             RESERVE_FILE,
-            "no data; reserves space for when [the disk is full](../failures/full-disk.md#the-reserve)",
+            "no data; reserves space for when [the disk is full](../failures/disks.md#the-reserve)",
             "it is recreated",
         ),
         KnownFile(PROBE_FILE, "exists only briefly, to test whether a full disk has space again", "no effect"),
@@ -130,7 +130,7 @@ FILES = {
         ),
         KnownFile(
             APPENDS_FILE,
-            "empty; serves as a lock for a shared log in [the portable build](../broker/macos.md)",
+            "empty; serves as a lock for a shared log in [the portable build](../broker/run.md#macos)",
             "it is recreated. Never delete it while the log is open",
         ),
         KnownFile(
@@ -155,12 +155,12 @@ FILES = {
         ),
         KnownFile(
             FAILED_FILE,
-            "empty; exists from [a disk error](../failures/failed-disk.md) until the next recovery",
+            "empty; exists from [a disk error](../failures/disks.md#a-disk-reports-errors) until the next recovery",
             "recovery trusts the page cache, which may hold data that never reached the disk",
         ),
         KnownFile(
             PULSE_FILE,
-            "4 KiB that a broker in a cluster overwrites to detect [a hung disk](../failures/hung-disk.md)",
+            "4 KiB that a broker in a cluster overwrites to detect [a hung disk](../failures/disks.md#a-hung-disk)",
             "it is recreated",
         ),
         KnownFile(

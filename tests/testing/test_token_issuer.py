@@ -1,4 +1,4 @@
-"""The token endpoint of the fixtures' issuer. The examples of docs/testing/configure.md use it with librdkafka."""
+"""The token endpoint of the fixtures' issuer. The examples of docs/testing/pytest.md use it with librdkafka."""
 
 import json
 from contextlib import closing

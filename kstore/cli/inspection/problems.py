@@ -53,34 +53,34 @@ WORDINGS: Mapping[str, Wording] = {
         "Archive damaged",
         "bad",
         "Consumers stop at the missing records, or uploads do. If the bucket keeps versions, put the last intact one"
-        " back. Otherwise run the command that the message names (docs/failures/archive.md).",
+        " back. Otherwise run the command that the message names (docs/failures/remote-storage.md).",
     ),
     ProblemKind.HUNG_DISK: Wording(
         "Disk hangs",
         "bad",
         "Do not restart the broker: it recovers by itself when the disk responds. Check the volume and `dmesg`. If the"
-        " disk does not recover, switch the machine off and replace it (docs/failures/hung-disk.md).",
+        " disk does not recover, switch the machine off and replace it (docs/failures/disks.md).",
     ),
     ProblemKind.FAILED_DISK: Wording(
         "Disk failed",
         "bad",
         "The directory is offline. Repair or replace its disk, and then restart the broker. Keep the old disk if it may"
-        " hold the only replica of a partition (docs/failures/failed-disk.md).",
+        " hold the only replica of a partition (docs/failures/disks.md).",
     ),
     ProblemKind.FULL_DISK: Wording(
         "Disk full",
         "bad",
         "Enlarge the disk, lower the retention, or delete a topic that you no longer need. Do not remove files by hand."
         " If a move has filled the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself"
-        " (docs/failures/full-disk.md).",
+        " (docs/failures/disks.md).",
     ),
     SILENT_BROKER: Wording(
         "Broker silent",
         "warn",
         "It is down, or its disk hangs. Check its machine before you restart it. If the process is still running, and"
         " `/readyz` says `hung disk` or `ps -eLo stat,cmd` shows it in state D, do not restart it"
-        " (docs/failures/hung-disk.md). Replace a machine that is lost (docs/failures/lost-broker.md). A broker"
-        " that the controller cannot reach stays silent after its start (docs/failures/cut-off.md).",
+        " (docs/failures/disks.md). Replace a machine that is lost (docs/failures/cluster.md). A broker"
+        " that the controller cannot reach stays silent after its start (docs/failures/cluster.md).",
     ),
     UNREACHABLE: Wording(
         "Addresses unreachable",
@@ -100,19 +100,19 @@ WORDINGS: Mapping[str, Wording] = {
         "warn",
         "The broker is starting, or does not hear from its controller, so its view of the cluster may be outdated. It"
         " continues by itself when the controller responds. If the controller is running, check the ports, certificates"
-        " and passwords between them (docs/failures/cut-off.md).",
+        " and passwords between them (docs/failures/cluster.md).",
     ),
     ProblemKind.NO_CONTACT: Wording(
         "No contact",
         "warn",
         "Writes with acks=all and transactions may fail, even if the replicas count as in sync. If the other broker is"
-        " running, check the ports, certificates, passwords and ACLs between them (docs/failures/cut-off.md).",
+        " running, check the ports, certificates, passwords and ACLs between them (docs/failures/cluster.md).",
     ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",
         "warn",
         "No leader can be elected. Check ZooKeeper's machines, and look for `ZooKeeper is not used` in the broker's"
-        " output. The broker reconnects by itself (docs/failures/zookeeper.md).",
+        " output. The broker reconnects by itself (docs/failures/cluster.md).",
     ),
     ProblemKind.MISSING_INTERNAL_TOPIC: Wording(
         "Too few brokers",
@@ -124,13 +124,13 @@ WORDINGS: Mapping[str, Wording] = {
         "Clocks differ",
         "warn",
         "Synchronize the clocks of all machines, for example with NTP. A broker whose clock is ahead deletes records"
-        " and group offsets too early (docs/reference/clocks.md).",
+        " and group offsets too early (docs/reference/limits.md).",
     ),
     OTHER_RETENTION: Wording(
         "Retention differs",
         "warn",
         "All replicas delete the records that their leader deletes, so a change of leader can lose records. Give all"
-        " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster/status.md).",
+        " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster/operate.md).",
     ),
     ProblemKind.WAITING_ARCHIVE: Wording(
         "Archive unavailable",
@@ -199,7 +199,7 @@ WORDINGS: Mapping[str, Wording] = {
         "Certificate expires",
         "warn",
         "New connections fail from that time on, also those between brokers. Renew the certificate, and load it"
-        " (docs/security/certificates.md). With Ansible, run site.yml.",
+        " (docs/security/setup.md). With Ansible, run site.yml.",
     ),
     OTHER_VERSIONS: Wording(
         "Versions differ",

@@ -11,7 +11,7 @@ class Finding(NamedTuple):
     """Damage means that data is unreadable, lost, duplicated or cannot be found. A notice describes something that is
     unusual but harmless, for example a left-over file that the next start removes."""
     code: str
-    """The kind of finding, such as "crc". See [the list of codes](../tools/verify.md#codes-of-findings)."""
+    """The kind of finding, such as "crc". See [the list of codes](../failures/damage.md#codes-of-findings)."""
     file: str
     """The path of the file or directory, or the address of the object in an archive."""
     position: int | None

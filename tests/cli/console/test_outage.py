@@ -38,7 +38,7 @@ def test_brokers_and_plots_stay_on_the_first_screen_and_ids_have_their_nouns(pag
     assert browser.execute_script(f"return {bottom}") < 750
     browser.find(".tile", "1 partition offline (single)")
     browser.find(".tile", "53 partitions, without internal ones")
-    browser.find(".advice a", "docs/failures/hung-disk.md")
+    browser.find(".advice a", "docs/failures/disks.md")
     page("topics/orders/partitions", "tr", f"broker {down} out of sync")
     page("topics/single/records", ".banner", "The records of partition 0 are missing")
 

@@ -12,7 +12,7 @@ BOOTSTRAP = "controller.quorum.bootstrap.servers"
 LISTENER_NAMES = "controller.listener.names"
 PROTOCOL_MAP = "listener.security.protocol.map"
 NO_RAFT = (
-    "kstore cannot be a controller for other nodes: see docs/cluster/back-ends.md, and examples/compose-cluster.yaml"
+    "kstore cannot be a controller for other nodes: see docs/cluster/setup.md, and examples/compose-cluster.yaml"
 )
 
 Fault = Callable[[str, str], None]

@@ -105,7 +105,7 @@ def _fault_of_unknown(variable: str) -> str | None:
     if BITNAMI_SECURITY.fullmatch(variable):
         return (
             "only the scripts of Bitnami's image read it; use Kafka's keys for logins"
-            " (docs/broker/container-settings.md)"
+            " (docs/broker/container.md)"
         )
     if OF_A_SERVICE.fullmatch(variable) or base_name(key) in FOREIGN_KEYS or "confluent." in key:
         return None

@@ -1,4 +1,4 @@
-# docs/cluster/ansible-settings.md describes these variables.
+# docs/cluster/ansible.md describes these variables.
 kstore_bundles: "{{ playbook_dir }}/../../dist"
 kstore_version: ""
 kstore_log_dirs: [/data/kafka-logs]

@@ -1,3 +1,3 @@
-# docs/cluster/ansible-settings.md describes these variables.
+# docs/cluster/ansible.md describes these variables.
 prometheus_interval_s: 15
 prometheus_alertmanagers: []
