@@ -150,7 +150,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Batch:
         """Returns a `Batch`, which collects small appends from any thread and writes them as a few large batches. A
-        record waits at most `linger_ms` for others to join it.
+        record waits at most `linger_ms` for others to join it. Under gevent, each record is written immediately.
 
         with log.batch() as batch:
             pending = batch.append(b"value")

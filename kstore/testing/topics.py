@@ -132,7 +132,7 @@ class TopicHelpers(Forwarding):
         partition: int | None = None,
         encoding: str = "utf-8",
     ) -> None:
-        """Appends each line of a JSON Lines file, or each row of a CSV file as a JSON object.
+        """Appends each line of a JSON Lines file, or each row of a CSV or TSV file as a JSON object.
 
         `key` names the field that becomes the record's key. If a line is invalid, the call writes nothing, and raises a
         ValueError that names the line.

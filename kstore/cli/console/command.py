@@ -53,7 +53,7 @@ def add_commands(commands: Commands) -> None:
         action="append",
         default=[],
         metavar="NAME",
-        help="also accept requests for this host name; repeatable",
+        help="also accept requests for this host name, such as a proxy's; requires a token; repeatable",
     )
     add_decoding(parser, with_forms=False)
     add_connection(parser, timeout=TIMEOUT_S)

@@ -109,7 +109,10 @@ def _check_complete(source: Source, content: Content, cluster: ClusterImage) -> 
     names = {log.name for log in content.logs}
     for topic, image in cluster.topics.items():
         if tiered.is_tiered(cluster, topic) and tiered.has_kafkas_archives(cluster):
-            raise BackupError(f"topic {topic} has {tiered.KEY}=true, so a backup would lack Kafka's remote records")
+            raise BackupError(
+                f"topic {topic} has {tiered.KEY}=true, so a backup would lack Kafka's remote records. While Kafka"
+                " serves the topic, copy its records to a topic without tiered storage, and delete the original"
+            )
         for number, partition in image.partitions.items():
             name = TopicPartition(topic, number)
             if tuple(partition.replicas) != (source.owner.node_id,):

@@ -182,7 +182,10 @@ def _read_checkpoint(path: str) -> Mapping[TopicPartition, int]:
     try:
         return read_offsets(path)
     except CorruptCheckpointError as error:
-        raise BackupError(f"{error}. A broker ignores such a file: delete it, and repeat the backup") from error
+        advice = "A broker ignores such a file: delete it, and repeat the backup"
+        if path.endswith(LOG_START_OFFSET_CHECKPOINT):
+            advice += ". Records that DeleteRecords has deleted may then come back"
+        raise BackupError(f"{error}. {advice}") from error
 
 
 def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:

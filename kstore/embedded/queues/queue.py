@@ -309,6 +309,7 @@ class Queue(Closable):
 
         Running jobs stay with their workers. Before `offset`, a job keeps its state if it was delivered or has failed,
         or if it is delayed and the queue has already read it. All other records before `offset` are skipped.
+        After a loss of records, it keeps all unfinished jobs that the queue has already read.
 
         Raises OffsetOutOfRangeError if `offset` is outside the log. Raises ValueError if a job is running more than
         100,000 offsets after `offset`, or if a transaction lies between `offset` and a running job.

@@ -16,7 +16,10 @@ kstore cluster drain 2                            shows the plan
 kstore cluster drain 2 --execute --wait 3600      before removing broker 2, or after losing it
 kstore cluster drain 4 5 --execute --wait 3600    before removing two brokers
 """
-CONTINUES = "\nIf you press Ctrl-C, the moves continue. Run the same command again to finish."
+CONTINUES = (
+    "\nWithout --wait, the command exits with 0 as soon as the moves have started."
+    "\nIf you press Ctrl-C, the moves continue. Run the same command again to finish."
+)
 
 
 def add_moving(group: Commands) -> None:

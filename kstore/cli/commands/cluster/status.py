@@ -96,7 +96,9 @@ def add_status(group: Commands) -> None:
             "     or another broker, two brokers have the same address, an internal topic needs more brokers,\n"
             "     or remote storage fails\n"
             "  4  partitions are offline or below min.insync.replicas, or a disk is full, hung or has failed\n"
-            "  5  records cannot be read\nWith --wait, disks, remote storage and unreadable records do not count,"
+            "  5  records cannot be read\n"
+            "The partitions decide first, so a full disk gives 3 once its replicas have left the ISR.\n"
+            "With --wait, disks, remote storage and unreadable records do not count,"
             " but a move that is still copying gives 3."
         ),
         examples=EXAMPLES,

@@ -181,7 +181,10 @@ def add_repair(group: Commands) -> None:
         help="take the records from this backup, or from another replica's directory",
     )
     repair.add_argument(
-        "--give-up", action="store_true", help="remove the damaged records that the backup does not contain"
+        "--give-up",
+        action="store_true",
+        help="remove the damaged records that the backup does not contain; a compacted log loses a whole damaged range"
+        " if the backup ends inside it",
     )
     repair.add_argument("--execute", action="store_true", help="change the files; no broker may be using them")
 

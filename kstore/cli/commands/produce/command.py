@@ -70,7 +70,7 @@ def add_commands(commands: Commands) -> None:
         "--delimiter",
         type=delimiter,
         metavar="CHARACTER",
-        help="with csv: the character between the cells, such as ';' or tab",
+        help="with csv: the character between the cells, such as ';' or tab (default: detected in the first row)",
     )
     parser.add_argument(
         "--columns", type=columns, metavar="A,B", help="with csv: the column names, if the file has no header"
