@@ -324,7 +324,9 @@ class PartitionCheck:
         except FileNotFoundError:
             return
         self.topic_id = parse_partition_metadata(content)
-        if self.topic_id is None:
+        if self.topic_id is None and self.log.end_offset <= 0 and not self.situation.is_clean:
+            self.findings.note(label, "left-over", "is unfinished, and the log is empty; the next start writes it")
+        elif self.topic_id is None:
             self.findings.damaged(label, "topic-id", f"holds {content[:60]!r}, which is not a topic id")
 
     def files_now(self) -> set[tuple[str, int]]:

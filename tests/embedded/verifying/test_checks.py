@@ -535,6 +535,16 @@ def test_deletions_that_wait_for_their_delay_are_notices_only_after_a_crash(data
     assert sorted(codes(verify(data), "notice")) == ["left-over", "side-directory"]
 
 
+def test_power_cut_may_leave_a_partition_without_records_an_empty_topic_id(data: Path) -> None:
+    touch(data / "new-0" / "partition.metadata")
+    touch(data / "new-0" / f"{0:020}.log")
+    assert "topic-id" in codes(verify(data))
+    (data / ".kafka_cleanshutdown").unlink()
+    assert codes(verify(data)) == []
+    touch(partition(data) / "partition.metadata")
+    assert codes(verify(data)) == ["topic-id"]
+
+
 def test_incomplete_end_after_a_crash_is_removed_by_the_next_start(data: Path) -> None:
     (data / ".kafka_cleanshutdown").unlink()
     with segments(data)[-1].open("ab") as log:
