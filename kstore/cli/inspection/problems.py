@@ -59,20 +59,20 @@ WORDINGS: Mapping[str, Wording] = {
         "Disk hangs",
         "bad",
         "Do not restart the broker: it recovers by itself when the disk responds. Check the volume and `dmesg`. If the"
-        " disk does not recover, switch the machine off and replace it (docs/failures/disks.md, \"A hung disk\").",
+        ' disk does not recover, switch the machine off and replace it (docs/failures/disks.md, "A hung disk").',
     ),
     ProblemKind.FAILED_DISK: Wording(
         "Disk failed",
         "bad",
         "The directory is offline. Repair or replace its disk, and then restart the broker. Keep the old disk if it may"
-        " hold the only replica of a partition (docs/failures/disks.md, \"A disk reports errors\").",
+        ' hold the only replica of a partition (docs/failures/disks.md, "A disk reports errors").',
     ),
     ProblemKind.FULL_DISK: Wording(
         "Disk full",
         "bad",
         "Enlarge the disk, lower the retention, or delete a topic that you no longer need. Do not remove files by hand."
         " If a move has filled the disk, run `kstore topics reassign --cancel` instead. The broker continues by itself"
-        " (docs/failures/disks.md, \"A full disk\").",
+        ' (docs/failures/disks.md, "A full disk").',
     ),
     SILENT_BROKER: Wording(
         "Broker silent",
@@ -100,20 +100,20 @@ WORDINGS: Mapping[str, Wording] = {
         "warn",
         "The broker is starting, or does not hear from its controller, so its view of the cluster may be outdated. It"
         " continues by itself when the controller responds. If the controller is running, check the ports, certificates"
-        " and passwords between them (docs/failures/cluster.md, \"Brokers that cannot reach each other\").",
+        ' and passwords between them (docs/failures/cluster.md, "Brokers that cannot reach each other").',
     ),
     ProblemKind.NO_CONTACT: Wording(
         "No contact",
         "warn",
         "Writes with acks=all and transactions may fail, even if the replicas count as in sync. If the other broker is"
         " running, check the ports, certificates, passwords and ACLs between them"
-        " (docs/failures/cluster.md, \"Brokers that cannot reach each other\").",
+        ' (docs/failures/cluster.md, "Brokers that cannot reach each other").',
     ),
     ProblemKind.NO_ZOOKEEPER: Wording(
         "No ZooKeeper",
         "warn",
         "No leader can be elected. Check ZooKeeper's machines, and look for `ZooKeeper is not used` in the broker's"
-        " output. The broker reconnects by itself (docs/failures/cluster.md, \"ZooKeeper is down\").",
+        ' output. The broker reconnects by itself (docs/failures/cluster.md, "ZooKeeper is down").',
     ),
     ProblemKind.MISSING_INTERNAL_TOPIC: Wording(
         "Too few brokers",
@@ -125,7 +125,7 @@ WORDINGS: Mapping[str, Wording] = {
         "Clocks differ",
         "warn",
         "Synchronize the clocks of all machines, for example with NTP. A broker whose clock is ahead deletes records"
-        " and group offsets too early (docs/reference/limits.md, \"Clocks\").",
+        ' and group offsets too early (docs/reference/limits.md, "Clocks").',
     ),
     OTHER_RETENTION: Wording(
         "Retention differs",

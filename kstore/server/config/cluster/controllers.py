@@ -11,9 +11,7 @@ VOTERS = "controller.quorum.voters"
 BOOTSTRAP = "controller.quorum.bootstrap.servers"
 LISTENER_NAMES = "controller.listener.names"
 PROTOCOL_MAP = "listener.security.protocol.map"
-NO_RAFT = (
-    "kstore cannot be a controller for other nodes: see docs/cluster/setup.md, and examples/compose-cluster.yaml"
-)
+NO_RAFT = "kstore cannot be a controller for other nodes: see docs/cluster/setup.md, and examples/compose-cluster.yaml"
 
 Fault = Callable[[str, str], None]
 
