@@ -22,8 +22,9 @@ pytestmark = [pytest.mark.extended, pytest.mark.fuse, pytest.mark.timeout(amount
 
 PARTITIONS = 12
 WAIT_S = 120
-# Before a start has recovered the logs, `verify` also reports the appends that a power cut has interrupted.
-OF_UNACKNOWLEDGED_APPENDS = ("torn", "txnindex")
+# Before a start has recovered the logs, `verify` also reports an interrupted append, and the files that no flush syncs
+# because the recovery rebuilds them.
+BEFORE_RECOVERY = ("torn", "index", "timeindex", "txnindex", "snapshot")
 QUICK = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 50, "retry.backoff.max.ms": 100, "log_level": 0}
 
 
@@ -94,7 +95,7 @@ class Clients:
 @pytest.mark.parametrize("file_system", ["ext4", "xfs"])
 def test_nothing_is_lost_and_no_alarm_is_raised(file_system, tmp_path):
     chance, replays = random.Random(file_system), 0
-    with cloud_volume(1, file_system) as volume, ThreadPoolExecutor() as threads:
+    with cloud_volume(1, file_system) as volume:
         overrides = {"offsets.topic.num.partitions": "2", "transaction.state.log.num.partitions": "2"}
         server = KstoreServer(volume.path / "data", overrides=overrides, options=["--durable"])
         server.log_file = tmp_path / "server.log"
@@ -109,7 +110,7 @@ def test_nothing_is_lost_and_no_alarm_is_raised(file_system, tmp_path):
             wanted = [each + chance.randint(1, most) for each, most in zip(clients.progress, (3000, 5, 5), strict=True)]
             wait_until(has_progressed, timeout=WAIT_S, what="all clients go on")
 
-        with server:
+        with server, ThreadPoolExecutor() as threads:
             with WireClient(server.port) as client:
                 create_topic(client, "records", PARTITIONS, {"segment.bytes": str(1 << 20)})
                 create_topic(client, "orders", 2)
@@ -128,7 +129,7 @@ def test_nothing_is_lost_and_no_alarm_is_raised(file_system, tmp_path):
                     server.kill()
                     volume.mount_again()
                     damage = {each.code for each in kstore.verify(server.log_directory) if each.is_damage}
-                    assert damage <= {"journal", *OF_UNACKNOWLEDGED_APPENDS}
+                    assert damage <= {"journal", *BEFORE_RECOVERY}
                     replays += "journal" in damage
                     server.start()
                 wait_for_progress()
