@@ -4,24 +4,46 @@ The input is not trusted. Output comes in pieces, so memory stays small whatever
 can be several GB. A caller that must not work for long sets `max_bytes`. A small batch is one piece, from one call of
 its library.
 
+The check of a whole batch needs no pieces. For usual lz4 frames and large zstd frames it calls the library's C
+functions with one release of the GIL, through one buffer that stays in the processor's cache (`walk_directly`).
+
 The readers accept what Kafka's readers accept, including bytes behind the end of gzip, snappy and lz4 data. A library
 is imported when it is first used, because starting a broker needs none.
 """
 
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
-from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from cpython.mem cimport PyMem_RawFree, PyMem_RawMalloc
+from cpython.pycapsule cimport PyCapsule_GetPointer
 from cpython.pyport cimport PY_SSIZE_T_MAX
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 from libc.string cimport memcmp
 
-from kstore._native.libkstore cimport ks_load32
+from kstore._native.codec_functions cimport find_lz4, find_zstd
+from kstore._native.libkstore cimport (
+    KS_LZ4_BLOCK_SIZE,
+    KS_LZ4_HEADER_SIZE,
+    ks_load32,
+    ks_lz4_feed,
+    ks_lz4_frame,
+    ks_lz4_open,
+    ks_lz4_read,
+    ks_records_walk,
+    ks_zstd_decoder,
+    ks_zstd_feed,
+    ks_zstd_library,
+)
 
 from kstore._native.compression import XERIAL_HEADER
 from kstore._native.compression_types import COMPRESSION_NAMES, GZIP, LZ4, NONE, SNAPPY, ZSTD
+from kstore._native.heap import keep_freed_pieces
 from kstore.errors import DecompressionError, DecompressionLimitError, UnsupportedCompressionTypeError
 from kstore.late_imports import load
+
+cdef extern from "Python.h":
+    ctypedef struct PyVarObject
+    void Py_SET_SIZE(PyVarObject *instance, Py_ssize_t size)
 
 PIECE_SIZE = 256 * 1024  # size of one output piece
 
@@ -35,21 +57,9 @@ cdef object zlib = None, snappy = None, lz4_frame = None, zstandard = None
 
 # Contexts are reused, because one for zstd costs 10 to 40 us to make. A reader takes its context out of the list,
 # because a context serves one operation at a time.
-cdef list idle_lz4_contexts = [], idle_zstd_contexts = []
+cdef list idle_lz4_contexts = [], idle_zstd_contexts = [], idle_zstd_decoders = []
 
-
-cdef int keep_freed_pieces() except -1:
-    """Makes glibc keep the memory of freed pieces, whose page faults would otherwise cost as much as decoding lz4.
-
-    The libraries allocate each piece anew, and several exist at a time. glibc returns free memory to the kernel when it
-    exceeds twice the largest block that was ever freed (M_MMAP_THRESHOLD in mallopt(3)). So this frees a larger block,
-    without touching it. Unlike `mallopt`, that overrides no setting of the program.
-    """
-    PyMem_RawFree(PyMem_RawMalloc(4 * PIECE_SIZE))
-    return 0
-
-
-keep_freed_pieces()
+keep_freed_pieces(PIECE_SIZE)
 
 
 def decompress(codec, data, max_bytes=None):
@@ -73,6 +83,15 @@ def decompress_pieces(codec, data, max_bytes=None, Py_ssize_t position=0):
     reader.input.bind(data, position)
     reader.start_budget(max_bytes)
     return reader
+
+
+def walk_directly(_Reader reader not None, walk):
+    """Feeds all the content of a new `decompress_pieces` to `walk`, which is a capsule of a `ks_records_walk`.
+
+    False for other codecs, unusual frames and any fault. Both are then unchanged, and the pieces give the verdict.
+    Raises DecompressionLimitError where they would.
+    """
+    return reader.walk(<ks_records_walk *> PyCapsule_GetPointer(walk, "ks_records_walk"))
 
 
 cdef _Reader new_reader(object codec):
@@ -167,6 +186,9 @@ cdef class _Reader:
     cdef bytes read_piece(self):
         """The next piece, which may be empty. None at the end."""
         raise UnsupportedCompressionTypeError(f"compression type {self.codec} is not known")
+
+    cdef bint walk(self, ks_records_walk *walk) except -1:
+        return False
 
     cdef int start_budget(self, object max_bytes) except -1:
         self.max_bytes = max_bytes
@@ -332,6 +354,20 @@ cdef enum:
     LZ4_MAGIC_SIZE = 4  # the flags follow
     LZ4_HEADER_MIN_SIZE = 7
     LZ4_INDEPENDENT_BLOCKS = 0x20
+    # The GIL is kept for less input than this, because the work ends before another thread could use it.
+    LZ4_GIL_RELEASE_SIZE = 2 * 1024
+
+
+cdef bytes shortened(bytes piece, Py_ssize_t size):
+    """The start of an object that nothing else refers to yet.
+
+    `realloc` would leave holes that are too small for the next piece, so the heap would grow and shrink all the time.
+    """
+    if size <= len(piece) // 2:
+        return piece[:size]
+    Py_SET_SIZE(<PyVarObject *> piece, size)
+    PyBytes_AS_STRING(piece)[size] = 0
+    return piece
 
 
 @cython.final
@@ -339,17 +375,59 @@ cdef enum:
 cdef class _Lz4Reader(_Reader):
     """One frame; bytes behind it are ignored, as in Kafka.
 
-    Linked blocks are refused: no Java client reads them (Lz4BlockInputStream.java).
+    The library's block decoder reads the usual frames (`src/ks_lz4.h`). Its frame reader continues with the first piece
+    that is unusual or damaged, so the pieces and the errors are the same either way. Linked blocks are refused: no Java
+    client reads them (Lz4BlockInputStream.java).
     """
 
-    cdef object context  # None before and after the frame
+    cdef ks_lz4_frame frame
+    cdef object context  # None unless the frame reader is at work
+    cdef bint is_at_end
 
     cdef bytes read_piece(self):
-        cdef Py_ssize_t read_size
+        if self.is_at_end:
+            return None
         if self.context is None:
-            if self.position > 0:
-                return None
-            self.begin_frame()
+            if (self.position > 0 or self.open_frame()) and (piece := self.decode_blocks()):
+                return piece
+            self.begin_frame_reader()
+        return self.ask_frame_reader()
+
+    cdef bint open_frame(self) except -1:
+        return ks_lz4_open(&self.frame, find_lz4(), self.input.data, self.input.data + self.input.size)
+
+    cdef bint walk(self, ks_records_walk *walk) except -1:
+        cdef bint is_walked
+        if not self.open_frame():
+            return False
+        cdef uint8_t *buffer = <uint8_t *> PyMem_RawMalloc(KS_LZ4_BLOCK_SIZE)  # The stack of a thread may be smaller.
+        if buffer == NULL:
+            raise MemoryError()
+        if self.input.size < LZ4_GIL_RELEASE_SIZE:
+            is_walked = ks_lz4_feed(&self.frame, walk, buffer, self.bytes_left)
+        else:
+            with nogil:
+                is_walked = ks_lz4_feed(&self.frame, walk, buffer, self.bytes_left)
+        PyMem_RawFree(buffer)
+        return is_walked
+
+    cdef bytes decode_blocks(self):
+        """Empty if the piece is left to the frame reader."""
+        cdef int64_t size, count = min(self.frame.blocks_left, self.piece_size // KS_LZ4_BLOCK_SIZE)
+        cdef bytes piece = PyBytes_FromStringAndSize(NULL, count * KS_LZ4_BLOCK_SIZE)
+        cdef uint8_t *out = <uint8_t *> PyBytes_AS_STRING(piece)
+        if self.input.size < LZ4_GIL_RELEASE_SIZE:
+            size = ks_lz4_read(&self.frame, out, count)
+        else:
+            with nogil:
+                size = ks_lz4_read(&self.frame, out, count)
+        if size:
+            self.position = self.frame.p - self.input.data
+            self.is_at_end = self.frame.blocks_left == 0
+        return shortened(piece, size)
+
+    cdef bytes ask_frame_reader(self):
+        cdef Py_ssize_t read_size
         unread = self.input.select(self.position, self.input.size)
         try:
             piece, read_size, is_at_end = lz4_frame.decompress_chunk(self.context, unread, self.next_piece_size())
@@ -359,12 +437,12 @@ cdef class _Lz4Reader(_Reader):
         if is_at_end:
             # Only the end of a frame leaves a context ready for the next one.
             idle_lz4_contexts.append(self.context)
-            self.context = None
+            self.context, self.is_at_end = None, True
         elif not piece:
             raise self.damaged("they end too early")
         return piece
 
-    cdef int begin_frame(self) except -1:
+    cdef int begin_frame_reader(self) except -1:
         global lz4_frame
         if lz4_frame is None:
             load("lz4.frame")
@@ -374,6 +452,8 @@ cdef class _Lz4Reader(_Reader):
         if not self.input.data[LZ4_MAGIC_SIZE] & LZ4_INDEPENDENT_BLOCKS:
             raise self.damaged("the blocks of the frame are linked")
         self.context = idle_lz4_contexts.pop() if idle_lz4_contexts else lz4_frame.create_decompression_context()
+        if self.position > 0:  # The blocks are independent, so it needs only the header to continue.
+            lz4_frame.decompress_chunk(self.context, self.input.select(0, KS_LZ4_HEADER_SIZE))
         return 0
 
 
@@ -393,6 +473,38 @@ cdef enum:
     ZSTD_BLOCK_MAX = 128 * 1024  # what one block decompresses to at most
     ZSTD_SMALL_FRAME_SIZE = 4 * 1024
     ZSTD_SMALL_CONTENT_SIZE = 64 * 1024
+    # A smaller frame is seldom more than one piece, so it is not worth a second look at its blocks.
+    ZSTD_WALKED_FRAME_SIZE = 16 * 1024
+
+
+@cython.final
+@cython.no_gc
+cdef class _ZstdDecoder:
+    """A context of the C library, with its buffer."""
+
+    cdef ks_zstd_decoder state
+
+    def __dealloc__(self):
+        if self.state.context != NULL:
+            self.state.library.destroy(self.state.context)
+
+
+cdef _ZstdDecoder take_zstd_decoder(const ks_zstd_library *library):
+    if idle_zstd_decoders:
+        return idle_zstd_decoders.pop()
+    cdef _ZstdDecoder decoder = _ZstdDecoder.__new__(_ZstdDecoder)
+    decoder.state.library, decoder.state.context = library, library.create()
+    if decoder.state.context == NULL:
+        raise MemoryError()
+    return decoder
+
+
+cdef int load_zstandard() except -1:
+    global zstandard
+    if zstandard is None:
+        load("zstandard")
+        import zstandard
+    return 0
 
 
 @cython.final
@@ -407,11 +519,40 @@ cdef class _ZstdReader(_Reader):
         if self.context is not None:
             idle_zstd_contexts.append(self.context)
 
+    cdef bint walk(self, ks_records_walk *walk) except -1:
+        cdef const ks_zstd_library *library = find_zstd() if self.input.size >= ZSTD_WALKED_FRAME_SIZE else NULL
+        cdef int64_t size
+        if library == NULL or not self.is_one_stream():
+            return False
+        cdef _ZstdDecoder decoder = take_zstd_decoder(library)
+        cdef const uint8_t *frame = self.input.data
+        with nogil:
+            size = ks_zstd_feed(&decoder.state, frame, frame + self.input.size, walk, self.bytes_left)
+        if size < 0:
+            return False
+        self.reserve(size)
+        idle_zstd_decoders.append(decoder)  # Only the end of a frame leaves it ready for the next one.
+        return True
+
+    cdef bint is_one_stream(self) except -1:
+        """True for a single frame that is decoded block by block. The library judges other frames by other rules."""
+        cdef Py_ssize_t parts_left = self.parts_left
+        load_zstandard()
+        try:
+            if self.input.little_endian(0, ZSTD_MAGIC_SIZE) != ZSTD_MAGIC:
+                return False
+            self.begin_part()
+            most = self.skip_frame()
+            declared = zstandard.frame_content_size(self.input.select(0, self.position))
+            is_large = most > self.piece_size and (declared < 0 or self.piece_size < declared <= most)
+            return is_large and self.position == self.input.size
+        except (DecompressionError, DecompressionLimitError, zstandard.ZstdError):
+            return False
+        finally:
+            self.position, self.parts_left = 0, parts_left
+
     cdef bytes read_piece(self):
-        global zstandard
-        if zstandard is None:
-            load("zstandard")
-            import zstandard
+        load_zstandard()
         if self.context is None:
             self.context = idle_zstd_contexts.pop() if idle_zstd_contexts else zstandard.ZstdDecompressor()
         try:

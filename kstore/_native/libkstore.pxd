@@ -137,6 +137,31 @@ cdef extern from "ks_check.h" nogil:
     int64_t ks_records_feed(ks_records_walk *walk, const uint8_t *p, const uint8_t *limit)
     int64_t ks_records_finish(ks_records_walk *walk)
 
+cdef extern from "ks_lz4.h" nogil:
+    enum: KS_LZ4_HEADER_SIZE, KS_LZ4_BLOCK_SIZE
+    ctypedef int (*ks_lz4_decoder)(const char *data, char *out, int size, int capacity) noexcept
+    struct ks_lz4_frame:
+        const uint8_t *p
+        int64_t blocks_left
+    bint ks_lz4_open(ks_lz4_frame *frame, ks_lz4_decoder decode, const uint8_t *p, const uint8_t *limit)
+    int64_t ks_lz4_read(ks_lz4_frame *frame, uint8_t *out, int64_t count)
+    bint ks_lz4_feed(ks_lz4_frame *frame, ks_records_walk *walk, uint8_t *buffer, int64_t max_bytes)
+
+cdef extern from "ks_zstd.h" nogil:
+    struct ks_zstd_range:
+        pass
+    struct ks_zstd_library:
+        void *(*create)() noexcept
+        size_t (*destroy)(void *context) noexcept
+        size_t (*decode)(void *context, ks_zstd_range *out, ks_zstd_range *data) noexcept
+        unsigned (*is_error)(size_t result) noexcept
+    struct ks_zstd_decoder:
+        const ks_zstd_library *library
+        void *context
+    int64_t ks_zstd_feed(
+        ks_zstd_decoder *decoder, const uint8_t *p, const uint8_t *limit, ks_records_walk *walk, int64_t max_bytes
+    )
+
 cdef extern from "ks_index.h" nogil:
     enum:
         KS_OFFSET_ENTRY

@@ -131,9 +131,11 @@ def _load_messages(api_key: int) -> None:
 
 def _use_codec(codec: int) -> None:
     """An import is not enough, because the system reads a library's machine code only when it first runs."""
+    from kstore._native.codec_functions import has_functions
     from kstore._native.compression import compress
     from kstore._native.decompression import decompress, decompress_pieces
 
+    has_functions(codec)  # The search loads a library.
     compressed = compress(codec, str(list(range(2000))).encode())
     decompress(codec, compressed)
     list(decompress_pieces(codec, compressed))

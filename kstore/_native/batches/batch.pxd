@@ -31,7 +31,7 @@ cdef class RecordBatch:
     cdef int require_writable(self) except -1
     cdef uint32_t compute_crc(self) except? 0
     cdef object packed(self)
-    cdef int walk_records(self, ks_records_walk *walk, object max_bytes) except -1
+    cdef int walk_records(self, ks_records_walk *walk, object max_bytes, bint is_search) except -1
     cdef int start_records(self, RecordIterator iterator, object max_bytes) except -1
     cpdef bint is_crc_valid(self) except -1
     cpdef int ensure_valid(self) except -1

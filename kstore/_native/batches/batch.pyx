@@ -9,6 +9,7 @@ are checked only when asked (DefaultRecordBatch.java, DefaultRecord.java, LogVal
 cimport cython
 from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_FillInfo, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_FromStringAndSize
+from cpython.pycapsule cimport PyCapsule_New
 from libc.stdint cimport INT64_MIN, int16_t, int32_t, int64_t, uint8_t, uint32_t
 
 from kstore._native.checksum import crc32c as _crc32c
@@ -294,7 +295,7 @@ cdef class RecordBatch:
     cdef int check_all(self, ks_records_walk *walk, object max_bytes, bint consecutive) except -1:
         """Checks all records, and leaves the fields of RecordsSummary in `walk`."""
         start_check(self, walk, consecutive)
-        self.walk_records(walk, max_bytes)
+        self.walk_records(walk, max_bytes, is_search=False)
         if ks_records_finish(walk) < 0:
             raise record_error(self, walk)
         if walk.index == 0 or ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_LOG_APPEND_TIME:
@@ -317,12 +318,12 @@ cdef class RecordBatch:
         start_check(self, &walk, False)
         # With LogAppendTime all records have the timestamp of the batch.
         ks_records_seek(&walk, INT64_MIN if is_append_time else timestamp, <int32_t> max(0, start_offset - base_offset))
-        self.walk_records(&walk, max_bytes)
+        self.walk_records(&walk, max_bytes, is_search=True)
         if walk.found_offset_delta < 0:
             return None
         return max_timestamp if is_append_time else walk.found_timestamp, base_offset + walk.found_offset_delta
 
-    cdef int walk_records(self, ks_records_walk *walk, object max_bytes) except -1:
+    cdef int walk_records(self, ks_records_walk *walk, object max_bytes, bint is_search) except -1:
         """Walks all records, or up to the one that is sought.
 
         Compressed records are decompressed in pieces, so even a batch of gigabytes needs the memory of one piece only.
@@ -331,7 +332,10 @@ cdef class RecordBatch:
         if ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK == 0:
             return feed(self, walk, self.data + KS_BATCH_HEADER_SIZE, self.size_in_bytes - KS_BATCH_HEADER_SIZE)
         try:
-            for piece in pieces_of(self, max_bytes):
+            pieces = pieces_of(self, max_bytes)
+            if not is_search and walk_directly(pieces, PyCapsule_New(walk, "ks_records_walk", NULL)):
+                return 0
+            for piece in pieces:
                 feed(self, walk, piece, len(piece))
                 if walk.found_offset_delta >= 0:
                     break
@@ -421,14 +425,15 @@ cdef int start_check(RecordBatch batch, ks_records_walk *walk, bint consecutive)
     return 0
 
 
-cdef object decompress_pieces = None  # imported for the first compressed batch, because a start needs none
+# They are imported for the first compressed batch, because a start needs none.
+cdef object decompress_pieces = None, walk_directly = None
 
 
 cdef object pieces_of(RecordBatch batch, object max_bytes):
-    global decompress_pieces
-    if decompress_pieces is None:
+    global decompress_pieces, walk_directly
+    if walk_directly is None:
         load("kstore._native.decompression")
-        from kstore._native.decompression import decompress_pieces
+        from kstore._native.decompression import decompress_pieces, walk_directly
     cdef int codec = ks_load16(batch.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK
     return decompress_pieces(codec, batch, max_bytes, KS_BATCH_HEADER_SIZE)
 
