@@ -351,20 +351,11 @@ cdef class RecordBatch:
     cdef int start_records(self, RecordIterator iterator, object max_bytes) except -1:
         """Sets a new or a used iterator to the first record."""
         iterator._owner = self
-        iterator._index = 0
         iterator._pieces = iterator._rest = None
-        iterator._p = iterator._limit = NULL
-        iterator._count = ks_load32(self.data + KS_BATCH_COUNT)
+        iterator.start(self.data, self.size_in_bytes)
         if iterator._count < 0:
             raise InvalidRecordError(f"batch at offset {self.base_offset} claims {iterator._count} records")
-        iterator._base_offset = ks_load64(self.data + KS_BATCH_BASE_OFFSET)
-        iterator._base_timestamp = ks_load64(self.data + KS_BATCH_BASE_TIMESTAMP)
-        iterator._log_append_time = ks_load64(self.data + KS_BATCH_MAX_TIMESTAMP)
-        iterator._has_log_append_time = ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_LOG_APPEND_TIME != 0
-        if ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK == 0:
-            iterator._p = self.data + KS_BATCH_HEADER_SIZE
-            iterator._limit = self.data + self.size_in_bytes
-        else:
+        if ks_load16(self.data + KS_BATCH_ATTRIBUTES) & KS_CODEC_MASK:
             iterator._pieces = pieces_of(self, max_bytes)
         return 0
 

@@ -1,6 +1,21 @@
 from libc.stdint cimport int32_t, int64_t, uint8_t
 
-from kstore._native.libkstore cimport ks_add64, ks_record, ks_record_read
+from kstore._native.libkstore cimport (
+    KS_BATCH_ATTRIBUTES,
+    KS_BATCH_BASE_OFFSET,
+    KS_BATCH_BASE_TIMESTAMP,
+    KS_BATCH_COUNT,
+    KS_BATCH_HEADER_SIZE,
+    KS_BATCH_MAX_TIMESTAMP,
+    KS_CODEC_MASK,
+    KS_LOG_APPEND_TIME,
+    ks_add64,
+    ks_load16,
+    ks_load32,
+    ks_load64,
+    ks_record,
+    ks_record_read,
+)
 
 cdef object placed(error, position, offset=*)
 cdef object bad_record(object batch, int32_t index, str why)
@@ -28,6 +43,20 @@ cdef class RecordIterator:
     cdef int64_t _log_append_time
     cdef bint _has_log_append_time
 
+    cdef inline void start(self, const uint8_t *batch, int32_t size) noexcept nogil:
+        """The part of `RecordBatch.start_records` that needs no Python object."""
+        cdef int attributes = ks_load16(batch + KS_BATCH_ATTRIBUTES)
+        self._index = 0
+        self._count = ks_load32(batch + KS_BATCH_COUNT)
+        self._base_offset = ks_load64(batch + KS_BATCH_BASE_OFFSET)
+        self._base_timestamp = ks_load64(batch + KS_BATCH_BASE_TIMESTAMP)
+        self._log_append_time = ks_load64(batch + KS_BATCH_MAX_TIMESTAMP)
+        self._has_log_append_time = attributes & KS_LOG_APPEND_TIME != 0
+        if attributes & KS_CODEC_MASK or self._count < 0:
+            self._p = self._limit = NULL
+        else:
+            self._p, self._limit = batch + KS_BATCH_HEADER_SIZE, batch + size
+
     cdef inline int64_t offset_of(self, const ks_record *raw) noexcept nogil:
         return ks_add64(self._base_offset, raw.offset_delta)
 
@@ -36,7 +65,7 @@ cdef class RecordIterator:
             return self._log_append_time
         return ks_add64(self._base_timestamp, raw.timestamp_delta)
 
-    cdef inline bint has_ended(self) noexcept:
+    cdef inline bint has_ended(self) noexcept nogil:
         return self._index >= self._count and self._p == self._limit and self._pieces is None
 
     cdef inline bint step_within_piece(self, ks_record *raw) noexcept nogil:

@@ -10,8 +10,11 @@ cdef Record lone_record(const uint8_t *batch, int64_t size, int64_t offset)
 
 cdef class Piece:
     cdef bytes buffer
+    # The bytes of `buffer`, for code without the GIL.
+    cdef uint8_t *data
+    cdef Py_ssize_t size
     # Position of the next batch in the buffer.
-    cdef Py_ssize_t position
+    cdef readonly Py_ssize_t position
     # Position of the buffer in its segment. Only a table needs it.
     cdef int64_t file_position
     cdef int64_t first_offset
@@ -23,6 +26,9 @@ cdef class Piece:
     cdef public int64_t last_ms
     # Called for transactional batches. The records of a batch are left out if it returns False.
     cdef public object is_visible
+    # If set, the piece ends before its first transactional batch with records, and then sets `has_met_transaction`.
+    cdef public bint ends_at_transaction
+    cdef readonly bint has_met_transaction
     # Called for each batch.
     cdef public object on_batch
     # Both are used again for each batch, because a log of single appends has a batch for each record.
@@ -36,6 +42,10 @@ cdef class Piece:
         return self.first_offset <= offset < self.until and self.since_ms <= timestamp <= self.last_ms
 
     cdef bint next_batch(self) except -1
-    cdef bint check_gap(self, int64_t last_offset, Py_ssize_t end) except -1
+    cdef bint check_next_batch(self, bint has_gil) except -1 nogil
+    cdef bint check_gap(self, int64_t last_offset, Py_ssize_t end) except -1 nogil
     cdef bint has_wanted_records(self) except -1
+    cdef bint start_batch(self) except -1
+    cdef bint is_next_batch_plain(self) noexcept nogil
+    cdef bint start_plain_batch(self) except -1 nogil
     cdef bint step(self, ks_record *raw) except -1

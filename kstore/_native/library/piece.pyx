@@ -7,7 +7,7 @@ cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from libc.stdint cimport INT64_MAX, INT64_MIN, int32_t, int64_t, uint8_t, uint32_t
 
-from kstore._native.batches.batch cimport RecordBatch, has_valid_crc
+from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.record cimport Record, RecordIterator, placed
 from kstore._native.libkstore cimport (
     KS_BATCH_ATTRIBUTES,
@@ -17,6 +17,7 @@ from kstore._native.libkstore cimport (
     KS_BATCH_CRC,
     KS_BATCH_HEADER_SIZE,
     KS_BATCH_LAST_OFFSET_DELTA,
+    KS_CODEC_MASK,
     KS_CONTROL,
     KS_CRC_PACKAGE_SIZE,
     KS_ETRUNCATED,
@@ -37,6 +38,7 @@ from kstore.errors import CorruptRecordError, KafkaError
 cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until):
     cdef Piece piece = Piece.__new__(Piece)
     piece.buffer = buffer
+    piece.data, piece.size = <uint8_t *>PyBytes_AS_STRING(buffer), PyBytes_GET_SIZE(buffer)
     piece.first_offset = piece.next_offset = offset
     piece.until = until
     piece.since_ms = INT64_MIN
@@ -52,6 +54,12 @@ def piece_of(bytes buffer not None, int64_t offset, int64_t until, int64_t file_
     return piece
 
 
+cdef inline bint has_own_crc(const uint8_t *batch, int64_t size) noexcept nogil:
+    """As `has_valid_crc`, but without the package crc32c, which needs the GIL."""
+    cdef uint32_t computed = ks_crc32c(0, batch + KS_BATCH_ATTRIBUTES, size - KS_BATCH_ATTRIBUTES)
+    return computed == <uint32_t>ks_load32(batch + KS_BATCH_CRC)
+
+
 cdef Record lone_record(const uint8_t *batch, int64_t size, int64_t offset):
     """The record of a plain single append with this offset, without the objects for a batch and its iteration.
 
@@ -60,14 +68,14 @@ cdef Record lone_record(const uint8_t *batch, int64_t size, int64_t offset):
     cdef ks_record raw
     if not 0 < size < KS_CRC_PACKAGE_SIZE or ks_load64(batch + KS_BATCH_BASE_OFFSET) != offset:
         return None
-    cdef const uint8_t *checked = batch + KS_BATCH_ATTRIBUTES
-    if ks_load16(checked) or ks_load32(batch + KS_BATCH_LAST_OFFSET_DELTA) or ks_load32(batch + KS_BATCH_COUNT) != 1:
+    cdef int attributes = ks_load16(batch + KS_BATCH_ATTRIBUTES)
+    if attributes or ks_load32(batch + KS_BATCH_LAST_OFFSET_DELTA) or ks_load32(batch + KS_BATCH_COUNT) != 1:
         return None
     if ks_record_read(batch + KS_BATCH_HEADER_SIZE, batch + size, &raw) != batch + size:
         return None
     if raw.header_count or raw.offset_delta or raw.timestamp_delta or raw.value_size < 0:
         return None
-    if ks_crc32c(0, checked, size - KS_BATCH_ATTRIBUTES) != <uint32_t>ks_load32(batch + KS_BATCH_CRC):
+    if not has_own_crc(batch, size):
         return None
     cdef Record record = Record.__new__(Record)
     record.offset, record.timestamp = offset, ks_load64(batch + KS_BATCH_BASE_TIMESTAMP)
@@ -84,8 +92,8 @@ cdef inline Record next_lone_record(Piece piece):
         return None
     if piece.on_batch is not None or not piece.first_offset <= piece.next_offset < piece.until:
         return None
-    cdef const uint8_t *batch = <uint8_t *>PyBytes_AS_STRING(piece.buffer) + piece.position
-    cdef int64_t size = ks_batch_size(batch, PyBytes_GET_SIZE(piece.buffer) - piece.position)
+    cdef const uint8_t *batch = piece.data + piece.position
+    cdef int64_t size = ks_batch_size(batch, piece.size - piece.position)
     cdef Record record = lone_record(batch, size, piece.next_offset)
     if record is None or not piece.since_ms <= record.timestamp <= piece.last_ms:
         return None
@@ -95,9 +103,21 @@ cdef inline Record next_lone_record(Piece piece):
     return record
 
 
-cdef object order_error(int64_t base_offset, int64_t last_offset, Py_ssize_t position):
+cdef int refuse_order(int64_t base_offset, int64_t last_offset, Py_ssize_t position) except -1 with gil:
     why = f"batch at offset {base_offset} follows a batch that ends with offset {last_offset}"
-    return placed(CorruptRecordError(why), position, base_offset)
+    raise placed(CorruptRecordError(why), position, base_offset)
+
+
+cdef int bind_batch(Piece piece) except -1 with gil:
+    """Raises if there is no batch at the position of the piece."""
+    cdef RecordBatch batch = RecordBatch.__new__(RecordBatch)
+    batch.bind(piece.buffer, piece.position, -1)
+    piece.batch = batch
+    return 0
+
+
+cdef int ensure_valid(Piece piece) except -1 with gil:
+    return piece.batch.ensure_valid()
 
 
 cdef bint has_record_at(const uint8_t *header, int64_t offset) noexcept:
@@ -113,49 +133,84 @@ cdef class Piece:
 
     cdef bint next_batch(self) except -1:
         """Moves `batch` to the next batch and checks it. False at the end. An error is raised again by each call."""
+        if not self.check_next_batch(True):
+            return False
+        if self.on_batch is not None:
+            self.on_batch(self.batch)
+        return True
+
+    cdef bint check_next_batch(self, bint has_gil) except -1 nogil:
         if self.next_offset >= self.until:
             return False
-        cdef uint8_t *data = <uint8_t *>PyBytes_AS_STRING(self.buffer) + self.position
-        cdef int64_t size = ks_batch_size(data, len(self.buffer) - self.position)
+        cdef uint8_t *data = self.data + self.position
+        cdef int64_t size = ks_batch_size(data, self.size - self.position)
         if size == KS_ETRUNCATED:
             return False
         if size < 0 or self.batch is None:
-            batch = RecordBatch.__new__(RecordBatch)
-            (<RecordBatch>batch).bind(self.buffer, self.position, -1)  # It raises if there is no batch.
-            self.batch = batch
+            bind_batch(self)
         self.batch.data = data
         self.batch.position = self.position
         self.batch.size_in_bytes = <int32_t>size
-        if not has_valid_crc(data, size):
-            self.batch.ensure_valid()  # It raises the error.
+        if (has_gil and size >= KS_CRC_PACKAGE_SIZE) or not has_own_crc(data, size):
+            ensure_valid(self)
         # The CRC does not cover the base offset. A damaged one would hide this batch or the following ones.
         cdef int64_t base_offset = ks_load64(data + KS_BATCH_BASE_OFFSET), last_offset = ks_batch_last_offset(data)
         if base_offset < self.next_offset and self.position > 0:
-            raise order_error(base_offset, self.next_offset - 1, self.position)
+            refuse_order(base_offset, self.next_offset - 1, self.position)
         if base_offset > self.next_offset and not self.check_gap(last_offset, self.position + size):
             return False
         self.next_offset = min(last_offset, self.until - 1) + 1
         if base_offset >= self.until:
             return False
         self.position += size
-        if self.on_batch is not None:
-            self.on_batch(self.batch)
         return True
 
-    cdef bint check_gap(self, int64_t last_offset, Py_ssize_t end) except -1:
+    cdef bint check_gap(self, int64_t last_offset, Py_ssize_t end) except -1 nogil:
         """Checks the batch after a gap against the header at `end`. False if that is left to the next piece."""
-        if len(self.buffer) - end < KS_BATCH_HEADER_SIZE:
+        if self.size - end < KS_BATCH_HEADER_SIZE:
             return self.position == 0
-        cdef int64_t following = ks_load64(<uint8_t *>PyBytes_AS_STRING(self.buffer) + end + KS_BATCH_BASE_OFFSET)
+        cdef int64_t following = ks_load64(self.data + end + KS_BATCH_BASE_OFFSET)
         if following <= last_offset:
-            raise order_error(following, last_offset, end)
+            refuse_order(following, last_offset, end)
         return True
 
     cdef bint has_wanted_records(self) except -1:
         cdef int attributes = ks_load16(self.batch.data + KS_BATCH_ATTRIBUTES)
         if attributes & KS_CONTROL:
             return False
+        if attributes & KS_TRANSACTIONAL and self.ends_at_transaction:
+            self.until = self.next_offset = max(self.first_offset, ks_load64(self.batch.data + KS_BATCH_BASE_OFFSET))
+            self.has_met_transaction = True
+            return False
         return not attributes & KS_TRANSACTIONAL or self.is_visible is None or self.is_visible(self.batch)
+
+    cdef bint start_batch(self) except -1:
+        """Sets `records` to the next batch with wanted records. False at the end."""
+        self.is_in_batch = False
+        while self.next_batch():
+            if self.has_wanted_records():
+                self.batch.start_records(self.records, None)
+                self.is_in_batch = True
+                return True
+        return False
+
+    cdef bint is_next_batch_plain(self) noexcept nogil:
+        """True if the header of the next batch says that it needs no codec and no callback."""
+        cdef const uint8_t *header = self.data + self.position
+        if self.size - self.position < KS_BATCH_HEADER_SIZE or self.on_batch is not None:
+            return False
+        cdef int attributes = ks_load16(header + KS_BATCH_ATTRIBUTES)
+        if attributes & KS_TRANSACTIONAL and (self.ends_at_transaction or self.is_visible is not None):
+            return False
+        return not attributes & KS_CODEC_MASK and ks_load32(header + KS_BATCH_COUNT) >= 0
+
+    cdef bint start_plain_batch(self) except -1 nogil:
+        """Continues without the GIL after a batch that `start_batch` began. False if the next step needs the GIL."""
+        while self.records.has_ended() and self.is_next_batch_plain() and self.check_next_batch(False):
+            if not ks_load16(self.batch.data + KS_BATCH_ATTRIBUTES) & KS_CONTROL:
+                self.records.start(self.batch.data, self.batch.size_in_bytes)
+                return True
+        return False
 
     cdef bint step(self, ks_record *raw) except -1:
         """Reads the next wanted record, which belongs to `records`. False at the end."""
@@ -163,12 +218,8 @@ cdef class Piece:
             while self.is_in_batch and not self.records.has_ended() and self.records.step(raw):
                 if self.is_wanted(self.records.offset_of(raw), self.records.timestamp_of(raw)):
                     return True
-            self.is_in_batch = False
-            if not self.next_batch():
+            if not self.start_batch():
                 return False
-            if self.has_wanted_records():
-                self.batch.start_records(self.records, None)
-                self.is_in_batch = True
 
     def __iter__(self):
         return self
@@ -190,10 +241,10 @@ cdef class Piece:
 
     def has_record_at(self, int64_t offset):
         """True if the current or the next batch has this offset, and is no control batch. False says nothing."""
-        cdef const uint8_t *following = <uint8_t *>PyBytes_AS_STRING(self.buffer) + self.position
+        cdef const uint8_t *following = self.data + self.position
         if self.is_in_batch and has_record_at(self.batch.data, offset):
             return True
-        return len(self.buffer) - self.position >= KS_BATCH_HEADER_SIZE and has_record_at(following, offset)
+        return self.size - self.position >= KS_BATCH_HEADER_SIZE and has_record_at(following, offset)
 
     def batches(self, bint only_transactional=False):
         """Iterates over the batches instead, also over those of aborted transactions and control records."""
