@@ -169,6 +169,11 @@ cdef class Monitor:
         """True if no thread is inside a step or a change. With a `refusal` the end of each notifies all."""
         return not self.working
 
+    @property
+    def is_held(self):
+        """True if this thread holds the lock."""
+        return self.mutex.is_owned()
+
     def check_not_in_step(self):
         """Raises ReentrantCallError if this thread is inside a step or a change."""
         if self.is_in_step():

@@ -3,7 +3,7 @@ from typing import final
 
 import pyarrow as pa
 
-from kstore._native.library.portion import Portion
+from kstore._native.library.piece import Piece
 
 @final
 class Columns:
@@ -12,7 +12,13 @@ class Columns:
     @property
     def size_in_bytes(self) -> int: ...
     @property
+    def batches_with_gil(self) -> int: ...
+    @property
+    def is_full(self) -> bool: ...
+    @property
     def header_count(self) -> int: ...
     def finish(self) -> dict[str, list[pa.Buffer | None]]: ...
 
-def decode(portion: Portion, max_bytes: int, allocate: Callable[[int], pa.Buffer]) -> Iterator[Columns]: ...
+def decode(
+    pieces: Iterator[tuple[int, Piece]], expected_rows: int, max_bytes: int, allocate: Callable[[int], pa.Buffer]
+) -> Iterator[Columns]: ...

@@ -10,10 +10,9 @@ from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport INT32_MAX, int32_t, int64_t, uint8_t, uintptr_t
 from libc.string cimport memcpy
 
-from kstore._native.batches.batch cimport RecordBatch
 from kstore._native.batches.dates cimport is_date
 from kstore._native.batches.record cimport RecordIterator
-from kstore._native.library.portion cimport Portion, Span
+from kstore._native.library.piece cimport Piece
 from kstore._native.libkstore cimport ks_header, ks_record, ks_record_read_header
 
 from kstore.errors import InvalidRecordError, MessageTooLargeError
@@ -139,12 +138,20 @@ cdef int refuse_headers() except -1 with gil:
     raise InvalidRecordError("the headers of a record have changed since their check")
 
 
+cdef inline bint has_much_plain_work(Piece piece) noexcept:
+    if piece.records._limit - piece.records._p >= GIL_RELEASE_SIZE:
+        return True
+    return piece.size - piece.position >= GIL_RELEASE_SIZE and piece.is_next_batch_plain()
+
+
 @cython.final
 cdef class Columns:
     """The buffers of one Arrow batch."""
 
     cdef Growth growth
     cdef readonly Py_ssize_t size_in_bytes
+    # The stored batches whose start needed the GIL.
+    cdef readonly Py_ssize_t batches_with_gil
     cdef Bytes partitions, offsets, timestamps, has_timestamp, header_offsets
     cdef BinaryColumn keys, values, header_names, header_values
 
@@ -166,28 +173,45 @@ cdef class Columns:
         """The length of the arrays `header_name` and `header_value`."""
         return self.header_names.rows
 
+    @property
+    def is_full(self):
+        """True for all Columns of `decode` but the last."""
+        return not self.has_room()
+
     cdef inline bint has_room(self) noexcept nogil:
         return self.size_in_bytes < self.growth.max_bytes
 
-    cdef bint fill(self, RecordIterator records, Span span) except -1:
-        """Adds the remaining records of a batch. False if the columns became full before its end."""
+    cdef bint fill(self, Piece piece, int32_t partition) except -1:
+        """Adds the remaining records of a piece. False if the columns became full before its end."""
+        cdef RecordIterator records = piece.records
         cdef ks_record raw
         while self.has_room():
-            if records.has_ended() or not records.step(&raw):
-                return True
-            self.add(&raw, records, span)
-            if records._limit - records._p >= GIL_RELEASE_SIZE and not self.header_names.has_unicode:
+            if not piece.is_in_batch or records.has_ended() or not records.step(&raw):
+                if not piece.start_batch():
+                    return True
+                self.batches_with_gil += 1
+                continue
+            self.add(&raw, piece, partition)
+            if has_much_plain_work(piece) and not self.header_names.has_unicode:
                 with nogil:
-                    while self.has_room() and records.step_within_piece(&raw):
-                        self.add(&raw, records, span)
+                    self.fill_without_gil(piece, partition)
         return False
 
-    cdef int add(self, const ks_record *raw, RecordIterator records, Span span) except -1 nogil:
-        cdef int64_t offset = records.offset_of(raw), timestamp = records.timestamp_of(raw)
-        if not span.piece.is_wanted(offset, timestamp):
+    cdef int fill_without_gil(self, Piece piece, int32_t partition) except -1 nogil:
+        cdef ks_record raw
+        while self.has_room():
+            if piece.records.step_within_piece(&raw):
+                self.add(&raw, piece, partition)
+            elif self.header_names.has_unicode or not piece.start_plain_batch():
+                break
+        return 0
+
+    cdef int add(self, const ks_record *raw, Piece piece, int32_t partition) except -1 nogil:
+        cdef int64_t offset = piece.records.offset_of(raw), timestamp = piece.records.timestamp_of(raw)
+        if not piece.is_wanted(offset, timestamp):
             self.growth.expected_rows -= 1
             return 0
-        self.partitions.add_int32(span.partition)
+        self.partitions.add_int32(partition)
         self.offsets.add_int64(offset)
         # A timestamp that is no date is null, because its conversion would fail for the whole column.
         self.timestamps.add_int64(timestamp if is_date(timestamp) else -1)
@@ -234,25 +258,15 @@ cdef Columns new_columns(object allocate, Py_ssize_t expected_rows, Py_ssize_t m
     return Columns(growth)
 
 
-def decode(Portion portion not None, Py_ssize_t max_bytes, allocate):
-    """Yields the wanted records as Columns, whose last record may exceed `max_bytes`. None of them is empty.
+def decode(pieces, Py_ssize_t expected_rows, Py_ssize_t max_bytes, allocate):
+    """Yields the wanted records as Columns, whose last record may exceed `max_bytes`. The last Columns may be empty.
 
-    `allocate` is `pyarrow.allocate_buffer`.
+    Each batch is checked and decoded in one go, while it is in the processor's cache. `pieces` has the number of the
+    partition with each piece. `allocate` is `pyarrow.allocate_buffer`.
     """
-    cdef RecordBatch batch = RecordBatch.__new__(RecordBatch)
-    cdef RecordIterator records = RecordIterator.__new__(RecordIterator)
-    cdef Columns columns = new_columns(allocate, portion.record_count, max_bytes)
-    cdef Span span
-    cdef Py_ssize_t position
-    for span in portion.spans:
-        position = span.position
-        while position < span.end:
-            batch.unbind()
-            batch.bind(span.piece.buffer, position, span.end)
-            position += batch.size_in_bytes
-            batch.start_records(records, None)
-            while not columns.fill(records, span):
-                yield columns
-                columns = new_columns(allocate, columns.growth.expected_rows - columns.growth.rows, max_bytes)
-    if columns.growth.rows:
-        yield columns
+    cdef Columns columns = new_columns(allocate, expected_rows, max_bytes)
+    for partition, piece in pieces:
+        while not columns.fill(<Piece?>piece, partition):
+            yield columns
+            columns = new_columns(allocate, columns.growth.expected_rows - columns.growth.rows, max_bytes)
+    yield columns

@@ -1,20 +1,19 @@
 """The archive of one partition as a read-only log. It contains no open transactions, and nothing compacts it."""
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NoReturn, TypeVar, cast
 
 from kstore._native.library.lookup import Place
-from kstore._native.library.piece import Piece
 from kstore.client.stores.catalog import ArchivedTopic
 from kstore.embedded.archives.current_manifest import CurrentManifest
 from kstore.embedded.archives.downloads import THREADS, Downloads
-from kstore.embedded.archives.scanning import PartitionScan, scan_archives
+from kstore.embedded.archives.scanning import ArchiveParts, PartitionScan
 from kstore.embedded.reading.isolation import FindCommitted, Isolation, VisibleRange
 from kstore.embedded.reading.reader import check_range
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
-from kstore.embedded.reading.views.scan import OwnScanner, Range
+from kstore.embedded.reading.views.parts import OwnScanner, Parts, Range, Times
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.model import LONG_MAX, TopicPartition
@@ -104,12 +103,10 @@ class ArchivedLog(ReadonlyLog, OwnScanner):
     # --- content ---
 
     @staticmethod
-    def _scan(
-        ranges: Sequence[Range], since_ms: int, last_ms: int, isolation: Isolation
-    ) -> Iterator[tuple[int, Piece]]:
+    def _scan(ranges: Sequence[Range], times: Times, isolation: Isolation) -> Parts:
         logs = ((each, cast(ArchivedLog, each.log)) for each in ranges)
         scans = [PartitionScan(each, log._files, log._manifest) for each, log in logs]
-        return scan_archives(scans, since_ms, last_ms, isolation)
+        return ArchiveParts(scans, times, isolation)
 
     def _find_record(self, offset: int, place: Place | None = None) -> None:
         return None

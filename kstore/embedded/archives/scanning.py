@@ -3,14 +3,16 @@
 import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from kstore._native.library.piece import Piece, piece_of
 from kstore.client.stores.archive_files import ArchiveFiles
-from kstore.client.stores.read_ahead import Part, read_rows
+from kstore.client.stores.read_ahead import Part as RowPart
+from kstore.client.stores.read_ahead import read_rows
 from kstore.embedded.archives.current_manifest import CurrentManifest
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation, VisibleRange
 from kstore.embedded.reading.reader import check_range
-from kstore.embedded.reading.views.scan import Range
+from kstore.embedded.reading.views.parts import Part, Parts, Range, Times
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.model import LONG_MAX
 from kstore.remote.envelope import DamagedArchiveError
@@ -51,7 +53,7 @@ class PartitionScan:
                 if not is_too_old and row.end_offset > self.deleted_offset:
                     yield row
 
-    def blocks(self, part: Part, *, is_repeated: bool = False) -> Iterator[LoadedBlock]:
+    def blocks(self, part: RowPart, *, is_repeated: bool = False) -> Iterator[LoadedBlock]:
         """An object may be missing only because the manifest is outdated."""
         offsets = part.block.offsets
         if part.damage is None:
@@ -77,20 +79,55 @@ class PartitionScan:
             self.deleted_offset = end_offset
 
 
-def scan_archives(
-    scans: Sequence[PartitionScan], since_ms: int, last_ms: int, isolation: Isolation
-) -> Iterator[tuple[int, Piece]]:
+class LoadedPart(Part):
+    """Batches of a block that has been downloaded."""
+
+    def __init__(self, partition: int, offsets: range, batches: bytes, aborted: Sequence[AbortedTxn]) -> None:
+        super().__init__(partition, offsets.start, offsets.stop, len(batches))
+        self._batches = batches
+        self._aborted = aborted
+
+    def pieces(self) -> Iterator[Piece]:
+        piece = piece_of(self._batches, self.offset, self.until)
+        if self._aborted:
+            piece.is_visible = VisibleRange(self.until, self._aborted).has
+        yield piece
+
+
+class Unread(NamedTuple):
+    """The rest of a block, from `offset` on."""
+
+    partition: int
+    block: LoadedBlock
+    offset: int
+
+
+class ArchiveParts(Parts):
+    def __init__(self, scans: Sequence[PartitionScan], times: Times, isolation: Isolation) -> None:
+        self._blocks = _read_blocks(scans, times)
+        self._isolation = isolation
+        self._unread: Unread | None = None
+
+    def take(self, wanted_bytes: int) -> Part | None:
+        if (unread := self._unread or next(self._blocks, None)) is None:
+            return None
+        partition, block, offset = unread
+        found = block.read(offset, block.offsets.stop, wanted_bytes)
+        until = min(found.next_offset, block.offsets.stop)
+        self._unread = Unread(partition, block, until) if until < block.offsets.stop else None
+        aborted = [AbortedTxn(*each, -1) for each in found.aborted] if self._isolation == READ_COMMITTED else []
+        return LoadedPart(partition, range(offset, until), found.batches, aborted)
+
+
+def _read_blocks(scans: Sequence[PartitionScan], times: Times) -> Iterator[Unread]:
     by_files = {scan.files: scan for scan in scans}
-    rows = ((scan.files, row) for scan in scans for row in scan.rows(since_ms, last_ms))
-    for part in read_rows(rows, since_ms if since_ms > 0 else None):
+    rows = ((scan.files, row) for scan in scans for row in scan.rows(*times))
+    for part in read_rows(rows, times.since_ms if times.since_ms > 0 else None):
         scan = by_files[part.files]
         scan.check()
         for block in scan.blocks(part):
-            offset, until = max(block.offsets.start, scan.deleted_offset), block.offsets.stop
-            if block.batches and offset < until:
-                piece = piece_of(block.read(offset, until, LONG_MAX).batches, offset, until)
-                if isolation == READ_COMMITTED:
-                    piece.is_visible = VisibleRange(until, (AbortedTxn(*each, -1) for each in block.aborted)).has
-                yield scan.wanted.log._topic_partition.partition, piece
+            offset = max(block.offsets.start, scan.deleted_offset)
+            if block.batches and offset < block.offsets.stop:
+                yield Unread(scan.wanted.log._topic_partition.partition, block, offset)
     for scan in scans:
         scan.check()

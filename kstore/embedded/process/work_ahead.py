@@ -7,7 +7,7 @@ that no thread has begun. So the iterator also works without threads: under geve
 import os
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from sys import is_finalizing
 from typing import Generic, TypeVar
@@ -52,7 +52,7 @@ class WorkAhead(Generic[Result]):
         self._jobs: deque[Job[Result]] = deque()
         self._waiting: deque[Job[Result]] = deque()
 
-    def results(self, jobs: Iterator[Job[Result]]) -> Iterator[Result]:
+    def results(self, jobs: Iterator[Job[Result]]) -> Generator[Result, None, None]:
         """Yields the results in order. Only the reader advances `jobs`, whose error comes after the earlier results."""
         try:
             while True:

@@ -29,6 +29,14 @@ class VisibleRange:
         # Producer id -> last offset of its latest aborted transaction.
         self._last_offsets: dict[int, int] = {}
 
+    @property
+    def has_aborted(self) -> bool:
+        return bool(self._aborted or self._last_offsets)
+
+    def copy(self) -> "VisibleRange":
+        """The same range for another reader. `has` must not have been called."""
+        return VisibleRange(self.end_offset, self._aborted)
+
     def has(self, batch: RecordBatch) -> bool:
         """True if the batch is visible, False if its transaction was aborted.
 

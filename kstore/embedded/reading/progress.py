@@ -25,6 +25,18 @@ LARGE_PIECE = 256 * 1024
 # An incomplete batch at the end of a piece is read twice, so pieces of large batches are larger.
 BATCHES_PER_PIECE = 8
 LARGEST_PIECE = 1024 * 1024
+# The pieces of a reader that knows how much it will read. Each piece needs Python, which makes other threads wait.
+EXPECTED_PIECE = 640 * 1024
+
+
+def warn_if_compacted(log: Source, hold: ReadHold, end_offset: int) -> None:
+    """To be called at the end of a read."""
+    if log._clean_offset() > max(end_offset, hold.end_offset):
+        logger.warning(
+            "%s: keys may be missing, because the writer has compacted beyond the end of a read, end_offset=%d",
+            log._topic_partition,
+            end_offset,
+        )
 
 
 class Progress:
@@ -41,7 +53,14 @@ class Progress:
         find_committed: FindCommitted | None = None,
         watch: TruncationWatch | None = None,
         hold: ReadHold | None = None,
+        *,
+        has_begun: bool = False,
+        expected_bytes: int = 0,
     ) -> None:
+        """With `has_begun`, another reader covers the offsets before `offset`, so the batches there must fit together.
+
+        `expected_bytes` is the stored size up to `until`, if it is known and all of it will be read.
+        """
         self.log = log
         self.find_committed = find_committed
         self.watch = watch
@@ -55,7 +74,8 @@ class Progress:
         self._visible = VisibleRange(offset)
         self._piece: Piece | None = None
         self._piece_bytes = FIRST_PIECE
-        self._has_begun = False
+        self._expected_bytes = expected_bytes
+        self._has_begun = has_begun
         # The position of the last read in its segment.
         self._file_position = 0
 
@@ -74,6 +94,8 @@ class Progress:
 
         Raises the errors of the log and of the watch, and without `wait` NotCachedError.
         """
+        if self._piece is not None:
+            self._expected_bytes -= self._piece.position
         self._offset, self._piece = self.offset, None
         while self._offset < self._visible.end_offset or self._look_further(wait):
             if buffer := self._read(wait):
@@ -84,12 +106,8 @@ class Progress:
                 return piece
             if not self._skip_gap(wait):
                 break
-        if self._hold is not None and self.log._clean_offset() > max(self._offset, self._hold.end_offset):
-            logger.warning(
-                "%s: keys may be missing, because the writer has compacted beyond the end of a read, end_offset=%d",
-                self.log._topic_partition,
-                self._offset,
-            )
+        if self._hold is not None:
+            warn_if_compacted(self.log, self._hold, self._offset)
         self.release()
         return None
 
@@ -146,7 +164,10 @@ class Progress:
 
     def _read_once(self, wait: bool) -> bytes:
         fetch = self.log._fetch if wait else self.log._fetch_cached
-        buffer = self._content(fetch(self._offset, self._piece_bytes))
+        size = self._piece_bytes
+        if self._expected_bytes > 0:  # The header after the last batch is for the check of a gap.
+            size = min(max(size, EXPECTED_PIECE), self._expected_bytes + HEADER_SIZE)
+        buffer = self._content(fetch(self._offset, size))
         first = next(iter_batches(buffer, allow_partial_tail=True), None)
         if first is None:
             return buffer

@@ -7,6 +7,7 @@ Within a piece native code compares each batch with its neighbours. At the start
 import os
 from typing import NamedTuple
 
+from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.reading.reader import Fetch
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError
 from kstore.log.storage.directory import SWAP_SUFFIX, offset_of
@@ -29,10 +30,10 @@ def check_seam(fetch: Fetch, offset: int) -> None:
 
 
 def _find_fault(fetch: Fetch, offset: int) -> str | None:
-    found = _locate(fetch, offset)
+    found = locate(fetch, offset)
     if found is not None and found.base_offset == offset:
         return None
-    before = _locate(fetch, offset - 1)
+    before = locate(fetch, offset - 1)
     if any(each is not None and each.path.endswith(SWAP_SUFFIX) for each in (before, found)):
         return None  # Compaction has just checked this file, which may overlap the ones that it replaces.
     if before == found:
@@ -57,16 +58,20 @@ def _misfit(fetch: Fetch, offset: int, before: Located | None, found: Located) -
         skips_bytes = found.position > 0 and offset_of(os.path.basename(found.path)) >= offset
     if skips_bytes:
         return f"{where} follows a batch with wrong offsets"
-    if _locate(fetch, found.last_offset) != found:
+    if locate(fetch, found.last_offset) != found:
         return f"{where} has the offset {found.base_offset}, which does not belong there"
     return None
 
 
-def _locate(fetch: Fetch, offset: int) -> Located | None:
+def locate(fetch: Fetch, offset: int) -> Located | None:
+    """The batch with `offset`, or the next one. None outside the log."""
     try:
-        records = fetch(offset, 1)
+        return first_batch_of(fetch(offset, 1))
     except OffsetOutOfRangeError:
         return None
+
+
+def first_batch_of(records: FileSlice | bytes) -> Located | None:
     if isinstance(records, bytes) or (header := next(iter(records.batch_headers()), None)) is None:
         return None
     return Located(records.path, header.position, header.size_in_bytes, header.base_offset, header.last_offset)

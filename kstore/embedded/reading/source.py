@@ -45,6 +45,8 @@ class Source(ABC):
     _survives_forks = False
     # True if another program may write and compact the log.
     _may_be_kafkas = False
+    # True if `_committed_finder` has to read the batches themselves.
+    _reads_to_find_committed = False
     # The lock that reads take, and during which a signal handler may run. It is the `inner` of tables and queues.
     _read_lock: Monitor | None = None
     # The inode, size and ctime of the list of recoveries, and its lines (`places.recoveries_of`).

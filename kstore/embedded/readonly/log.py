@@ -95,6 +95,8 @@ class Names(NamedTuple):
 class LogInFiles(QueueSource, Closable):
     """Reads a log without an owner's knowledge of its files."""
 
+    _reads_to_find_committed = True
+
     def __init__(self, root: str, topic_partition: TopicPartition) -> None:
         super().__init__(topic_partition)
         self._root = root

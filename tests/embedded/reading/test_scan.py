@@ -19,7 +19,6 @@ from tests.embedded.reading.test_isolation import Transactions
 def _threads(request, monkeypatch):
     if request.param == "always in threads":
         monkeypatch.setattr(arrow, "PARALLEL_BATCH_BYTES", 0)
-        monkeypatch.setattr(arrow, "PARALLEL_EXPANSION", 0)
 
 
 def scanned(scan, *columns):

@@ -8,7 +8,6 @@ from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING
 
-from kstore._native.library.piece import Piece
 from kstore.cli.commands.log.export_formats import WRITERS
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, one_line, warn_of_open_transaction
@@ -54,11 +53,9 @@ class ShownScan(Scan):
         finally:
             self._progress.clear()
 
-    def _pieces(self) -> Iterator[tuple[int, Piece]]:
-        for partition, piece in super()._pieces():
-            yield partition, piece
-            self._progress.advance(max(0, piece.next_offset - self._reached[partition]))
-            self._reached[partition] = max(piece.next_offset, self._reached[partition])
+    def _on_progress(self, partition: int, offset: int) -> None:
+        self._progress.advance(max(0, offset - self._reached[partition]))
+        self._reached[partition] = max(offset, self._reached[partition])
 
     def warn_of_open_transactions(self, logs: list[ReadonlyLog]) -> None:
         """After the scan. `logs` are in the order of its ranges."""

@@ -1,19 +1,21 @@
-"""Makes Arrow batches of the pieces of a scan.
+"""Makes Arrow batches of the parts of a scan.
 
-The reader's thread reads the log in order, and cuts it into portions. Native code decodes these on several cores, and
-pyarrow wraps the filled buffers without a copy.
+A job has the parts for about one Arrow batch: a range of offsets, or several small partitions. One thread reads, checks
+and decodes them in native code, and pyarrow wraps the filled buffers without a copy.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Generator, Iterator
+from contextlib import closing
 from functools import partial
 from itertools import chain, islice
 from typing import NamedTuple
 
+from kstore._native.heap import keep_freed_pieces
 from kstore._native.library.columns import Columns, decode
-from kstore._native.library.piece import Piece
-from kstore._native.library.portion import Portion
 from kstore._native.system import calls
 from kstore.embedded.process.work_ahead import Job, WorkAhead
+from kstore.embedded.reading.progress import LARGEST_PIECE
+from kstore.embedded.reading.views.parts import Part, Parts, Times, pieces_of
 from kstore.extras import how_to_install
 
 try:
@@ -24,16 +26,16 @@ except ImportError as error:
 
 # The largest size of an Arrow batch, which bounds the memory of a stream.
 BATCH_BYTES = 4 * 1024 * 1024
-# A portion should fill this part of an Arrow batch, so that it seldom needs a second one.
+# A job should fill this part of an Arrow batch, so that it seldom needs a second one.
 FILLED_PART = 0.85
-# Until the first portion is decoded, stored batches are assumed to grow by this factor.
-FIRST_EXPANSION = 4.0
-# More cores would wait for the one thread that reads the log.
+# A job takes no further part for less than this part of its size.
+SPARE_PART = 0.25
+# Each core has jobs in memory, and needs the GIL between two pieces.
 MAX_CORES = 4
-# Each stored batch needs the GIL. With smaller batches than this, threads would mostly wait for each other.
+# A compressed batch needs the GIL. With less work than this for each such batch, threads would mostly wait for it.
 PARALLEL_BATCH_BYTES = 64 * 1024
-# Batches that grow less than this are hardly compressed. A second core does not make their copy faster.
-PARALLEL_EXPANSION = 1.5
+
+keep_freed_pieces(LARGEST_PIECE)
 
 HEADER = pa.struct([pa.field("key", pa.string(), nullable=False), pa.field("value", pa.binary())])
 SCHEMA = pa.schema(
@@ -48,53 +50,102 @@ SCHEMA = pa.schema(
 )
 
 
-def reader_of(pieces: Iterator[tuple[int, Piece]]) -> "pa.RecordBatchReader":
-    """`pieces` has the number of the partition with each piece."""
-    return pa.RecordBatchReader.from_batches(SCHEMA, Stream().batches(pieces))
+def reader_of(parts: Parts, times: Times, on_progress: Callable[[int, int], None]) -> "pa.RecordBatchReader":
+    """`on_progress` gets a partition, and the offset up to which it has been read."""
+    return pa.RecordBatchReader.from_batches(SCHEMA, Stream(parts, times, on_progress).batches())
 
 
 class Decoded(NamedTuple):
-    stored_bytes: int
+    parts: list[Part]
     columns: Iterator[Columns]
 
 
+class Sample(NamedTuple):
+    """What the stored bytes of a job have yielded. Only decoding shows that, so an earlier job sizes the next one."""
+
+    expansion: float
+    rows_per_byte: float
+    is_parallel: bool
+
+
+# The assumption until the first job is decoded. It makes that job small, because the other cores wait for it.
+FIRST_SAMPLE = Sample(expansion=16, rows_per_byte=1, is_parallel=False)
+
+
 class Stream:
-    """Only decoding shows how large the records of a batch are. So each portion is sized by an earlier one."""
+    def __init__(self, parts: Parts, times: Times, on_progress: Callable[[int, int], None]) -> None:
+        self._parts, self._times, self._on_progress = parts, times, on_progress
+        self._sample = FIRST_SAMPLE
 
-    def __init__(self) -> None:
-        self._expansion = FIRST_EXPANSION
+    def batches(self) -> Iterator["pa.RecordBatch"]:
+        cores = min(calls.available_cores(), pa.cpu_count(), MAX_CORES)
+        is_interrupted = True
+        while is_interrupted:
+            is_interrupted = False
+            with closing(WorkAhead[Decoded]("kstore-scan", cores).results(self._jobs())) as results:
+                for decoded in results:
+                    if is_interrupted := (yield from self._batches_of(decoded)):
+                        break
 
-    def batches(self, pieces: Iterator[tuple[int, Piece]]) -> Iterator["pa.RecordBatch"]:
-        ahead = WorkAhead[Decoded]("kstore-scan", min(calls.available_cores(), pa.cpu_count(), MAX_CORES))
-        for decoded in ahead.results(map(self._job_for, self._portions(pieces))):
-            decoded_bytes = 0
-            for columns in decoded.columns:
-                decoded_bytes += columns.size_in_bytes
+    def _jobs(self) -> Iterator[Job[Decoded]]:
+        parts: list[Part] = []
+        try:
+            while self._take_parts(parts):
+                job, parts = self._job_for(parts), []
+                yield job
+        except Exception:
+            if parts:  # An error in these parts comes first.
+                yield self._job_for(parts)
+            raise
+
+    def _take_parts(self, parts: list[Part]) -> bool:
+        """Adds those for one job. False at the end."""
+        left = wanted = max(1, int(FILLED_PART * BATCH_BYTES / self._sample.expansion))
+        while left > SPARE_PART * wanted and (part := self._parts.take(left)) is not None:
+            parts.append(part)
+            left -= part.stored_bytes
+        return bool(parts)
+
+    def _job_for(self, parts: list[Part]) -> Job[Decoded]:
+        offsets = sum(part.until - part.offset for part in parts)
+        rows = min(offsets, int(self._sample.rows_per_byte * _stored_bytes_of(parts)))
+        is_parallel = self._sample.is_parallel and self._parts.allows_threads()
+        return Job(partial(_decode_first, parts, self._times, rows), is_parallel=is_parallel)
+
+    def _batches_of(self, decoded: Decoded) -> Generator["pa.RecordBatch", None, bool]:
+        """Returns True if the later jobs are invalid."""
+        size = rows = batches_with_gil = 0
+        is_interrupted = False
+        for columns in decoded.columns:
+            size, rows = size + columns.size_in_bytes, rows + columns.rows
+            batches_with_gil += columns.batches_with_gil
+            if not columns.is_full:  # These are the last, so a truncation is reported before the reader gets them.
+                is_interrupted = self._finish(decoded.parts)
+            if columns.rows:
                 yield _batch_of(columns)
-            self._expansion = max(1, decoded_bytes / decoded.stored_bytes)
+        if not is_interrupted and (stored := _stored_bytes_of(decoded.parts)):
+            work = max(size, stored)
+            self._sample = Sample(work / stored, rows / stored, work >= batches_with_gil * PARALLEL_BATCH_BYTES)
+        return is_interrupted
 
-    def _portions(self, pieces: Iterator[tuple[int, Piece]]) -> Iterator[Portion]:
-        portion = self._new_portion()
-        for partition, piece in pieces:
-            while not portion.take(piece, partition):
-                yield portion
-                portion = self._new_portion()
-        if portion.batch_count:
-            yield portion
-
-    def _new_portion(self) -> Portion:
-        return Portion(int(FILLED_PART * BATCH_BYTES / self._expansion))
-
-    def _job_for(self, portion: Portion) -> Job[Decoded]:
-        has_large_batches = portion.stored_bytes * self._expansion >= portion.batch_count * PARALLEL_BATCH_BYTES
-        is_parallel = has_large_batches and self._expansion >= PARALLEL_EXPANSION
-        return Job(partial(_decode_first, portion), is_parallel=is_parallel)
+    def _finish(self, parts: list[Part]) -> bool:
+        """True if a part was interrupted."""
+        for part in parts:
+            self._parts.finish(part)
+            self._on_progress(part.partition, part.reached_offset)
+            if part.is_interrupted:
+                return True
+        return False
 
 
-def _decode_first(portion: Portion) -> Decoded:
-    """Decodes one Arrow batch. Any further ones wait for the reader, because a portion may decompress to gigabytes."""
-    columns = decode(portion, BATCH_BYTES, pa.allocate_buffer)
-    return Decoded(portion.stored_bytes, chain(list(islice(columns, 1)), columns))
+def _stored_bytes_of(parts: list[Part]) -> int:
+    return sum(part.stored_bytes for part in parts)
+
+
+def _decode_first(parts: list[Part], times: Times, expected_rows: int) -> Decoded:
+    """Decodes one Arrow batch. Any further ones wait for the reader, because a part may decompress to gigabytes."""
+    columns = decode(pieces_of(parts, times), expected_rows, BATCH_BYTES, pa.allocate_buffer)
+    return Decoded(parts, chain(list(islice(columns, 1)), columns))
 
 
 def _batch_of(columns: Columns) -> "pa.RecordBatch":

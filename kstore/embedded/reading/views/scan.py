@@ -1,15 +1,14 @@
 """A fixed range of records as a stream of Apache Arrow, for data frames and databases."""
 
-from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from kstore._native.library.piece import Piece
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
-from kstore.embedded.reading.progress import Progress
-from kstore.embedded.reading.source import ReadHold, Source
-from kstore.embedded.reading.truncation_watch import TruncationWatch
+from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.views.log_parts import LogParts
+from kstore.embedded.reading.views.parts import OwnScanner, Parts, Range, Times, pieces_of
 from kstore.late_imports import load
 from kstore.model import LONG_MAX
 from kstore.times import Time, timestamp_ms_of
@@ -20,28 +19,8 @@ if TYPE_CHECKING:
 Offsets: TypeAlias = int | Mapping[int, int] | None
 """One offset for all partitions, or a mapping from some partitions to their offsets. None sets no bound."""
 
-
-class Range(NamedTuple):
-    """The offsets of one log. Transactions count as they were when the log ended at `stable_end`."""
-
-    log: Source
-    offset: int
-    until: int
-    stable_end: int
-    watch: TruncationWatch
-    hold: ReadHold
-    is_from_start: bool
-
-
-class OwnScanner:
-    """A kind of log that reads all ranges of a scan itself, so that it can work ahead across partitions."""
-
-    @staticmethod
-    @abstractmethod
-    def _scan(
-        ranges: Sequence[Range], since_ms: int, last_ms: int, isolation: Isolation
-    ) -> Iterator[tuple[int, Piece]]:
-        """As `Scan._pieces`. The pieces may also contain records of other times."""
+# The size of the parts when one thread reads them all. Each part needs a search for its end.
+PART_BYTES = 16 * 1024 * 1024
 
 
 class Scan:
@@ -59,8 +38,10 @@ class Scan:
         before: Time | None,
         isolation: Isolation,
     ) -> None:
-        self._since_ms = -LONG_MAX - 1 if since is None else timestamp_ms_of("since", since)
-        self._last_ms = LONG_MAX if before is None else timestamp_ms_of("before", before) - 1
+        self._times = Times(
+            -LONG_MAX - 1 if since is None else timestamp_ms_of("since", since),
+            LONG_MAX if before is None else timestamp_ms_of("before", before) - 1,
+        )
         self._isolation = isolation
         self._ranges = [self._fix(*each) for each in ranges]
 
@@ -69,9 +50,9 @@ class Scan:
         is_stable, is_from_start = self._isolation == READ_COMMITTED, offset is None
         offset, until, hold = log._held_range(offset, until, is_stable=is_stable)
         watch = log._truncation_watch(until)
-        if self._since_ms > 0 and not isinstance(log, OwnScanner):
+        if self._times.since_ms > 0 and not isinstance(log, OwnScanner):
             # No search finds the end for `before`, because timestamps need not increase.
-            first = log._find(self._since_ms)
+            first = log._find(self._times.since_ms)
             # The search checks no CRC. The batch before its result is read too, in case its timestamp is damaged.
             offset = max(offset, (until if first is None else min(first, until)) - 1)
         return Range(log, offset, until, log._stable_end() if is_stable else until, watch, hold, is_from_start)
@@ -85,27 +66,27 @@ class Scan:
         load("kstore.embedded.reading.views.arrow")
         from kstore.embedded.reading.views import arrow
 
-        return arrow.reader_of(self._pieces())
+        return arrow.reader_of(self._parts(), self._times, self._on_progress)
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
         return self.to_reader().__arrow_c_stream__(requested_schema)
 
     def _pieces(self) -> Iterator[tuple[int, Piece]]:
         """Each piece with the number of its partition. A piece must be used up before the next one is taken."""
-        if self._ranges and isinstance(log := self._ranges[0].log, OwnScanner):
-            pieces = log._scan(self._ranges, self._since_ms, self._last_ms, self._isolation)
-        else:
-            pieces = self._read_in_turn()
-        for partition, piece in pieces:
-            piece.since_ms, piece.last_ms = self._since_ms, self._last_ms
-            yield partition, piece
+        parts = self._parts()
+        while (part := parts.take(PART_BYTES)) is not None:
+            for partition, piece in pieces_of([part], self._times):
+                yield partition, piece
+                self._on_progress(partition, piece.next_offset)
+            parts.finish(part)
 
-    def _read_in_turn(self) -> Iterator[tuple[int, Piece]]:
-        for log, offset, until, stable_end, watch, hold, _ in self._ranges:
-            watch.check(until)
-            for piece in Progress(log, offset, until, log._isolate(self._isolation, stable_end), hold=hold).pieces():
-                yield log._topic_partition.partition, piece
-            watch.check(until)
+    def _parts(self) -> Parts:
+        if self._ranges and isinstance(log := self._ranges[0].log, OwnScanner):
+            return log._scan(self._ranges, self._times, self._isolation)
+        return LogParts(self._ranges, self._isolation)
+
+    def _on_progress(self, partition: int, offset: int) -> None:
+        """For a subclass: the partition has been read up to `offset`. The reader's thread calls it."""
 
 
 def topic_ranges(
