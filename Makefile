@@ -303,7 +303,7 @@ crowd: $(VENV)/.test ## thousands of idle and slow clients
 # benchmarks/README.md describes the benchmarks and their variables. Only the command line may set NAME, because some
 # systems have the name of the host in that environment variable.
 NAME =
-WITHOUT_JAVA := help release commands fixtures idle-workers churn
+WITHOUT_JAVA := help release scans commands fixtures idle-workers churn
 
 define run_benchmark
 @$(PYTHON) tests/setup/prepare.py fuse $(if $(filter $(1),$(WITHOUT_JAVA)),,packages jars jmx-exporter)

@@ -44,6 +44,7 @@ BENCHMARKS = {
     "release": Benchmark("library.library_releases", "the library beside an earlier release"),
     "idle-workers": Benchmark("library.idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
     "fixtures": Benchmark("tools.fixtures", "the start of the test fixtures"),
+    "scans": Benchmark("scans.figures", "scans into Arrow beside Parquet and an earlier release (3 minutes)"),
     "volume": Benchmark("cloud_volume.small_producer", "a small producer beside a large client on a cloud volume"),
     "eviction": Benchmark(
         "broker.eviction", "the often-read records that stay cached during a replay (2 minutes for each side)"

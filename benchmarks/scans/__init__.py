@@ -1,0 +1,1 @@
+"""Scans into Arrow, beside Parquet and beside an earlier checkout. In dependency order: loads, figures."""
