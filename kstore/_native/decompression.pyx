@@ -59,7 +59,7 @@ cdef object zlib = None, snappy = None, lz4_frame = None, zstandard = None
 # because a context serves one operation at a time.
 cdef list idle_lz4_contexts = [], idle_zstd_contexts = [], idle_zstd_decoders = []
 
-keep_freed_pieces(PIECE_SIZE)
+keep_freed_pieces(8 * PIECE_SIZE)
 
 
 def decompress(codec, data, max_bytes=None):

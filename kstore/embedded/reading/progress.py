@@ -25,8 +25,8 @@ LARGE_PIECE = 256 * 1024
 # An incomplete batch at the end of a piece is read twice, so pieces of large batches are larger.
 BATCHES_PER_PIECE = 8
 LARGEST_PIECE = 1024 * 1024
-# The pieces of a reader that knows how much it will read. Each piece needs Python, which makes other threads wait.
-EXPECTED_PIECE = 640 * 1024
+# A reader that knows how much it needs takes that at once, because each piece needs the GIL several times.
+LARGEST_EXPECTED_PIECE = 4 * 1024 * 1024
 
 
 def warn_if_compacted(log: Source, hold: ReadHold, end_offset: int) -> None:
@@ -166,7 +166,7 @@ class Progress:
         fetch = self.log._fetch if wait else self.log._fetch_cached
         size = self._piece_bytes
         if self._expected_bytes > 0:  # The header after the last batch is for the check of a gap.
-            size = min(max(size, EXPECTED_PIECE), self._expected_bytes + HEADER_SIZE)
+            size = min(self._expected_bytes + HEADER_SIZE, LARGEST_EXPECTED_PIECE)
         buffer = self._content(fetch(self._offset, size))
         first = next(iter_batches(buffer, allow_partial_tail=True), None)
         if first is None:

@@ -14,7 +14,7 @@ from kstore._native.heap import keep_freed_pieces
 from kstore._native.library.columns import Columns, decode
 from kstore._native.system import calls
 from kstore.embedded.process.work_ahead import Job, WorkAhead
-from kstore.embedded.reading.progress import LARGEST_PIECE
+from kstore.embedded.reading.progress import LARGEST_EXPECTED_PIECE
 from kstore.embedded.reading.views.parts import Part, Parts, Times, pieces_of
 from kstore.extras import how_to_install
 
@@ -35,7 +35,7 @@ MAX_CORES = 4
 # A compressed batch needs the GIL. With less work than this for each such batch, threads would mostly wait for it.
 PARALLEL_BATCH_BYTES = 64 * 1024
 
-keep_freed_pieces(LARGEST_PIECE)
+keep_freed_pieces(4 * LARGEST_EXPECTED_PIECE)
 
 HEADER = pa.struct([pa.field("key", pa.string(), nullable=False), pa.field("value", pa.binary())])
 SCHEMA = pa.schema(

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 Offsets: TypeAlias = int | Mapping[int, int] | None
 """One offset for all partitions, or a mapping from some partitions to their offsets. None sets no bound."""
 
-# The size of the parts when one thread reads them all. Each part needs a search for its end.
-PART_BYTES = 16 * 1024 * 1024
+# The size of the parts when one thread reads them all. Each part is in memory as a whole.
+PART_BYTES = 1024 * 1024
 
 
 class Scan:
