@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from ctypes.util import find_library
+from functools import cache
 from random import Random
 
 import lz4.block
@@ -113,7 +114,19 @@ def outcome(results: Callable[[], Iterator[object]]) -> list[object]:
     return found
 
 
+@cache
+def batch_with_large_window() -> RecordBatch:
+    plain = batch([(1, None, Random(1).randbytes(20_000) * 15)])
+    stream = zstandard.ZstdCompressor().compressobj()
+    return packed_batch(plain, ZSTD, stream.compress(plain[HEADER_SIZE:]) + stream.flush())
+
+
 def outcomes(odd: RecordBatch, limit: int | None) -> dict[str, list[object]]:
+    if odd.compression == ZSTD:
+        # A context keeps the buffer of earlier frames. Its size decides about a frame that exceeds its own window or
+        # size, so the contexts of both ways get the same past.
+        batch_with_large_window().check_records()
+        list(batch_with_large_window().records())
     return {
         "check": outcome(lambda: iter([repr(odd.check_records(limit))])),
         "search": outcome(lambda: iter([odd.find_timestamp(1003, 0, limit)])),
@@ -165,13 +178,14 @@ def test_check_of_a_large_batch_makes_no_pieces(codec: int) -> None:
 
 @EACH_CODEC
 def test_threads_check_valid_and_damaged_batches_at_the_same_time(codec: int) -> None:
-    batches = [odd_batch(codec, Random(seed)) for seed in range(100)]
-
-    def check(odd: tuple[RecordBatch, int | None]) -> list[object]:
-        return outcome(lambda: iter([repr(odd[0].check_records(odd[1]))]))
+    def is_accepted(seed: int) -> bool:
+        """Each second batch lacks the last byte of its records."""
+        plain = plain_batch(Random(seed))
+        checked = packed_batch(plain, codec, compress(codec, plain[HEADER_SIZE : len(plain) - seed % 2]))
+        return isinstance(outcome(lambda: iter([checked.check_records().count]))[0], int)
 
     with ThreadPoolExecutor(3) as threads:
-        assert list(threads.map(check, batches)) == list(map(check, batches))
+        assert list(threads.map(is_accepted, range(200))) == [True, False] * 100
 
 
 @EACH_CODEC
