@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
-from benchmarks.bulk_loads import JSON, values_of
+from benchmarks.library.bulk_loads import JSON, values_of
 from benchmarks.report import Figure, ratio_text, report
 from benchmarks.runner import KSTORE, run_pairs, say
 from benchmarks.scans import loads
