@@ -2,7 +2,9 @@
 
 import random
 import threading
-from itertools import accumulate, pairwise
+from collections.abc import Iterable
+from contextlib import suppress
+from itertools import accumulate, islice, pairwise
 from pathlib import Path
 
 import pyarrow as pa
@@ -31,6 +33,14 @@ def _always_in_threads(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def scanned(scan: kstore.Scan) -> list[int]:
     return list(scan.to_reader().read_all()["offset"].to_pylist())
+
+
+def offsets_in(batches: Iterable[pa.RecordBatch]) -> list[int]:
+    return [offset for batch in batches for offset in batch["offset"].to_pylist()]
+
+
+def wait_for_idle_threads() -> None:
+    wait_for(lambda: not any(thread.name == "kstore-scan" for thread in threading.enumerate()))
 
 
 def outcome(log: kstore.Log | kstore.ReadonlyLog) -> tuple[list[int], type[Exception] | None]:
@@ -171,7 +181,7 @@ def test_other_threads_read_parts_and_end_with_an_abandoned_stream(
     stream.read_next_batch(), stream.read_next_batch()
     wait_for(lambda: any(thread.name == "kstore-scan" for thread in readers))
     del stream
-    wait_for(lambda: not any(thread.name == "kstore-scan" for thread in threading.enumerate()))
+    wait_for_idle_threads()
     assert len(readers) < 12
     assert not writer._holds
 
@@ -196,6 +206,29 @@ def test_truncation_during_a_scan_leaves_no_hole(
     with pytest.raises((kstore.LogTruncatedError, kstore.OffsetOutOfRangeError)):
         found.extend(offset for batch in stream for offset in batch["offset"].to_pylist())
     assert found == list(range(len(found)))
+
+
+@pytest.mark.parametrize("has_transaction", [False, True])
+@pytest.mark.parametrize("batches_between", [1, 4, 7])
+def test_truncation_leaves_no_hole_if_the_same_batches_return(
+    writer: kstore.Log, monkeypatch: pytest.MonkeyPatch, batches_between: int, has_transaction: bool
+) -> None:
+    """A follower may truncate its log, and then fetch the same batches again."""
+    monkeypatch.setattr(arrow, "BATCH_BYTES", 1000)
+    if has_transaction:
+        transactions = Transactions(writer)
+        transactions.write(7)
+        transactions.end(7, commit=True)
+    fill(writer, 300 - writer.end_offset)
+    expected = offsets(writer)
+    stream = kstore.Log.open(writer.path, readonly=True).scan().to_reader()
+    found = offsets_in(islice(stream, 1))
+    writer.truncate_to(70)
+    with suppress(kstore.LogTruncatedError):
+        found += offsets_in(islice(stream, batches_between))
+        wait_for_idle_threads()
+        fill(writer, 230)
+        assert found + offsets_in(stream) == expected
 
 
 def test_parts_skip_the_gaps_of_compaction(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

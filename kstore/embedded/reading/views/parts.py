@@ -36,8 +36,11 @@ class Part(ABC):
         self.partition, self.offset, self.until, self.stored_bytes = partition, offset, until, stored_bytes
         # The offset at which the last use of `pieces` has ended.
         self.reached_offset = until
-        # True if it has ended early in a way that makes all later parts invalid. `finish` then goes back to that place.
-        self.is_interrupted = False
+
+    @property
+    def is_interrupted(self) -> bool:
+        """True if it has ended early, so that all later parts are invalid. `finish` then goes back to that place."""
+        return False
 
     @abstractmethod
     def pieces(self) -> Iterator[Piece]:
