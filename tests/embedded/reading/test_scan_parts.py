@@ -170,6 +170,17 @@ def test_few_large_records_are_cut_too(tmp_path: Path, monkeypatch: pytest.Monke
     assert max(part.reached_offset - part.offset for part in parts if part.partition == 1) <= 10
 
 
+def test_huge_records_are_not_read_ahead(writer: kstore.Log, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(arrow, "BATCH_BYTES", 1000)
+    for _ in range(20):
+        writer.append(bytes(10_000))
+    parts, pieces = [], LogPart.pieces
+    monkeypatch.setattr(LogPart, "pieces", lambda part: parts.append(part) or pieces(part))
+    for batch in writer.scan().to_reader():
+        wait_for_idle_threads()
+        assert max(part.offset for part in parts) == batch["offset"][0].as_py()
+
+
 def test_other_threads_read_parts_and_end_with_an_abandoned_stream(
     writer: kstore.Log, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -108,8 +108,10 @@ class Stream:
 
     def _job_for(self, parts: list[Part]) -> Job[Decoded]:
         offsets = sum(part.until - part.offset for part in parts)
-        rows = min(offsets, int(self._sample.rows_per_byte * _stored_bytes_of(parts)))
-        is_parallel = self._sample.is_parallel and self._parts.allows_threads()
+        stored = _stored_bytes_of(parts)
+        rows = min(offsets, int(self._sample.rows_per_byte * stored))
+        # Several parallel jobs are in memory at a time, so a job with a huge batch runs alone.
+        is_parallel = self._sample.is_parallel and stored <= 2 * BATCH_BYTES and self._parts.allows_threads()
         return Job(partial(_decode_first, parts, self._times, rows), is_parallel=is_parallel)
 
     def _batches_of(self, decoded: Decoded) -> Generator["pa.RecordBatch", None, bool]:
