@@ -2,7 +2,7 @@
 
 import random
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import accumulate, islice, pairwise
 from pathlib import Path
@@ -12,6 +12,7 @@ import pytest
 
 import kstore
 from kstore._native.batches.batch import HEADER_SIZE, iter_batches
+from kstore._native.library.piece import Piece
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.reading.cuts import LEAST_PART, MOST_PART, find_cut
 from kstore.embedded.reading.progress import Progress
@@ -204,6 +205,47 @@ def test_scan_works_while_its_thread_holds_the_lock_of_the_log(
     monkeypatch.setattr(arrow, "BATCH_BYTES", 1000)
     fill(writer, 1000)
     assert writer._host.call_locked(lambda: scanned(writer.scan())) == list(range(1000))
+
+
+@pytest.mark.parametrize("is_in_step", [False, True])
+def test_started_stream_does_not_wait_for_a_thread_that_needs_its_lock(
+    writer: kstore.Log, monkeypatch: pytest.MonkeyPatch, is_in_step: bool
+) -> None:
+    """A signal handler may continue a stream. A logging handler within a step is refused, as for each read."""
+    monkeypatch.setattr(arrow, "BATCH_BYTES", 1000)
+    fill(writer, 300)
+    has_begun, is_locked, has_failed, pieces = threading.Event(), threading.Event(), threading.Event(), LogPart.pieces
+
+    def read_late(part: LogPart) -> Iterator[Piece]:
+        if threading.current_thread().name == "kstore-scan":
+            has_begun.set()
+            is_locked.wait(10)
+            if has_failed.is_set() or not can_lock():
+                has_failed.set()
+                raise TimeoutError  # The reader repeats the job, so the test fails and does not hang.
+        return pieces(part)
+
+    def can_lock() -> bool:
+        thread = threading.Thread(target=writer._host.run_locked, args=(int,))
+        thread.start()
+        thread.join(2)
+        return not thread.is_alive()
+
+    def read_on() -> list[int]:
+        is_locked.set()
+        return offsets_in(stream)
+
+    monkeypatch.setattr(LogPart, "pieces", read_late)
+    stream = writer.scan().to_reader()
+    found = offsets_in(islice(stream, 2))
+    assert has_begun.wait(10)
+    if is_in_step:
+        with pytest.raises(kstore.ReentrantCallError):
+            writer._host.call_step(read_on)
+    else:
+        assert found + writer._host.call_locked(read_on) == list(range(300))
+    wait_for_idle_threads()
+    assert not has_failed.is_set()
 
 
 def test_truncation_during_a_scan_leaves_no_hole(

@@ -83,7 +83,7 @@ class Stream:
         while is_interrupted:
             is_interrupted = False
             with closing(WorkAhead[Decoded]("kstore-scan", cores).results(self._jobs())) as results:
-                for decoded in results:
+                while (decoded := self._parts.run_unlocked(partial(next, results, None))) is not None:
                     if is_interrupted := (yield from self._batches_of(decoded)):
                         break
 
@@ -111,7 +111,7 @@ class Stream:
         stored = _stored_bytes_of(parts)
         rows = min(offsets, int(self._sample.rows_per_byte * stored))
         # Several parallel jobs are in memory at a time, so a job with a huge batch runs alone.
-        is_parallel = self._sample.is_parallel and stored <= 2 * BATCH_BYTES and self._parts.allows_threads()
+        is_parallel = self._sample.is_parallel and stored <= 2 * BATCH_BYTES
         return Job(partial(_decode_first, parts, self._times, rows), is_parallel=is_parallel)
 
     def _batches_of(self, decoded: Decoded) -> Generator["pa.RecordBatch", None, bool]:

@@ -9,7 +9,7 @@ from there with that search:
   of them turns out to be large.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import Flag, auto
 
 from kstore._native.library.piece import Piece
@@ -17,7 +17,7 @@ from kstore.embedded.reading.cuts import Cut, find_cut
 from kstore.embedded.reading.isolation import FindCommitted, Isolation, VisibleRange, find_visible
 from kstore.embedded.reading.progress import LARGEST_PIECE, Progress, warn_if_compacted
 from kstore.embedded.reading.truncation_watch import truncated
-from kstore.embedded.reading.views.parts import Part, Parts, Range
+from kstore.embedded.reading.views.parts import Part, Parts, Range, Result
 
 # The stored size of an offset is assumed to be this, until a search for a cut has found it.
 FIRST_OFFSET_BYTES = 512
@@ -116,10 +116,13 @@ class LogParts(Parts):
             warn_if_compacted(whole.log, whole.hold, part.reached_offset)
             whole.watch.check(whole.until)
 
-    def allows_threads(self) -> bool:
+    def run_unlocked(self, function: Callable[[], Result]) -> Result:
         """A signal handler may scan while its thread holds the lock that reads take. The logs of a topic share it."""
-        lock = self._ranges[0].log._read_lock
-        return lock is None or not lock.is_held
+        lock = self._ranges[0].log._read_lock if self._ranges else None
+        if lock is None or not lock.is_held:
+            return function()
+        lock.check_not_in_step()
+        return lock.run_unlocked(function)
 
     def _begin(self, whole: Range, offset: int) -> None:
         find_committed = self._find_committed = whole.log._isolate(self._isolation, whole.stable_end)

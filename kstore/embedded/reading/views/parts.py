@@ -1,13 +1,15 @@
 """A scan consists of parts, which any thread can read. The reader's thread takes and finishes them in order."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import NamedTuple, TypeVar
 
 from kstore._native.library.piece import Piece
 from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
+
+Result = TypeVar("Result")
 
 
 class Range(NamedTuple):
@@ -55,9 +57,9 @@ class Parts(ABC):
     def finish(self, part: Part) -> None:  # noqa: B027  Not every kind has something to check.
         """To be called when the part and all earlier ones have been read. Raises if the log has changed meanwhile."""
 
-    def allows_threads(self) -> bool:
-        """False if another thread could not read the parts while this one waits for it."""
-        return True
+    def run_unlocked(self, function: Callable[[], Result]) -> Result:
+        """Calls a function that may wait for other threads which read parts."""
+        return function()
 
 
 class OwnScanner:
