@@ -34,6 +34,16 @@ from kstore._native.libkstore cimport (
 
 from kstore.errors import CorruptRecordError, KafkaError
 
+cdef extern from *:
+    """
+    #if defined(__x86_64__)
+    enum { IS_OWN_CRC_FAST = 1 };
+    #else
+    enum { IS_OWN_CRC_FAST = 0 };
+    #endif
+    """
+    enum: IS_OWN_CRC_FAST  # True if ks_crc32c is as fast as the package crc32c, even for large batches.
+
 
 cdef Piece new_piece(bytes buffer, int64_t offset, int64_t until):
     cdef Piece piece = Piece.__new__(Piece)
@@ -195,9 +205,11 @@ cdef class Piece:
         return False
 
     cdef bint is_next_batch_plain(self) noexcept nogil:
-        """True if the header of the next batch says that it needs no codec and no callback."""
+        """True if the header of the next batch says that it needs no codec, no callback and no package for its CRC."""
         cdef const uint8_t *header = self.data + self.position
         if self.size - self.position < KS_BATCH_HEADER_SIZE or self.on_batch is not None:
+            return False
+        if not IS_OWN_CRC_FAST and ks_batch_size(header, self.size - self.position) >= KS_CRC_PACKAGE_SIZE:
             return False
         cdef int attributes = ks_load16(header + KS_BATCH_ATTRIBUTES)
         if attributes & KS_TRANSACTIONAL and (self.ends_at_transaction or self.is_visible is not None):
