@@ -475,6 +475,8 @@ cdef enum:
     ZSTD_SMALL_CONTENT_SIZE = 64 * 1024
     # A smaller frame is seldom more than one piece, so it is not worth a second look at its blocks.
     ZSTD_WALKED_FRAME_SIZE = 16 * 1024
+    # A decoder keeps the memory of its window, so it is not reused after a larger one. Levels up to 19 need no more.
+    ZSTD_KEPT_WINDOW_SIZE = 8 * 1024 * 1024
 
 
 @cython.final
@@ -531,7 +533,8 @@ cdef class _ZstdReader(_Reader):
         if size < 0:
             return False
         self.reserve(size)
-        idle_zstd_decoders.append(decoder)  # Only the end of a frame leaves it ready for the next one.
+        if zstandard.get_frame_parameters(self.input.select(0, self.input.size)).window_size <= ZSTD_KEPT_WINDOW_SIZE:
+            idle_zstd_decoders.append(decoder)  # Only the end of a frame leaves it ready for the next one.
         return True
 
     cdef bint is_one_stream(self) except -1:

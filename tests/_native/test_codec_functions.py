@@ -9,6 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from ctypes.util import find_library
 from functools import cache
+from mmap import PAGESIZE
+from pathlib import Path
 from random import Random
 
 import lz4.block
@@ -217,3 +219,18 @@ def test_functions_of_zstd_are_not_mixed_with_a_global_copy() -> None:
         assert not has_functions({ZSTD})
     """
     subprocess.run([sys.executable, "-c", script], check=True)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
+def test_zstd_decoder_does_not_keep_a_very_large_window() -> None:
+    def mapped_bytes() -> int:
+        return int(Path("/proc/self/statm").read_text().split()[0]) * PAGESIZE
+
+    require_functions(ZSTD)
+    plain = batch([(1, None, Random(1).randbytes(600_000))])
+    parameters = zstandard.ZstdCompressionParameters(window_log=27)
+    stream = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
+    packed = packed_batch(plain, ZSTD, stream.compress(plain[HEADER_SIZE:]) + stream.flush())
+    before = mapped_bytes()
+    assert packed.check_records().count == 1
+    assert mapped_bytes() - before < 2**26
