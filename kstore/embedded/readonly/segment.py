@@ -128,7 +128,7 @@ class OpenSegment:
             raise CorruptRecordError(f"{why}. {repair_hint(self._paths.directory)}")
         if found is None:
             if not self._is_last:
-                self._check_end()
+                self._check_end(offset)
             return None
         _, _, position, size = found
         return self._records.slice(position, min(self.size - position, max(size, max_bytes)))
@@ -150,21 +150,29 @@ class OpenSegment:
         found = self._records.search_for_offset(offset, 0)
         return None if found is None else BatchPosition(*found)
 
-    def _check_end(self) -> None:
-        """Raises CorruptRecordError if this segment, which is not the last, does not end with a whole batch.
+    def _check_end(self, offset: int) -> None:
+        """Raises CorruptRecordError if damage is the reason why a search of this sealed segment has not found `offset`.
 
-        Otherwise a reader would skip the damaged records.
+        Otherwise a reader would skip the damaged records. A search stops at a batch whose length is too large, while
+        the index may lead to intact batches behind it.
         """
-        end, size = 0, self._records.size_in_bytes
-        for header in self._records.batch_headers(self._position(LONG_MAX)):
-            end = header.position + header.size_in_bytes
-        if end < size:
-            for header in self._records.batch_headers(0):
-                end = header.position + header.size_in_bytes
-        if end < size:
+        end, next_offset = self._walk(self._position(LONG_MAX))
+        if end < self.size or next_offset > offset:
+            self._check_whole(0)
+
+    def _check_whole(self, position: int) -> None:
+        """Raises CorruptRecordError unless whole batches fill the segment from `position` on."""
+        if (end := self._walk(position)[0]) < self.size:
             raise CorruptRecordError(
-                f"{self._records.path}: there is no whole batch from position {end} to the end, {size}"
+                f"{self._records.path}: there is no whole batch from position {end} to the end, {self.size}"
             )
+
+    def _walk(self, position: int) -> tuple[int, int]:
+        """The position and the offset after the whole batches that begin at `position`. 0 and the base without any."""
+        end, next_offset = 0, self.base_offset
+        for header in self._records.batch_headers(position):
+            end, next_offset = header.position + header.size_in_bytes, header.next_offset
+        return end, next_offset
 
     def _position(self, offset: int) -> int:
         return self._paths.positions.before(offset, self._records)
@@ -195,6 +203,8 @@ class OpenSegment:
                 return None
             try:
                 found = self._records.search_for_timestamp(timestamp_ms, position, start_offset)
+                if found is None and not (self.end and self.end.is_damaged):
+                    self._check_whole(position)
                 return None if found is None else found[1]
             except CorruptRecordError:
                 if position == 0:

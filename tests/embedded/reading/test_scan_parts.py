@@ -19,10 +19,12 @@ from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.views import arrow
 from kstore.embedded.reading.views.log_parts import LogPart
 from kstore.embedded.readonly.transaction_scan import TransactionScan
-from tests.embedded.logs import fill, first_segment, flip, offsets, open_log, wait_for
+from tests.embedded.logs import NOW, fill, first_segment, flip, offsets, open_log, wait_for
 from tests.embedded.reading.test_isolation import Transactions
 
-MAGIC_POSITION = 16
+LENGTH_POSITION, MAGIC_POSITION = 8, 16
+# The base offset, and the delta of the last offset.
+OFFSET_BYTES = (*range(8), *range(23, 27))
 
 
 @pytest.fixture(autouse=True)
@@ -55,11 +57,12 @@ def outcome(log: kstore.Log | kstore.ReadonlyLog) -> tuple[list[int], type[Excep
     return found, None
 
 
-def outcome_of_one_reader(log: kstore.Log | kstore.ReadonlyLog) -> tuple[list[int], type[Exception] | None]:
+def error_of_iteration(log: kstore.Log | kstore.ReadonlyLog) -> type[Exception] | None:
     try:
-        return [record.offset for _, piece in log.scan()._pieces() for record in piece], None
+        list(log)
     except kstore.KafkaError as error:
-        return [], type(error)
+        return type(error)
+    return None
 
 
 @pytest.mark.parametrize("compression", ["none", "lz4"])
@@ -88,11 +91,32 @@ def test_damage_on_both_sides_of_each_cut_is_reported(
                         for reading in (log, readonly):
                             found, error = outcome(reading)
                             where = (batch.base_offset, at, bits, reading)
-                            expected, expected_error = outcome_of_one_reader(reading)
-                            assert error is expected_error, where
-                            assert error or reading is readonly, where  # That skips some damage with a warning.
-                            assert found == (list(range(len(found))) if error else expected), where
+                            assert error is not None, where
+                            # To the watch of a scan, a wrong offset near the end may look like a truncation.
+                            if not (error is kstore.LogTruncatedError and path == paths[-1] and at in OFFSET_BYTES):
+                                assert error is error_of_iteration(reading), where
+                            assert found == list(range(len(found))), where
                     flip(path, batch.position + at, bits)
+
+
+def test_readonly_readers_report_a_damaged_length_in_a_sealed_segment(tmp_path: Path) -> None:
+    """The index leads to intact batches behind the damage, so the end of the segment looks whole."""
+    with open_log(tmp_path, segment_bytes=2000, index_interval_bytes=300) as log:
+        for number in range(60):
+            log.append("value", timestamp_ms=NOW + number)
+        path = first_segment(log)
+    flip(path, list(iter_batches(path.read_bytes()))[2].position + LENGTH_POSITION + 1)
+    with kstore.Log.open(tmp_path, readonly=True) as log:
+        for read in (
+            lambda: list(log),
+            lambda: list(log.read(3, isolation="read_uncommitted")),
+            lambda: log[3],
+            lambda: log.offset_for_timestamp(NOW + 3),
+            lambda: scanned(log.scan()),
+            lambda: scanned(log.scan(since=NOW + 3)),
+        ):
+            with pytest.raises(kstore.CorruptRecordError):
+                read()
 
 
 @pytest.mark.parametrize("seed", range(25))
@@ -217,12 +241,15 @@ def test_started_stream_does_not_wait_for_a_thread_that_needs_its_lock(
     has_begun, is_locked, has_failed, pieces = threading.Event(), threading.Event(), threading.Event(), LogPart.pieces
 
     def read_late(part: LogPart) -> Iterator[Piece]:
+        if part.offset < 30:
+            return pieces(part)
         if threading.current_thread().name == "kstore-scan":
             has_begun.set()
             is_locked.wait(10)
             if has_failed.is_set() or not can_lock():
                 has_failed.set()
                 raise TimeoutError  # The reader repeats the job, so the test fails and does not hang.
+        assert has_begun.wait(10)
         return pieces(part)
 
     def can_lock() -> bool:
