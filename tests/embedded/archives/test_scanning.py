@@ -1,5 +1,7 @@
 """Scans of archives that change, and of ranges of time."""
 
+from contextlib import nullcontext
+
 import pytest
 
 import kstore
@@ -7,6 +9,7 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore._native.compression_types import ZSTD
 from kstore.client.stores import background
 from kstore.client.stores.directory import DirectoryStore
+from kstore.embedded.reading.views import arrow
 from kstore.remote import objects
 from tests.embedded.archives.histories import flip_byte, make_hole
 from tests.embedded.archives.test_archives import archive_of
@@ -34,6 +37,26 @@ def test_only_a_scan_from_the_beginning_passes_records_that_expire(tiered, monke
     assert list(offsets(whole)) == list(range(17, 25))
     with pytest.raises(kstore.OffsetOutOfRangeError):
         list(offsets(explicit))
+
+
+@pytest.mark.parametrize("event", ["none", "expiry", "close"])
+def test_scan_in_threads_returns_each_record_once_or_fails(tiered, monkeypatch, event):
+    monkeypatch.setattr(background, "MAX_CALLS", 1)
+    monkeypatch.setattr(arrow, "BATCH_BYTES", 50)
+    monkeypatch.setattr(arrow, "FIRST_SAMPLE", arrow.Sample(1, 1, is_parallel=True))
+    monkeypatch.setattr(arrow.calls, "available_cores", lambda: 2)
+    archive = archive_of(tiered.create().fill(28).settle())
+    stream = archive.scan("t", offset=0).to_reader()
+    read = next(stream)["offset"].to_pylist()
+    if event == "expiry":
+        tiered.delete_records(17)
+        tiered.settle()
+    elif event == "close":
+        archive.close()
+    errors = {"none": (), "expiry": kstore.OffsetOutOfRangeError, "close": kstore.ClosedError}[event]
+    with pytest.raises(errors) if errors else nullcontext():
+        read.extend(offset for batch in stream for offset in batch["offset"].to_pylist())
+    assert read == list(range(len(read) if errors else 25))
 
 
 def test_scan_fails_if_tiering_is_turned_off(tiered):
