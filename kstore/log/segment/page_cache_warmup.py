@@ -66,7 +66,9 @@ class WarmupSegment(Segment):
     def rebuild_unfit_indexes(self, reason: object, *, wait: bool = True) -> None:
         self.rebuild_indexes(reason, wait=wait)
 
-    def rebuild_indexes(self, reason: object, *, wait: bool = True) -> tuple[OffsetIndexFile, TimeIndexFile]:
+    def rebuild_indexes(
+        self, reason: object, *, wait: bool = True, reports_damage: bool = True
+    ) -> tuple[OffsetIndexFile, TimeIndexFile]:
         """Reads the batch headers that the owner of the log needs to rebuild the indexes, and rebuilds nothing."""
         self.read_all_headers(wait=True)
         raise CorruptIndexError(str(reason))

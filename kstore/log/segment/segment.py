@@ -182,6 +182,9 @@ class Segment(SegmentFiles):
         return 0
 
     def _keep_indexes_before(self, offset: int) -> int:
+        if self._offset_index is None or self._time_index is None:
+            # The recovery reads up to the same place afterwards, and can tell a torn end from damage.
+            self._open_indexes(reports_damage=False)
         self.offset_index.sanity_check(self.size)
         self.time_index.sanity_check()
         self.offset_index.truncate_to(offset)

@@ -143,7 +143,9 @@ class SegmentFiles(SegmentCore):
         index = self._time_index
         return index if index is not None else self._open_indexes(wait=wait)[1]
 
-    def _open_indexes(self, *, check: bool = True, wait: bool = True) -> tuple[OffsetIndexFile, TimeIndexFile]:
+    def _open_indexes(
+        self, *, check: bool = True, wait: bool = True, reports_damage: bool = True
+    ) -> tuple[OffsetIndexFile, TimeIndexFile]:
         """Opens both indexes. With `check`, invalid ones are rebuilt."""
         offset_index = self._directory.open_offset_index(
             self._name(OFFSET_INDEX_SUFFIX),
@@ -162,12 +164,14 @@ class SegmentFiles(SegmentCore):
                 offset_index.sanity_check(self.size, wait=wait)
                 time_index.sanity_check(wait=wait)
             except (CorruptIndexError, FileNotFoundError) as error:
-                return self.rebuild_indexes(error, wait=wait)
+                return self.rebuild_indexes(error, wait=wait, reports_damage=reports_damage)
         self._offset_index = offset_index
         self._time_index = time_index
         return offset_index, time_index
 
-    def rebuild_indexes(self, reason: object, *, wait: bool = True) -> tuple[OffsetIndexFile, TimeIndexFile]:
+    def rebuild_indexes(
+        self, reason: object, *, wait: bool = True, reports_damage: bool = True
+    ) -> tuple[OffsetIndexFile, TimeIndexFile]:
         """Rebuilds both indexes from the batch headers, up to the first damaged batch."""
         if not wait:
             # Raises NotCachedError before anything is changed, because a partial index must not be left behind.
@@ -183,8 +187,9 @@ class SegmentFiles(SegmentCore):
             for header in self._headers_in_order():
                 self.index_batch_header(header.position, header.size_in_bytes, header.last_offset, header.max_timestamp)
         except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
-            logger.error("%s: segment %d is damaged: %s", self._directory.path, self.base_offset, error)
-            self.is_time_confirmed = False
+            if reports_damage:
+                logger.error("%s: segment %d is damaged: %s", self._directory.path, self.base_offset, error)
+                self.is_time_confirmed = False
         if not writable:
             self.write_last_time_entry()
         self.flush_indexes()

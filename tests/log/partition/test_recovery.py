@@ -290,6 +290,25 @@ def test_clean_start_keeps_damage_for_readers_to_report(tmp_path: Path) -> None:
         log.read(7, max_bytes=SIZE)
 
 
+@pytest.mark.parametrize("recovery_point", [0, 4])
+@pytest.mark.parametrize("tail", [batch(base_offset=6)[:40], bytes(100)], ids=["short", "zeros"])
+@pytest.mark.parametrize("index_end", [b"\1", bytes(5), b"\0\0\0\1" + bytes(20)], ids=len)
+@pytest.mark.parametrize("suffix", [".index", ".timeindex"])
+def test_torn_index_beside_a_torn_tail_is_no_damage(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, suffix: str, index_end: bytes, tail: bytes, recovery_point: int
+) -> None:
+    directory, config = tmp_path / "topic-0", small(segment_bytes=MIB)
+    write(directory, 6, config).close()
+    path = directory / "00000000000000000000.log"
+    for file, end in ((path, tail), (path.with_suffix(suffix), index_end)):
+        file.write_bytes(file.read_bytes() + end)
+    log = recover(directory, config, recovery_point=recovery_point)
+    assert [each.getMessage() for each in caplog.records if each.levelname == "ERROR"] == []
+    assert log.segments.active.is_time_confirmed is not False
+    assert append(log, batch()).first_offset == 6
+    assert offsets_of(batches_of(log)) == list(range(7))
+
+
 def test_clean_start_truncates_a_torn_tail(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     write(directory, 3, LogConfig()).close()
