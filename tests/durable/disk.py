@@ -86,7 +86,8 @@ def mixed(synced, latest, share, chance):
     if chance.random() < share:
         size = chance.choice([len(latest), chance.randint(size, len(latest))])
     if chance.random() < 0.5:  # Most file systems write the data of an append before its size.
-        synced += latest[len(synced) :]
+        last_sector = len(synced) - len(synced) % SECTOR_BYTES
+        synced = synced[:last_sector] + latest[last_sector:]
     starts = range(0, size, SECTOR_BYTES)
     sectors = ((latest if chance.random() < share else synced)[at : at + SECTOR_BYTES] for at in starts)
     return b"".join(sector.ljust(SECTOR_BYTES, b"\0") for sector in sectors)[:size]
