@@ -18,7 +18,7 @@ from kstore.errors import KafkaStorageError
 from kstore.log.dirs.journal_replays import replay_journals
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, JOURNAL_DIR
 from kstore.log.journal import fit, replay
-from kstore.log.journal.layout import CRC_BYTES, ROUND
+from kstore.log.journal.layout import CRC_BYTES, ENTRY, ROUND
 from kstore.log.storage.log_dir import LogDir
 from tests.durable.crashed import FIRST, FLUSHED, VALUES, crash, durable_broker, leftovers, produce, values
 from tests.marks import amount
@@ -230,6 +230,17 @@ def test_log_that_was_moved_by_hand_is_replayed_and_an_unreadable_directory_is_s
     replay_journals([log_dir := LogDir(str(crashed)), LogDir(str(tmp_path / "absent")), LogDir(str(other))])
     assert log_dir.failure is None
     assert [record.value for record in kstore.Log.open(other / "t-0", readonly=True)] == VALUES
+
+
+def test_batch_with_a_wrong_offset_in_the_journal_replaces_no_intact_one(crashed, caplog):
+    file = crashed / JOURNAL_DIR / "0"
+    content, at = bytearray(file.read_bytes()), rounds_in(crashed)[1]
+    end = at + ROUND.unpack_from(content, at)[-1]
+    content[at + ROUND.size + ENTRY.size + 1] = 127
+    content[at : at + CRC_BYTES] = crc32c(content[at + CRC_BYTES : end]).to_bytes(CRC_BYTES)
+    file.write_bytes(content)
+    assert (values(crashed, 1), values(crashed)) == (VALUES, VALUES)
+    assert "the log has another batch" in errors(caplog)
 
 
 def test_mutated_journal_never_damages_a_log(crashed, tmp_path):
