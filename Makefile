@@ -282,7 +282,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    tests/client tests/server/shares tests/server/handlers/test_*fetch*.py tests/server/handlers/test_produce*.py \
 	    tests/coordinator/group/test_*.py tests/server/handlers/test_list_offsets.py tests/fuzz/test_native_loops.py \
 	    tests/coordinator/transaction tests/server/transactions tests/server/coordinators \
-	    tests/log/storage/test_checkpoint_file.py
+	    tests/log/storage/test_checkpoint_file.py tests/durable/test_broker.py tests/durable/test_replay.py
 
 # libFuzzer over the C core: MINUTES=n for all targets together, or RUNS=n inputs for each.
 fuzz: ## libFuzzer over the C code
