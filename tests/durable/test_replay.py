@@ -45,6 +45,13 @@ def rounds_in(path):
     return [at for at in range(BLOCK_BYTES, len(content), BLOCK_BYTES) if any(content[at : at + ROUND.size])]
 
 
+def write_round(file, content, at):
+    """Gives the changed round a matching CRC."""
+    end = at + ROUND.unpack_from(content, at)[-1]
+    content[at : at + CRC_BYTES] = crc32c(content[at + CRC_BYTES : end]).to_bytes(CRC_BYTES)
+    file.write_bytes(content)
+
+
 WRITERS = {
     "store": lambda path: kstore.LogStore.open(path).close(),
     "broker": lambda path: kstore.Broker(path).close(),
@@ -232,15 +239,25 @@ def test_log_that_was_moved_by_hand_is_replayed_and_an_unreadable_directory_is_s
     assert [record.value for record in kstore.Log.open(other / "t-0", readonly=True)] == VALUES
 
 
-def test_batch_with_a_wrong_offset_in_the_journal_replaces_no_intact_one(crashed, caplog):
+@pytest.mark.parametrize("number", [1, -2], ids=["in the segment", "only in the journal"])
+def test_batch_with_a_wrong_offset_is_damage_and_is_not_replayed(crashed, caplog, number):
     file = crashed / JOURNAL_DIR / "0"
-    content, at = bytearray(file.read_bytes()), rounds_in(crashed)[1]
-    end = at + ROUND.unpack_from(content, at)[-1]
+    content, at = bytearray(file.read_bytes()), rounds_in(crashed)[number]
     content[at + ROUND.size + ENTRY.size + 1] = 127
-    content[at : at + CRC_BYTES] = crc32c(content[at + CRC_BYTES : end]).to_bytes(CRC_BYTES)
-    file.write_bytes(content)
-    assert (values(crashed, 1), values(crashed)) == (VALUES, VALUES)
-    assert "the log has another batch" in errors(caplog)
+    write_round(file, content, at)
+    assert (values(crashed), values(crashed, 1)) == (VALUES if number == 1 else VALUES[:-1], VALUES)
+    assert f"is damaged at or before position {at}" in errors(caplog)
+    assert damage(crashed) == set()
+
+
+def test_entry_with_a_wrong_position_does_not_replace_the_first_batch(crashed, caplog):
+    file = crashed / JOURNAL_DIR / "0"
+    content, at = bytearray(file.read_bytes()), rounds_in(crashed)[0]
+    *place, _, size = ENTRY.unpack_from(content, at + ROUND.size)
+    ENTRY.pack_into(content, at + ROUND.size, *place, 0, size)
+    write_round(file, content, at)
+    assert values(crashed) == IN_SEGMENT
+    assert "the batches before it end elsewhere" in errors(caplog)
 
 
 def test_mutated_journal_never_damages_a_log(crashed, tmp_path):
@@ -259,4 +276,6 @@ def test_mutated_journal_never_damages_a_log(crashed, tmp_path):
         kstore.verify(copy)
         found = values(copy)
         assert found == VALUES[: max(len(found), len(IN_SEGMENT))]
-        assert (values(copy, 1), damage(copy)) == (VALUES, set())
+        assert values(copy, 1) == VALUES
+        # Only the round's CRC covers the leader epoch of a batch that the replay adds.
+        assert damage(copy) <= ({"epoch", "epochs"} if len(found) > len(IN_SEGMENT) else set())

@@ -9,8 +9,10 @@ from array import array
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from io import FileIO
+from struct import Struct
 from typing import NamedTuple
 
+from kstore._native.batches.batch import LOG_OVERHEAD
 from kstore._native.checksum import crc32c
 from kstore._native.log.journal import BLOCK_BYTES, MAX_ROUND_BYTES
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE
@@ -18,6 +20,8 @@ from kstore.log.journal.layout import CRC_BYTES, ENTRY, HEADER, ROUND, ROUND_MAG
 from kstore.log.journal.presence import file_paths
 
 CHUNK_BYTES = 1024 * 1024
+# The base offset, the length and the last offset delta of a batch.
+BATCH_START = Struct(">qI11xI")
 
 
 class LogId(NamedTuple):
@@ -145,12 +149,14 @@ class Contents(ExitStack):
             self.damage = f"{file.path} is damaged at or before position {position}"
 
     def _add_entries(self, descriptor: int, round_position: int, content: bytes) -> bool:
-        """False if the entries do not fill the round."""
+        """False if the entries do not fill the round, or contradict their batches."""
         at, runs_of = ROUND.size, self.runs
         while at + ENTRY.size <= len(content):
             topic_id, partition, base_offset, first_offset, end_offset, position, size = ENTRY.unpack_from(content, at)
             at += ENTRY.size
             if at + size > len(content) or not 0 <= base_offset <= first_offset < end_offset:
+                return False
+            if _end_offset_of(content, at, at + size) != end_offset:
                 return False
             runs = runs_of.setdefault(LogId(topic_id, partition), [])
             if not runs or runs[-1].end != position or runs[-1].base_offset != base_offset:
@@ -158,6 +164,17 @@ class Contents(ExitStack):
             runs[-1].add(descriptor, round_position + at, size, end_offset)
             at += size
         return at == len(content)
+
+
+def _end_offset_of(content: bytes, at: int, end: int) -> int | None:
+    """None unless batches with increasing offsets fill this range. Their own CRCs do not cover the offsets."""
+    end_offset = 0
+    while at + BATCH_START.size <= end:
+        base_offset, length, last_offset_delta = BATCH_START.unpack_from(content, at)
+        if base_offset < end_offset:
+            return None
+        at, end_offset = at + LOG_OVERHEAD + length, base_offset + last_offset_delta + 1
+    return end_offset if at == end else None
 
 
 def _without_links(path: str, flags: int) -> int:

@@ -130,9 +130,9 @@ def _is_lacking(path: str, run: Run, next_base_offset: int) -> bool:
         position, offset = difference
         if next_base_offset < run.end_offset:
             raise MisfitError(f"segment {next_base_offset} has other records")
-        if _has_valid_batch(records, run, position, offset):
+        if _has_valid_batch(records, position, offset):
             raise MisfitError(f"the log has another batch at offset {offset}")
-        if position == run.position > 0 and not _has_end_at(records, run, position, run.first_offset):
+        if position == run.position and not _has_end_at(records, run):
             raise MisfitError("the batches before it end elsewhere")
     return True
 
@@ -153,24 +153,23 @@ def _first_difference(records: FileRecords, run: Run) -> tuple[int, int] | None:
     return None
 
 
-def _has_valid_batch(records: FileRecords, run: Run, position: int, offset: int) -> bool:
-    """The CRC does not cover the offset, which is lower if the sector with its first bytes is missing.
-
-    A lower offset that continues the batch before it is right, and the journal's `offset` is wrong.
-    """
+def _has_valid_batch(records: FileRecords, position: int, offset: int) -> bool:
+    """The CRC does not cover the offset, which is lower if the sector with its first bytes is missing."""
     with suppress(KstoreError):
         for header in records.check(position):
-            return header.base_offset >= offset or _has_end_at(records, run, position, header.base_offset)
+            return header.base_offset >= offset
     return False
 
 
-def _has_end_at(records: FileRecords, run: Run, end_position: int, end_offset: int) -> bool:
-    """True if a batch ends at this position and offset. The index may be outdated after a power cut."""
+def _has_end_at(records: FileRecords, run: Run) -> bool:
+    """True if the batch before the run ends where the run begins. The index may be outdated after a power cut."""
+    if run.position == 0:
+        return run.first_offset == run.base_offset
     for start in dict.fromkeys((_indexed_position(records.path, run), 0)):
         with suppress(KstoreError, ValueError):
-            if (found := records.search_for_offset(end_offset - 1, start)) is not None:
+            if (found := records.search_for_offset(run.first_offset - 1, start)) is not None:
                 _, last_offset, position, size = found
-                if (last_offset + 1, position + size) == (end_offset, end_position):
+                if (last_offset + 1, position + size) == (run.first_offset, run.position):
                     return True
     return False
 
