@@ -121,6 +121,8 @@ class Recovery:
         self.has_run = True
         unflushed = self.segments.starting_from(recovery_point)
         first_offset = max(recovery_point, unflushed[0].base_offset)
+        if first_offset > unflushed[0].base_offset:
+            unflushed[0].open_indexes_before_recovery()
         self.state.snapshots.distrust_after(first_offset)
         load_state(self.state, self.segments, first_offset, self._log_start_offset, now_ms=self.now_ms)
         before = self.segments.lower(first_offset)

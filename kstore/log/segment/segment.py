@@ -7,6 +7,7 @@ Its offsets lie between `base_offset` and `base_offset` + 2^31 - 1, because inde
 """
 
 import logging
+from contextlib import suppress
 from functools import partial
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, UnsupportedForMessageFormatError
@@ -153,6 +154,12 @@ class Segment(SegmentFiles):
 
     # --- recovery ---
 
+    def open_indexes_before_recovery(self) -> None:
+        """Rebuilds torn indexes, and leaves it to the recovery to tell a torn end of the batches from damage."""
+        if self._offset_index is None or self._time_index is None:
+            with suppress(OSError):  # `prepare_recovery` then begins without indexes.
+                self._open_indexes(reports_damage=False)
+
     def prepare_recovery(self, from_offset: int, recovery_point: int) -> int:
         """Removes index entries from `from_offset` on, or all of them if the indexes are invalid.
 
@@ -182,9 +189,6 @@ class Segment(SegmentFiles):
         return 0
 
     def _keep_indexes_before(self, offset: int) -> int:
-        if self._offset_index is None or self._time_index is None:
-            # The recovery reads up to the same place afterwards, and can tell a torn end from damage.
-            self._open_indexes(reports_damage=False)
         self.offset_index.sanity_check(self.size)
         self.time_index.sanity_check()
         self.offset_index.truncate_to(offset)

@@ -290,15 +290,21 @@ def test_clean_start_keeps_damage_for_readers_to_report(tmp_path: Path) -> None:
         log.read(7, max_bytes=SIZE)
 
 
+@pytest.mark.parametrize("snapshot", [False, True])
 @pytest.mark.parametrize("recovery_point", [0, 4])
 @pytest.mark.parametrize("tail", [batch(base_offset=6)[:40], bytes(100)], ids=["short", "zeros"])
 @pytest.mark.parametrize("index_end", [b"\1", bytes(5), b"\0\0\0\1" + bytes(20)], ids=len)
 @pytest.mark.parametrize("suffix", [".index", ".timeindex"])
 def test_torn_index_beside_a_torn_tail_is_no_damage(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, suffix: str, index_end: bytes, tail: bytes, recovery_point: int
+    tmp_path, caplog, suffix, index_end, tail, recovery_point, snapshot
 ) -> None:
     directory, config = tmp_path / "topic-0", small(segment_bytes=MIB)
-    write(directory, 6, config).close()
+    log = open_log(directory, config)
+    for sequence in range(6):
+        append(log, idempotent(sequence) if snapshot else batch())
+        if sequence == 2 and snapshot:
+            log.producer_state.take_snapshot()  # The producers are then read from the middle of the segment.
+    log.close()
     path = directory / "00000000000000000000.log"
     for file, end in ((path, tail), (path.with_suffix(suffix), index_end)):
         file.write_bytes(file.read_bytes() + end)
