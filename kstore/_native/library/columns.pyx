@@ -269,4 +269,5 @@ def decode(pieces, Py_ssize_t expected_rows, Py_ssize_t max_bytes, allocate):
         while not columns.fill(<Piece?>piece, partition):
             yield columns
             columns = new_columns(allocate, columns.growth.expected_rows - columns.growth.rows, max_bytes)
+    piece = None  # The Columns may wait for their reader. Meanwhile the next job reuses this memory while it is cached.
     yield columns
