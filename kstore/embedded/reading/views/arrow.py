@@ -48,6 +48,9 @@ SCHEMA = pa.schema(
         pa.field("headers", pa.list_(HEADER), nullable=False),
     ]
 )
+# Asking pyarrow for these would cost more than decoding a small log.
+TYPES = {field.name: field.type for field in SCHEMA}
+NO_HEADERS = pa.nulls(0, HEADER)
 
 
 def reader_of(parts: Parts, times: Times, on_progress: Callable[[int, int], None]) -> "pa.RecordBatchReader":
@@ -156,9 +159,10 @@ def _batch_of(columns: Columns) -> "pa.RecordBatch":
     def array(name: str, kind: "pa.DataType", length: int, children: "list[pa.Array] | None" = None) -> "pa.Array":
         return pa.Array.from_buffers(kind, length, buffers[name], children=children)
 
-    arrays = [array(field.name, field.type, columns.rows) for field in SCHEMA if field.name != "headers"]
-    names = array("header_name", pa.string(), columns.header_count)
-    values = array("header_value", pa.binary(), columns.header_count)
-    headers = pa.StructArray.from_arrays([names, values], fields=list(HEADER))
-    arrays.append(array("headers", pa.list_(HEADER), columns.rows, [headers]))
+    headers = NO_HEADERS
+    if columns.header_count:
+        names = array("header_name", pa.string(), columns.header_count)
+        values = array("header_value", pa.binary(), columns.header_count)
+        headers = pa.StructArray.from_arrays([names, values], fields=list(HEADER))
+    arrays = [array(name, kind, columns.rows, [headers] if name == "headers" else None) for name, kind in TYPES.items()]
     return pa.RecordBatch.from_arrays(arrays, schema=SCHEMA)
