@@ -22,7 +22,7 @@ from benchmarks.scans.loads import EQUAL_WORK, LOADS, ONE_COLUMN, VALUES_FILE
 from tests.judge.home import REPOSITORY
 
 CHOICES = {"only": tuple(LOADS)}
-ROUNDS = 15
+ROUNDS = 45  # A scan takes only milliseconds, so single rounds differ much.
 RELEASE = "the checkout"
 PARQUET_LOADS = ("none", "lz4", "zstd")
 # The least ratio for a load and its peer. Those for a checkout assume release 0.7.
