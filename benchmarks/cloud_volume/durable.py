@@ -1,8 +1,8 @@
 """`make bench NAME=durable`: one broker with `--durable` on a cloud volume, with Java clients.
 
 The other sides are kstore without flushes, and Kafka and an earlier release (`FROM`) with `flush.messages=1`. Each run
-has a new volume and a new broker. A load has goals for its ratios to one of these sides. That side gets runs of the
-full length, and the others short ones.
+has a new volume and a new broker. A load has goals for its ratios to one of these sides, and runs beside that one. Three
+loads also get short runs on the other sides.
 """
 
 import json
@@ -64,6 +64,7 @@ LOADS = {
     "steady-local": Load(120, 10_000, RELEASE, {"p99": 1}, 20, is_local=True),
     "peak-local": Load(120, 0, RELEASE, {"rate": 1, "p99": 1}, is_local=True),
 }
+LOADS_ON_ALL_SIDES = ("steady-120", "peak-120", "transactions")
 START = "start"
 CHOICES = {"only": (*LOADS, START), "on": (UNFLUSHED, RELEASE, KAFKA_SIDE)}
 WORKERS, TRANSACTIONS_OF_EACH = 16, 60
@@ -201,7 +202,8 @@ def main(
         bench = Bench(top, stack, against, file_system)
         for name in (each for each in only if each != START):
             run = partial(bench.measure, name, seconds=seconds)
-            rows += rows_of(name, sides, run_pairs(sides, run, rounds, title=name))
+            used = [side for side in sides if name in LOADS_ON_ALL_SIDES or side in (DURABLE, LOADS[name].reference)]
+            rows += rows_of(name, sides, run_pairs(used, run, rounds, title=name))
         if START in only:
             starts = run_pairs(("kill", "power cut"), bench.start_seconds, rounds, title=START)
     print(markdown(["figure", "unit", *sides, "ratio", "goal"], rows))
