@@ -39,12 +39,16 @@ class Plan(NamedTuple):
     load_s: float
     load_warm_up_s: float
     scale: float = 1
+    # How often a row is measured again while Kafka's JIT compilers are still busy.
+    cold_repeats: int = 0
 
     def warm_up_s(self, row: Row) -> float:
         return self.regular_warm_up_s if row.form.is_regular else self.rare_warm_up_s
 
 
-FULL = Plan(rounds=3, row_s=0.3, regular_warm_up_s=4.5, rare_warm_up_s=1.5, load_s=1.5, load_warm_up_s=10)
+FULL = Plan(
+    rounds=3, row_s=0.3, regular_warm_up_s=4.5, rare_warm_up_s=1.5, load_s=1.5, load_warm_up_s=10, cold_repeats=5
+)
 SHORT = Plan(rounds=1, row_s=0.3, regular_warm_up_s=1.2, rare_warm_up_s=0.6, load_s=1, load_warm_up_s=2)
 TINY = Plan(rounds=1, row_s=0.01, regular_warm_up_s=0, rare_warm_up_s=0, load_s=0, load_warm_up_s=0, scale=0.01)
 
@@ -161,11 +165,14 @@ class Contest(NamedTuple):
                 for side, runner in runners.items():
                     stack.enter_context(runner.scene.turn())
                     rounds[side] = prepare(runner)
-                samples = run_pairs(runners, run, self.plan.rounds)
+                for _ in range(1 + (self.plan.cold_repeats if isinstance(case, Row) else 0)):
+                    result = Result(case, run_pairs(runners, run, self.plan.rounds))
+                    if not result.is_kafka_cold:
+                        break
         except FAILURES as error:
             self.on_result(Result(case, {}, f"{side}: {type(error).__name__}: {error}"))
         else:
-            self.on_result(Result(case, samples))
+            self.on_result(result)
 
 
 def small_records(scene: Scene) -> Step:

@@ -5,7 +5,7 @@ import time
 from collections.abc import Sequence
 
 from benchmarks.apis.contest import Result
-from benchmarks.apis.report import COLD_NOTE, cpu_cells, measured_rows
+from benchmarks.apis.report import cpu_cells, measured_rows
 from benchmarks.apis.rows.catalog import ROWS
 from benchmarks.report import markdown
 from benchmarks.side_by_side.machine import describe
@@ -21,7 +21,10 @@ RARE_INTRODUCTION = 'These rare requests cost more than on Kafka. A "+" joins re
 
 
 def with_worst_row(page: str, results: Sequence[Result]) -> str:
-    rows = measured_rows(results)
+    """A row in which Kafka was not warm would favour kstore, so it gets no figure."""
+    rows = [result for result in measured_rows(results) if not result.is_kafka_cold]
+    cold = [result for result in measured_rows(results) if result.is_kafka_cold]
+    costlier = dict.fromkeys(name_of(result) for result in cold if round(result.ratio, 1) > 1)
     regular = [result for result in rows if result.case.form.is_regular]
     rare = [result for result in rows if not result.case.form.is_regular and round(result.ratio, 1) > 1]
     release, _, later = __version__.partition(".post")
@@ -29,8 +32,8 @@ def with_worst_row(page: str, results: Sequence[Result]) -> str:
     paragraphs = [
         f"These are the {SHOWN_ROWS} most expensive of {len(regular)} regular requests, relative to Kafka:",
         table(regular[:SHOWN_ROWS]),
-        *([RARE_INTRODUCTION, table(rare)] if rare else ["No rare request costs more than on Kafka."]),
-        *([COLD_NOTE] if any(each.is_kafka_cold for each in (*regular[:SHOWN_ROWS], *rare)) else []),
+        *([RARE_INTRODUCTION, table(rare)] if rare else []),
+        *([f"These requests can also cost more than on Kafka: {', '.join(costlier)}."] if costlier else []),
         f"Measured with kstore {version}, on {time.strftime('%Y-%m-%d')}. CPU: {describe()['CPU']}.",
     ]
     before, after = SECTION.split(page)

@@ -1,7 +1,8 @@
 """`make bench-page`: measures the tables of docs/performance.md and README.md, all rows in one run of one commit.
 
 With `--against` an earlier release takes Kafka's place. No page is written then, and a row that is worse fails the run.
-A run with `--short` or `--only` writes no page either.
+A run with `--short` or `--only` writes no page either. A row in which Kafka's JIT compilers were still busy would
+favour kstore. It is measured once more, and is left out of the pages if they are busy again.
 """
 
 import re
@@ -14,6 +15,7 @@ from typing import NamedTuple
 
 from benchmarks.cloud_volume import compaction
 from benchmarks.report import Figure, markdown, number, ratio_text
+from benchmarks.runner import say
 from benchmarks.side_by_side import suite
 from benchmarks.side_by_side.brokers import KAFKA, versions_of
 from benchmarks.side_by_side.machine import description
@@ -52,7 +54,7 @@ runs on ZooKeeper, so it is compared with Kafka 3.9.1.
 - The highest rate with a p99 below 50 ms comes from runs of 3 s. Kafka's rate is low because three JVMs saturate the
   two vCPUs. A ratio would say nothing about a cluster with one machine for each broker, so the row has none.
 - Before a measurement, Kafka runs the load until its JIT compilers are idle, except in the rows for startup and for
-  compaction. "Kafka not warm" means that they were still busy during the measurement, which favours kstore.
+  compaction.
 """
 SUMMARY = """Medians of alternating runs with Kafka (4.4; 3.9.1 for the cluster), on 2 vCPUs shared with the clients:
 
@@ -126,14 +128,14 @@ def is_worse(figure: Figure) -> bool:
     return (1 / ratio if figure.is_more_better else ratio) > WORSE
 
 
-def write_pages(root: Path, figures: Mapping[str, Figure], whole: str) -> None:
+def write_pages(root: Path, rows: Collection[Row], figures: Mapping[str, Figure], whole: str) -> None:
     from benchmarks.page.ratio_chart import Bar, draw  # Only this step needs matplotlib.
 
-    summary = SUMMARY.format(table([row for row in ROWS if row.is_in_readme], figures, is_whole=False))
+    summary = SUMMARY.format(table([row for row in rows if row.is_in_readme], figures, is_whole=False))
     for name, text in (("docs/performance.md", PAGE.format(whole)), ("README.md", summary)):
         before, after = MEASURED.split((root / name).read_text())
         (root / name).write_text(f"{before}\n{text}\n{after}")
-    draw([Bar.of(row.title, figures[row.figure]) for row in ROWS if row.is_comparable], root / "docs/images/ratios.svg")
+    draw([Bar.of(row.title, figures[row.figure]) for row in rows if row.is_comparable], root / "docs/images/ratios.svg")
 
 
 def main(only: Collection[str] = (), short: bool = False, against: str | None = None) -> None:
@@ -142,10 +144,14 @@ def main(only: Collection[str] = (), short: bool = False, against: str | None = 
         sys.exit(f"bench-page: kstore {__version__} is not the build of a commit")
     rows = [row for row in ROWS if row.figure in only or not only]
     figures = measure([row.figure for row in rows], against, is_short=short)
+    if is_for_page and (cold := [row.figure for row in rows if figures[row.figure].is_kafka_cold]):
+        say(f"Kafka was not warm in these rows, which are measured again: {' '.join(cold)}")
+        figures |= measure(cold, None, is_short=False)
+        rows = [row for row in rows if not figures[row.figure].is_kafka_cold]
     whole = table(rows, figures, is_whole=True, peer="release" if against else "Kafka")
     whole += f"\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{description()}.\n"
     print(whole)
     if is_for_page:
-        write_pages(REPOSITORY, figures, whole)
+        write_pages(REPOSITORY, rows, figures, whole)
     if against and (worse := [row.figure for row in rows if is_worse(figures[row.figure])]):
         sys.exit(f'bench-page: more than 10 % worse than the release; measure again with ONLY="{" ".join(worse)}"')
