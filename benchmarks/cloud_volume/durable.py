@@ -1,8 +1,8 @@
 """`make bench NAME=durable`: one broker with `--durable` on a cloud volume, with Java clients.
 
 The other sides are kstore without flushes, and Kafka and an earlier release (`FROM`) with `flush.messages=1`. Each run
-has a new volume and a new broker. A load has goals for its ratios to one of these sides, and runs beside that one. Three
-loads also get short runs on the other sides.
+has a new volume and a new broker. A load has goals for its ratios to one of these sides, and runs beside that one.
+Three loads also get short runs on the other sides.
 """
 
 import json
