@@ -144,10 +144,9 @@ def test_page_gets_the_worst_regular_row() -> None:
 
 
 @pytest.mark.kafka
-def test_page_names_a_costlier_row_of_a_cold_kafka_without_its_figure() -> None:
+def test_page_gives_the_ratio_to_a_cold_kafka_as_a_lower_bound() -> None:
     cold = Result(
         BY_NAME["reassign-wide"], {KAFKA: [Sample(1, 0, 1, 0)._replace(compiler_s=1)], KSTORE: [Sample(7, 0, 1, 0)]}
     )
     page = with_worst_row(PAGE.read_text(), [result("fetch-wide", 0.2), cold])
-    assert "can also cost more than on Kafka: AlterPartitionReassignments." in page
-    assert "| AlterPartitionReassignments |" not in page
+    assert "| at most 1 s | 7 s | at least 7.00 |" in page

@@ -3,6 +3,7 @@
 from itertools import count
 from types import SimpleNamespace
 
+from benchmarks.page import performance
 from benchmarks.report import Figure, figure_of, figures_of, goal_text, ratio_of_pairs, report
 from benchmarks.runner import KSTORE, MAX_STEADY_RUNS, PEER, SIDES, WarmUp, run_pairs, warm_up_until_steady
 
@@ -64,3 +65,13 @@ def test_bound_judges_the_median_of_kstore_alone() -> None:
         "at most 0, met",
         "at least 10, not met",
     ]
+
+
+def test_page_measures_a_row_of_a_cold_kafka_again_and_leaves_it_out_if_it_stays_cold(monkeypatch, capsys):
+    def figures(*cold):
+        return {row.figure: Figure(row.figure, "", [1], [1], is_kafka_cold=row in cold) for row in rows}
+
+    rows = warm, recovering, cold = performance.ROWS[:3]
+    monkeypatch.setattr(performance, "measure", lambda *_, **__: figures(warm, cold))
+    assert performance.warm_rows(rows, figures(recovering, cold)) == [warm, recovering]
+    assert f"left out: {cold.figure}\n" in capsys.readouterr().err

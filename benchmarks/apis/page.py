@@ -21,10 +21,8 @@ RARE_INTRODUCTION = 'These rare requests cost more than on Kafka. A "+" joins re
 
 
 def with_worst_row(page: str, results: Sequence[Result]) -> str:
-    """A row in which Kafka was not warm would favour kstore, so it gets no figure."""
-    rows = [result for result in measured_rows(results) if not result.is_kafka_cold]
-    cold = [result for result in measured_rows(results) if result.is_kafka_cold]
-    costlier = dict.fromkeys(name_of(result) for result in cold if round(result.ratio, 1) > 1)
+    """A row in which Kafka was not warm favours kstore, so its ratio is only a lower bound."""
+    rows = measured_rows(results)
     regular = [result for result in rows if result.case.form.is_regular]
     rare = [result for result in rows if not result.case.form.is_regular and round(result.ratio, 1) > 1]
     release, _, later = __version__.partition(".post")
@@ -32,8 +30,7 @@ def with_worst_row(page: str, results: Sequence[Result]) -> str:
     paragraphs = [
         f"These are the {SHOWN_ROWS} most expensive of {len(regular)} regular requests, relative to Kafka:",
         table(regular[:SHOWN_ROWS]),
-        *([RARE_INTRODUCTION, table(rare)] if rare else []),
-        *([f"These requests can also cost more than on Kafka: {', '.join(costlier)}."] if costlier else []),
+        *([RARE_INTRODUCTION, table(rare)] if rare else ["No rare request costs more than on Kafka."]),
         f"Measured with kstore {version}, on {time.strftime('%Y-%m-%d')}. CPU: {describe()['CPU']}.",
     ]
     before, after = SECTION.split(page)
@@ -50,7 +47,10 @@ def line(result: Result) -> list[str]:
     row = result.case
     small = next((each for each in ROWS if each.family == row.family and not each.is_wide), row)
     title = row.form.title.replace("the same", small.form.title, 1)
-    return [name_of(result), f"{FORMS[row.is_wide]}: {title}", *cpu_cells(result)]
+    *times, ratio = cpu_cells(result)
+    if result.is_kafka_cold:
+        times[0], ratio = f"at most {times[0]}", f"at least {result.ratio:.2f}"
+    return [name_of(result), f"{FORMS[row.is_wide]}: {title}", *times, ratio]
 
 
 def table(results: Sequence[Result]) -> str:

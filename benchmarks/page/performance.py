@@ -106,6 +106,16 @@ def measure(names: Collection[str], against: str | None, *, is_short: bool) -> d
     return {figure.name: figure for figure in figures}
 
 
+def warm_rows(rows: Collection[Row], figures: dict[str, Figure]) -> list[Row]:
+    """Measures the rows again in which Kafka was not warm, and renews their `figures`."""
+    if cold := [row.figure for row in rows if figures[row.figure].is_kafka_cold]:
+        say(f"Kafka was not warm in these rows, which are measured again: {' '.join(cold)}")
+        figures |= {name: each for name, each in measure(cold, None, is_short=False).items() if not each.is_kafka_cold}
+    if cold := [name for name in cold if figures[name].is_kafka_cold]:
+        say(f"Kafka was still not warm in these rows, which are left out: {' '.join(cold)}")
+    return [row for row in rows if row.figure not in cold]
+
+
 def latency_text(p99: Figure | None) -> str:
     return f"{number(median(p99.peer))} / {number(median(p99.kstore))} ms" if p99 else ""
 
@@ -144,10 +154,8 @@ def main(only: Collection[str] = (), short: bool = False, against: str | None = 
         sys.exit(f"bench-page: kstore {__version__} is not the build of a commit")
     rows = [row for row in ROWS if row.figure in only or not only]
     figures = measure([row.figure for row in rows], against, is_short=short)
-    if is_for_page and (cold := [row.figure for row in rows if figures[row.figure].is_kafka_cold]):
-        say(f"Kafka was not warm in these rows, which are measured again: {' '.join(cold)}")
-        figures |= measure(cold, None, is_short=False)
-        rows = [row for row in rows if not figures[row.figure].is_kafka_cold]
+    if is_for_page:
+        rows = warm_rows(rows, figures)
     whole = table(rows, figures, is_whole=True, peer="release" if against else "Kafka")
     whole += f"\nkstore {__version__}, on {time.strftime('%Y-%m-%d')}.\n{description()}.\n"
     print(whole)
