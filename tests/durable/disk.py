@@ -26,11 +26,11 @@ class Disk:
 
     def watch(self, syncs):
         """Records the syncs of this process, and kills it before it begins more than so many."""
-        lock, remaining = threading.Lock(), iter(range(syncs))
+        lock, self._remaining = threading.Lock(), iter(range(syncs))
 
         def before_sync(descriptor):
             with lock:
-                if next(remaining, None) is None:
+                if next(self._remaining, None) is None:
                     os.kill(os.getpid(), signal.SIGKILL)
                 if os.readlink(link := f"/proc/self/fd/{descriptor}").startswith(str(self.root)):
                     self._note(Path(link))
@@ -39,6 +39,9 @@ class Disk:
         ctypes.c_void_p.in_dll(ctypes.CDLL(None), "before_sync").value = ctypes.cast(
             self._callback, ctypes.c_void_p
         ).value
+
+    def kill_at_next_sync(self):
+        self._remaining = iter(())
 
     def _note(self, path):
         (self._synced / "next").write_bytes(content_of(path))

@@ -52,6 +52,10 @@ class Life:
             "remote.log.storage.system.enable": "true",
             "rsm.config.url": f"file://{root.parent}/store",
             "auto.create.topics.enable": "false",
+            # A life is shorter than the default pauses of retention and of the cleaner.
+            "log.initial.task.delay.ms": "0",
+            "log.retention.check.interval.ms": "1",
+            "log.cleaner.backoff.ms": "1",
         }
         self.broker = kstore.Broker(root / DIRECTORIES[0], config=config, durable=True)
         self.client = Client(self.broker.port)
@@ -89,6 +93,12 @@ class Life:
         self.group.find()
         wait_until(lambda: self.group.fetch(("plain", 0))[0] == 0, timeout=20, what="the group is loaded")
         assert self.group.fetch(("plain", 0))[1]["plain", 0][0] >= self.ledger.group_offset, "an offset is lost"
+
+    def assert_tended(self):
+        compacted = self.broker.log("compacted")
+        assert len(list(compacted)) < compacted.end_offset, "nothing was compacted"
+        assert self.broker.log("expiring").start_offset > 0, "nothing has expired"
+        assert list(self.root.parent.glob("store/*/tiered.*/0/0*")), "nothing was archived"
 
     def step(self):
         steps = {self.produce: 30, self.transact: 3, self.commit: 3, self.broker.tend: 1}

@@ -11,11 +11,13 @@ import sys
 import tempfile
 import traceback
 from contextlib import suppress
+from itertools import count
 from pathlib import Path
 
 import kstore
 from kstore.errors import KafkaStorageError
 from kstore.log.file_table import JOURNAL_DIR
+from kstore.log.journal import replay
 from tests.durable.disk import Disk
 from tests.durable.ledger import Ledger
 from tests.durable.life import DIRECTORIES, Life, content_of
@@ -35,7 +37,7 @@ class Alarms(logging.Handler):
 
 
 def in_child(function):
-    """Fails unless the child ends normally or is killed."""
+    """Returns True if the child was killed. Fails unless it ends normally otherwise."""
     if (pid := os.fork()) == 0:
         try:
             logging.getLogger().addHandler(Alarms())
@@ -47,6 +49,7 @@ def in_child(function):
     status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
     if status not in (0, -signal.SIGKILL):
         sys.exit(1)
+    return status != 0
 
 
 class Machine:
@@ -71,6 +74,37 @@ class Machine:
 
         in_child(run)
 
+    def live_and_leave_entries(self):
+        """This life does not leave it to chance that compaction and tiering have worked beside the journal."""
+
+        def run():
+            self.disk.watch(UNLIMITED)
+            life = Life(self.disk.root, Ledger(self.ledger_path), self.chance)
+            for step in [life.produce] * 80 + [life.broker.tend] + [life.produce] * 20:
+                step()
+            life.assert_tended()
+
+        in_child(run)
+
+    def cut_power_in_replay(self, segments):
+        """Cuts it after the replay has synced so many segments. False if the journal names no more than these."""
+
+        def run():
+            calls, rewrite = count(), replay._rewrite
+
+            def rewrite_until_the_cut(*arguments):
+                if next(calls) == segments:
+                    self.disk.kill_at_next_sync()
+                rewrite(*arguments)
+
+            replay._rewrite = rewrite_until_the_cut
+            self.disk.watch(UNLIMITED)
+            Life(self.disk.root, Ledger(self.ledger_path), self.chance)
+
+        is_in_replay = in_child(run)
+        self.disk.cut_power(self.chance)
+        return is_in_replay
+
     def check_readers(self):
         """A reader returns all acknowledged records, or refuses."""
         ledger = Ledger(self.ledger_path)
@@ -81,6 +115,9 @@ class Machine:
 
     def run(self):
         self.live(UNLIMITED, closes=True)
+        self.live_and_leave_entries()
+        self.disk.cut_power(self.chance)
+        assert self.cut_power_in_replay(self.chance.randrange(3))
         for _ in range(LIVES):
             self.live(self.chance.randrange(self.chance.choice([30, 400, 1200])))
             if self.chance.random() < 0.8:
