@@ -25,10 +25,10 @@ def durable_broker(path, **options):
     return broker
 
 
-def produce(broker, value, partition=0):
+def produce(broker, value, partition=0, topic="t"):
     """Returns the error code. The library's own appends do not use the journal."""
     with Client(broker.port) as client:
-        return client.produce("t", batch(value, timestamp=broker.clock.now_ms()), partition=partition).error_code
+        return client.produce(topic, batch(value, timestamp=broker.clock.now_ms()), partition=partition).error_code
 
 
 def crash(source, target, *, loses=True):

@@ -14,10 +14,12 @@ from kstore.log.journal import journal
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.main import load_config, new_parser
 from kstore.server.waiting import journal_keeper
+from kstore.testing import EphemeralCluster
 from tests.durable.crashed import FIRST, durable_broker, journal_of, leftovers, produce
 from tests.fix_broker import Client, batch, produce_request
 from tests.fix_metrics import collect
 from tests.judge.java import wait_until
+from tests.judge.records import write
 from tests.ordinary import clients
 from tests.server.shares.share_clients import ACCEPT, Queue, configure
 
@@ -206,6 +208,16 @@ def test_other_brokers_have_no_journal_even_if_they_flush(tmp_path):
         fill(broker)
         broker.tend()
         assert (leftovers(tmp_path), logs_of(broker)["t", 0].recovery_point) == ([], 3)
+
+
+def test_brokers_of_a_cluster_flush_each_partition_without_a_journal():
+    with EphemeralCluster(2, config={"kstore.durable": "true"}) as cluster:
+        cluster.create_topic("t", replicas=2)
+        write(cluster.bootstrap_servers, "t", [b"first"])
+        write(cluster.bootstrap_servers, "t", [b"second"])
+        for node in cluster._nodes.all:
+            assert node.host.logs.logs["t", 0].recovery_point == 2
+            assert not node.context.journals.keepers
 
 
 @pytest.mark.parametrize(

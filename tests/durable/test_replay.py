@@ -144,6 +144,21 @@ def test_copy_of_a_running_broker_has_a_first_part_and_all_after_a_second_pass(
     assert (found, damage(copy)) == (written[: max(5, len(found))], set())
 
 
+@pytest.mark.program("rsync")
+def test_second_pass_after_a_kill_copies_the_journal_whose_size_has_not_changed(tmp_path, caplog):
+    source, copy = tmp_path / "data", tmp_path / "copy"
+    with durable_broker(source) as broker:
+        broker.create("t", retention_ms=-1)
+        assert produce(broker, VALUES[0]) == 0
+        subprocess.run(["rsync", "-a", f"{source}/.", copy], check=True)
+        for value in VALUES[1:]:
+            assert produce(broker, value) == 0
+        killed = shutil.copytree(source, tmp_path / "killed")
+    os.truncate(killed / "t-0" / FIRST, (copy / "t-0" / FIRST).stat().st_size)
+    subprocess.run(["rsync", "-a", "-c", "--delete", f"{killed}/.", copy], check=True)
+    assert (values(copy), errors(caplog), leftovers(copy)) == (VALUES, "", [])
+
+
 def use_without_journal(path, *, ends_cleanly):
     """Does what release 0.7 does: it ignores the journal, and gives the offsets to other records."""
     (path / JOURNAL_DIR).rename(hidden := path.with_name("hidden"))
