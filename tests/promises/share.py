@@ -10,7 +10,10 @@ from pathlib import Path
 import pytest
 
 import kstore
+from tests.durable.crashed import VALUES, crash, leftovers, values
 from tests.embedded.logs import fill_flushed, open_log, zeros_of
+from tests.judge.records import values_in, write
+from tests.promises.writing import old_server
 
 OPEN = """
 import sys, kstore
@@ -122,6 +125,16 @@ def test_old_release_opens_a_killed_log_with_zeros(tmp_path, old, kind):
     with member(old, killed, kind, APPEND) as process:
         assert appends_and_reads(process, 1)
     assert kstore.Log.open(killed, readonly=True).end_offset == 301
+
+
+def test_old_release_finds_every_record_of_a_killed_durable_broker(tmp_path, old):
+    """It leaves the journal alone, and what it appends survives the later replay."""
+    killed = crash(tmp_path / "running", tmp_path / "killed", loses=False)
+    with old_server(old, killed, {"log.retention.ms": "-1"}) as server:
+        assert "version=0.7" in server.log_text()
+        assert values_in(server.bootstrap, "t") == VALUES
+        write(server.bootstrap, "t", [b"old release"])
+    assert (values(killed), leftovers(killed)) == ([*VALUES, b"old release"], [])
 
 
 # --- cursors ---
