@@ -73,9 +73,11 @@ def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
 
 
 @pytest.mark.extended
-def test_brokers_get_the_address_of_the_store(playbooks: Path) -> None:
-    (playbooks / "server.properties").write_bytes(render(playbooks, kstore_remote_url="file:///mnt/archive")[0])
+def test_brokers_get_the_address_of_the_store_and_the_durable_setting(playbooks: Path) -> None:
+    text = render(playbooks, kstore_remote_url="file:///mnt/archive", kstore_durable=True)[0]
+    (playbooks / "server.properties").write_bytes(text)
     config = ServerConfig.from_file(str(playbooks / "server.properties"))
+    assert (config.is_durable, config.default_log_config.flush_messages) == (True, 1)
     assert (config.remote_store.address, config.warnings, config.notes) == ("file:///mnt/archive", [], [])
 
 
