@@ -65,7 +65,7 @@ def error_of_iteration(log: kstore.Log | kstore.ReadonlyLog) -> type[Exception] 
     return None
 
 
-@pytest.mark.parametrize("compression", ["none", "lz4"])
+@pytest.mark.parametrize("compression", ["none", "lz4", "zstd"])
 @pytest.mark.parametrize("batches_per_part", [1, 3])
 def test_damage_on_both_sides_of_each_cut_is_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, compression: str, batches_per_part: int
@@ -181,6 +181,20 @@ def test_small_partitions_share_a_batch(tmp_path: Path) -> None:
         for number in range(20):
             fill(store.log("orders", number), number % 3)
         assert [batch.num_rows for batch in store.scan("orders").to_reader()] == [19]
+
+
+def test_damage_at_the_cuts_between_small_partitions_is_reported(tmp_path: Path) -> None:
+    with kstore.LogStore.open(tmp_path) as store:
+        store.create("t", partitions=3)
+        for number in 2 * [0, 1, 2]:
+            store.log("t", number).extend([b"value"] * 3)
+        assert len(list(store.scan("t").to_reader())) == 1
+        for path in sorted(tmp_path.glob("t-?/*.log")):
+            for position in (HEADER_SIZE - 1, path.stat().st_size - 1):
+                flip(path, position)
+                with pytest.raises(kstore.CorruptRecordError):
+                    store.scan("t").to_reader().read_all()
+                flip(path, position)
 
 
 def test_few_large_records_are_cut_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
