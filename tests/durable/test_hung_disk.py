@@ -5,6 +5,7 @@ from confluent_kafka import Producer
 
 from kstore.log.file_table import JOURNAL_DIR
 from tests.chaos.disk import Disk, environment_of, why_disks_cannot_fail
+from tests.judge.heartbeats import GroupClient
 from tests.judge.java import wait_until
 from tests.judge.kstore import KstoreServer
 from tests.judge.records import values_in
@@ -28,6 +29,9 @@ def test_hung_round_is_acknowledged_only_when_the_disk_responds(tmp_path):
         wait_until(lambda: "the journal is ready" in server.log_text(), timeout=60, what="the journal")
         with WireClient(server.port) as client:
             create_topic(client, "t", 1)
+        # A fetch can wait behind the search for a coordinator, so the offsets topic must exist before the hang.
+        with GroupClient(server.port) as client:
+            client.wait_for_coordinator()
         producer = Producer({"bootstrap.servers": server.bootstrap, "enable.idempotence": True})
         send(b"direct")
         assert not producer.flush(30)
