@@ -117,7 +117,7 @@ class Machine:
         self.live(UNLIMITED, closes=True)
         self.live_and_leave_entries()
         self.disk.cut_power(self.chance)
-        assert self.cut_power_in_replay(self.chance.randrange(3))
+        was_cut_in_replay = self.cut_power_in_replay(self.chance.randrange(3))
         for _ in range(LIVES):
             self.live(self.chance.randrange(self.chance.choice([30, 400, 1200])))
             if self.chance.random() < 0.8:
@@ -127,6 +127,7 @@ class Machine:
         for root in self.roots:
             assert not list(root.glob(f"{JOURNAL_DIR}*"))
         assert not (found := [each for each in kstore.verify(*self.roots) if each.is_damage]), found
+        assert was_cut_in_replay
 
 
 if __name__ == "__main__":
