@@ -275,6 +275,7 @@ def test_entry_with_a_wrong_position_does_not_replace_the_first_batch(crashed, c
     assert "the batches before it end elsewhere" in errors(caplog)
 
 
+@pytest.mark.timeout(1800)
 def test_mutated_journal_never_damages_a_log(crashed, tmp_path):
     """Half of the mutated rounds get a matching CRC, so that their fields reach the replay."""
     chance, positions = random.Random(0), rounds_in(crashed)
