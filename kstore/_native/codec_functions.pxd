@@ -1,4 +1,3 @@
-from kstore._native.libkstore cimport ks_lz4_decoder, ks_zstd_library
+from kstore._native.libkstore cimport ks_lz4_decoder
 
 cdef ks_lz4_decoder find_lz4() except? NULL
-cdef const ks_zstd_library *find_zstd() except? NULL

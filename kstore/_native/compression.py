@@ -49,13 +49,11 @@ def compress_pieces(codec: int, pieces: Iterable[Buffer], level: int | None = No
     return _codec_of(codec).compress_pieces(pieces, _level(codec, level))
 
 
-def library_paths(codec: int) -> Iterator[str]:
-    """The compiled modules of the codec's package that may contain its C library, or link to it."""
-    package = _codec_of(codec).library
-    for name in _CODECS[codec].compiled_modules:
-        spec = PathFinder.find_spec(f"{package}.{name}", sys.modules[package].__path__)  # finds, does not import
-        if spec is not None and spec.origin is not None:
-            yield spec.origin
+def lz4_module_path() -> str | None:
+    """The compiled module of the package lz4, which contains its C library or links to it."""
+    package = _codec_of(LZ4).library
+    spec = PathFinder.find_spec(f"{package}._frame", sys.modules[package].__path__)
+    return None if spec is None else spec.origin
 
 
 def _level(codec: int, level: int | None) -> int:
@@ -66,7 +64,6 @@ class _Codec(NamedTuple):
     library: str
     new_compressor: Callable[[int], Compress]
     compress_pieces: Callable[[Iterable[Buffer], int], Iterator[bytes]]
-    compiled_modules: tuple[str, ...] = ()
 
 
 def _codec_of(codec: int) -> _Codec:
@@ -190,6 +187,6 @@ def _compress_zstd_pieces(pieces: Iterable[Buffer], level: int) -> Iterator[byte
 _CODECS: dict[int, _Codec] = {
     GZIP: _Codec("zlib", _gzip_compressor, _compress_gzip_pieces),
     SNAPPY: _Codec("snappy", _snappy_compressor, _compress_snappy_pieces),
-    LZ4: _Codec("lz4.frame", _lz4_compressor, _compress_lz4_pieces, ("_frame",)),
-    ZSTD: _Codec("zstandard", _zstd_compressor, _compress_zstd_pieces, ("backend_c", "_cffi")),
+    LZ4: _Codec("lz4.frame", _lz4_compressor, _compress_lz4_pieces),
+    ZSTD: _Codec("zstandard", _zstd_compressor, _compress_zstd_pieces),
 }

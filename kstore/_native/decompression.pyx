@@ -4,8 +4,8 @@ The input is not trusted. Output comes in pieces, so memory stays small whatever
 can be several GB. A caller that must not work for long sets `max_bytes`. A small batch is one piece, from one call of
 its library.
 
-The check of a whole batch needs no pieces. For usual lz4 frames and large zstd frames it calls the library's C
-functions with one release of the GIL, through one buffer that stays in the processor's cache (`walk_directly`).
+The check of a whole batch needs no pieces. For usual lz4 frames it calls the library's C function with one release of
+the GIL, through one buffer that stays in the processor's cache (`walk_directly`). With zstd that saves no time.
 
 The readers accept what Kafka's readers accept, including bytes behind the end of gzip, snappy and lz4 data. A library
 is imported when it is first used, because starting a broker needs none.
@@ -20,7 +20,7 @@ from cpython.pyport cimport PY_SSIZE_T_MAX
 from libc.stdint cimport int64_t, uint8_t, uint32_t
 from libc.string cimport memcmp
 
-from kstore._native.codec_functions cimport find_lz4, find_zstd
+from kstore._native.codec_functions cimport find_lz4
 from kstore._native.libkstore cimport (
     KS_LZ4_BLOCK_SIZE,
     KS_LZ4_HEADER_SIZE,
@@ -30,9 +30,6 @@ from kstore._native.libkstore cimport (
     ks_lz4_open,
     ks_lz4_read,
     ks_records_walk,
-    ks_zstd_decoder,
-    ks_zstd_feed,
-    ks_zstd_library,
 )
 
 from kstore._native.compression import XERIAL_HEADER
@@ -57,7 +54,7 @@ cdef object zlib = None, snappy = None, lz4_frame = None, zstandard = None
 
 # Contexts are reused, because one for zstd costs 10 to 40 us to make. A reader takes its context out of the list,
 # because a context serves one operation at a time.
-cdef list idle_lz4_contexts = [], idle_zstd_contexts = [], idle_zstd_decoders = []
+cdef list idle_lz4_contexts = [], idle_zstd_contexts = []
 
 keep_freed_pieces(8 * PIECE_SIZE)
 
@@ -473,40 +470,6 @@ cdef enum:
     ZSTD_BLOCK_MAX = 128 * 1024  # what one block decompresses to at most
     ZSTD_SMALL_FRAME_SIZE = 4 * 1024
     ZSTD_SMALL_CONTENT_SIZE = 64 * 1024
-    # A smaller frame is seldom more than one piece, so it is not worth a second look at its blocks.
-    ZSTD_WALKED_FRAME_SIZE = 16 * 1024
-    # A decoder keeps the memory of its window, so it is not reused after a larger one. Levels up to 19 need no more.
-    ZSTD_KEPT_WINDOW_SIZE = 8 * 1024 * 1024
-
-
-@cython.final
-@cython.no_gc
-cdef class _ZstdDecoder:
-    """A context of the C library, with its buffer."""
-
-    cdef ks_zstd_decoder state
-
-    def __dealloc__(self):
-        if self.state.context != NULL:
-            self.state.library.destroy(self.state.context)
-
-
-cdef _ZstdDecoder take_zstd_decoder(const ks_zstd_library *library):
-    if idle_zstd_decoders:
-        return idle_zstd_decoders.pop()
-    cdef _ZstdDecoder decoder = _ZstdDecoder.__new__(_ZstdDecoder)
-    decoder.state.library, decoder.state.context = library, library.create()
-    if decoder.state.context == NULL:
-        raise MemoryError()
-    return decoder
-
-
-cdef int load_zstandard() except -1:
-    global zstandard
-    if zstandard is None:
-        load("zstandard")
-        import zstandard
-    return 0
 
 
 @cython.final
@@ -521,41 +484,11 @@ cdef class _ZstdReader(_Reader):
         if self.context is not None:
             idle_zstd_contexts.append(self.context)
 
-    cdef bint walk(self, ks_records_walk *walk) except -1:
-        cdef const ks_zstd_library *library = find_zstd() if self.input.size >= ZSTD_WALKED_FRAME_SIZE else NULL
-        cdef int64_t size
-        if library == NULL or not self.is_one_stream():
-            return False
-        cdef _ZstdDecoder decoder = take_zstd_decoder(library)
-        cdef const uint8_t *frame = self.input.data
-        with nogil:
-            size = ks_zstd_feed(&decoder.state, frame, frame + self.input.size, walk, self.bytes_left)
-        if size < 0:
-            return False
-        self.reserve(size)
-        if zstandard.get_frame_parameters(self.input.select(0, self.input.size)).window_size <= ZSTD_KEPT_WINDOW_SIZE:
-            idle_zstd_decoders.append(decoder)  # Only the end of a frame leaves it ready for the next one.
-        return True
-
-    cdef bint is_one_stream(self) except -1:
-        """True for a single frame that is decoded block by block. The library judges other frames by other rules."""
-        cdef Py_ssize_t parts_left = self.parts_left
-        load_zstandard()
-        try:
-            if self.input.little_endian(0, ZSTD_MAGIC_SIZE) != ZSTD_MAGIC:
-                return False
-            self.begin_part()
-            most = self.skip_frame()
-            declared = zstandard.frame_content_size(self.input.select(0, self.position))
-            is_large = most > self.piece_size and (declared < 0 or self.piece_size < declared <= most)
-            return is_large and self.position == self.input.size
-        except (DecompressionError, DecompressionLimitError, zstandard.ZstdError):
-            return False
-        finally:
-            self.position, self.parts_left = 0, parts_left
-
     cdef bytes read_piece(self):
-        load_zstandard()
+        global zstandard
+        if zstandard is None:
+            load("zstandard")
+            import zstandard
         if self.context is None:
             self.context = idle_zstd_contexts.pop() if idle_zstd_contexts else zstandard.ZstdDecompressor()
         try:

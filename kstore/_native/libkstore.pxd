@@ -147,21 +147,6 @@ cdef extern from "ks_lz4.h" nogil:
     int64_t ks_lz4_read(ks_lz4_frame *frame, uint8_t *out, int64_t count)
     bint ks_lz4_feed(ks_lz4_frame *frame, ks_records_walk *walk, uint8_t *buffer, int64_t max_bytes)
 
-cdef extern from "ks_zstd.h" nogil:
-    struct ks_zstd_range:
-        pass
-    struct ks_zstd_library:
-        void *(*create)() noexcept
-        size_t (*destroy)(void *context) noexcept
-        size_t (*decode)(void *context, ks_zstd_range *out, ks_zstd_range *data) noexcept
-        unsigned (*is_error)(size_t result) noexcept
-    struct ks_zstd_decoder:
-        const ks_zstd_library *library
-        void *context
-    int64_t ks_zstd_feed(
-        ks_zstd_decoder *decoder, const uint8_t *p, const uint8_t *limit, ks_records_walk *walk, int64_t max_bytes
-    )
-
 cdef extern from "ks_index.h" nogil:
     enum:
         KS_OFFSET_ENTRY

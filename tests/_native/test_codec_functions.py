@@ -1,4 +1,4 @@
-"""The C functions of lz4 and zstd beside the packages' readers, which do the work if a build hides the functions."""
+"""The C function of lz4 beside the package's reader, which does the work if a build hides the function."""
 
 import subprocess
 import sys
@@ -7,58 +7,52 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from ctypes.util import find_library
-from functools import cache
-from mmap import PAGESIZE
-from pathlib import Path
 from random import Random
 
 import lz4.block
 import lz4.frame
 import pytest
-import zstandard
 
 from kstore._native import compression, decompression
 from kstore._native.batches.batch import HEADER_SIZE, RecordBatch
 from kstore._native.batches.builder import finish_packed
 from kstore._native.codec_functions import forget_functions, has_functions
 from kstore._native.compression import compress
-from kstore._native.compression_types import COMPRESSION_NAMES, LZ4, ZSTD
+from kstore._native.compression_types import LZ4
 from kstore._native.decompression import decompress_pieces
 from kstore.errors import KafkaError
 from tests._native.odd_compressed import WRITERS, damage
 from tests._native.test_decompression import seeds
 from tests.judge.wire_client import batch
 
-EACH_CODEC = pytest.mark.parametrize("codec", [LZ4, ZSTD], ids=COMPRESSION_NAMES.__getitem__)
 BLOCK_SIZE = 64 * 1024
 FRAME_HEADER, END_MARK = bytes.fromhex("04224d18604082"), bytes(4)
 NOT_COMPRESSED = 1 << 31
 
 
-def require_functions(codec: int) -> None:
-    if not has_functions(codec):
+def require_functions() -> None:
+    if not has_functions(LZ4):
         pytest.skip("this build of the package hides its functions")
 
 
 @contextmanager
-def libraries_at(*paths: str) -> Iterator[None]:
+def library_at(path: str | None) -> Iterator[None]:
     try:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(compression, "library_paths", lambda codec: paths)
+            patch.setattr(compression, "lz4_module_path", lambda: path)
             forget_functions()
             yield
     finally:
         forget_functions()
 
 
-def packed_batch(plain: bytes, codec: int, frame: bytes) -> RecordBatch:
-    return RecordBatch(finish_packed(bytearray(plain[:HEADER_SIZE] + frame), codec))
+def packed_batch(plain: bytes, frame: bytes) -> RecordBatch:
+    return RecordBatch(finish_packed(bytearray(plain[:HEADER_SIZE] + frame), LZ4))
 
 
-def usual_batch(codec: int, value: bytes) -> RecordBatch:
+def usual_batch(value: bytes) -> RecordBatch:
     plain = batch([(1, None, value)])
-    return packed_batch(plain, codec, compress(codec, plain[HEADER_SIZE:]))
+    return packed_batch(plain, compress(LZ4, plain[HEADER_SIZE:]))
 
 
 def plain_batch(dice: Random) -> bytes:
@@ -80,30 +74,17 @@ def odd_lz4_frame(dice: Random, data: bytes) -> bytes:
     return b"".join([*parts, END_MARK])
 
 
-def odd_zstd_frame(dice: Random, data: bytes) -> bytes:
-    """It has a small window, or short blocks, or its header claims another window than the writer has used."""
-    options = zstandard.ZstdCompressionParameters.from_level(1, window_log=dice.choice((10, 17, 21)))
-    stream = zstandard.ZstdCompressor(compression_params=options).compressobj(dice.choice((-1, -1, len(data))))
-    step = dice.choice((300, 50_000, 1_000_000))
-    blocks = (
-        stream.compress(data[start : start + step]) + stream.flush(zstandard.COMPRESSOBJ_FLUSH_BLOCK)
-        for start in range(0, len(data), step)
-    )
-    frame = b"".join(blocks) + stream.flush()
-    return frame if dice.random() < 0.7 else frame[:5] + bytes([dice.choice((0, 7, 17, 18)) << 3]) + frame[6:]
-
-
-def odd_batch(codec: int, dice: Random) -> tuple[RecordBatch, int | None]:
+def odd_batch(dice: Random) -> tuple[RecordBatch, int | None]:
     """A batch whose records or frame may be damaged, and a limit for its size."""
     plain = plain_batch(dice)
     records = damage(dice, plain[HEADER_SIZE:]) if dice.random() < 0.2 else plain[HEADER_SIZE:]
-    write = dice.choice([None, None, WRITERS[codec], odd_lz4_frame if codec == LZ4 else odd_zstd_frame])
-    frame = compress(codec, records) if write is None else write(dice, records)
+    write = dice.choice([None, None, WRITERS[LZ4], odd_lz4_frame])
+    frame = compress(LZ4, records) if write is None else write(dice, records)
     for _ in range(dice.choice((0, 0, 1, 2))):
         frame = damage(dice, frame)
     size = len(records)
     limit = dice.choice((None, None, None, 2 << 20, size, max(0, size - 1), size // BLOCK_SIZE * BLOCK_SIZE, size // 2))
-    return packed_batch(plain, codec, frame), limit
+    return packed_batch(plain, frame), limit
 
 
 def outcome(results: Callable[[], Iterator[object]]) -> list[object]:
@@ -116,19 +97,7 @@ def outcome(results: Callable[[], Iterator[object]]) -> list[object]:
     return found
 
 
-@cache
-def batch_with_large_window() -> RecordBatch:
-    plain = batch([(1, None, Random(1).randbytes(20_000) * 15)])
-    stream = zstandard.ZstdCompressor().compressobj()
-    return packed_batch(plain, ZSTD, stream.compress(plain[HEADER_SIZE:]) + stream.flush())
-
-
 def outcomes(odd: RecordBatch, limit: int | None) -> dict[str, list[object]]:
-    if odd.compression == ZSTD:
-        # A context keeps the buffer of earlier frames. Its size decides about a frame that exceeds its own window or
-        # size, so the contexts of both ways get the same past.
-        batch_with_large_window().check_records()
-        list(batch_with_large_window().records())
     return {
         "check": outcome(lambda: iter([repr(odd.check_records(limit))])),
         "search": outcome(lambda: iter([odd.find_timestamp(1003, 0, limit)])),
@@ -137,15 +106,14 @@ def outcomes(odd: RecordBatch, limit: int | None) -> dict[str, list[object]]:
     }
 
 
-@EACH_CODEC
 @pytest.mark.timeout(3600)
-def test_both_ways_give_the_same_results_and_errors(codec: int) -> None:
-    require_functions(codec)
+def test_both_ways_give_the_same_results_and_errors() -> None:
+    require_functions()
     verdicts: Counter[str] = Counter()
     for seed in seeds(1000):
-        odd, limit = odd_batch(codec, Random(seed))
+        odd, limit = odd_batch(Random(seed))
         direct = outcomes(odd, limit)
-        with libraries_at():
+        with library_at(None):
             differing = [name for name, found in outcomes(odd, limit).items() if found != direct[name]]
         assert not differing, f"seed {seed}"
         (verdict,) = direct["check"]
@@ -157,18 +125,17 @@ def test_both_ways_give_the_same_results_and_errors(codec: int) -> None:
 
 @pytest.mark.parametrize("size", [1, BLOCK_SIZE, 900_000])
 def test_usual_lz4_frames_do_not_need_the_frame_reader(size: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    require_functions(LZ4)
+    require_functions()
     value = (Random(1).randbytes(100_000) + bytes(800_000))[:size]
-    usual = usual_batch(LZ4, value)
+    usual = usual_batch(value)
     monkeypatch.delattr(lz4.frame, "decompress_chunk")
     assert usual.check_records().count == 1
     assert [each.value for each in usual.records()] == [value]
 
 
-@EACH_CODEC
-def test_check_of_a_large_batch_makes_no_pieces(codec: int) -> None:
-    require_functions(codec)
-    usual = usual_batch(codec, Random(1).randbytes(30_000) * 30)
+def test_check_of_a_large_batch_makes_no_pieces() -> None:
+    require_functions()
+    usual = usual_batch(Random(1).randbytes(30_000) * 30)
     usual.check_records()
     tracemalloc.start()
     try:
@@ -178,59 +145,29 @@ def test_check_of_a_large_batch_makes_no_pieces(codec: int) -> None:
         tracemalloc.stop()
 
 
-@EACH_CODEC
-def test_threads_check_valid_and_damaged_batches_at_the_same_time(codec: int) -> None:
+def test_threads_check_valid_and_damaged_batches_at_the_same_time() -> None:
     def is_accepted(seed: int) -> bool:
         """Each second batch lacks the last byte of its records."""
         plain = plain_batch(Random(seed))
-        checked = packed_batch(plain, codec, compress(codec, plain[HEADER_SIZE : len(plain) - seed % 2]))
+        checked = packed_batch(plain, compress(LZ4, plain[HEADER_SIZE : len(plain) - seed % 2]))
         return isinstance(outcome(lambda: iter([checked.check_records().count]))[0], int)
 
     with ThreadPoolExecutor(3) as threads:
         assert list(threads.map(is_accepted, range(200))) == [True, False] * 100
 
 
-@EACH_CODEC
 @pytest.mark.parametrize("path", ["/no/such/file.so", compression.__file__, decompression.__file__])
-def test_readers_of_the_package_do_the_work_without_the_functions(codec: int, path: str) -> None:
+def test_readers_of_the_package_do_the_work_without_the_functions(path: str) -> None:
     value = Random(1).randbytes(30_000) * 30
-    usual = usual_batch(codec, value)
-    with libraries_at(path):
-        assert not has_functions(codec)
+    usual = usual_batch(value)
+    with library_at(path):
+        assert not has_functions(LZ4)
         assert usual.check_records().count == 1
         assert [each.value for each in usual.records()] == [value]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only the wheels for Linux are known to export them")
-@EACH_CODEC
-def test_the_package_exports_the_functions(codec: int) -> None:
+def test_the_package_exports_the_functions() -> None:
     """A new version that hides them would silently cost speed, and skip the tests above."""
-    script = f"from kstore._native.codec_functions import has_functions; assert has_functions({codec})"
+    script = f"from kstore._native.codec_functions import has_functions; assert has_functions({LZ4})"
     subprocess.run([sys.executable, "-c", script], check=True)
-
-
-def test_functions_of_zstd_are_not_mixed_with_a_global_copy() -> None:
-    if (library := find_library("zstd")) is None:
-        pytest.skip("the system has no libzstd")
-    script = f"""if True:
-        import ctypes
-        from kstore._native.codec_functions import has_functions
-        ctypes.CDLL({library!r}, ctypes.RTLD_GLOBAL)
-        assert not has_functions({ZSTD})
-    """
-    subprocess.run([sys.executable, "-c", script], check=True)
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="it reads /proc")
-def test_zstd_decoder_does_not_keep_a_very_large_window() -> None:
-    def mapped_bytes() -> int:
-        return int(Path("/proc/self/statm").read_text().split()[0]) * PAGESIZE
-
-    require_functions(ZSTD)
-    plain = batch([(1, None, Random(1).randbytes(600_000))])
-    parameters = zstandard.ZstdCompressionParameters(window_log=27)
-    stream = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
-    packed = packed_batch(plain, ZSTD, stream.compress(plain[HEADER_SIZE:]) + stream.flush())
-    before = mapped_bytes()
-    assert packed.check_records().count == 1
-    assert mapped_bytes() - before < 2**26
