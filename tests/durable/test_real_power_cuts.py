@@ -1,6 +1,7 @@
 """A durable broker loses power on real file systems, while librdkafka writes, commits and runs transactions."""
 
 import random
+import re
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -142,6 +143,8 @@ def test_nothing_is_lost_and_no_alarm_is_raised(file_system, tmp_path):
             assert clients.read("records", PARTITIONS) == sorted(clients.acknowledged)
             assert [value for _, _, value in clients.read("orders", 2)] == 2 * clients.committed
             server.stop()
-        assert [line for line in server.log_text().splitlines() if " ERROR " in line] == []
+        errors = [line for line in server.log_text().splitlines() if "level=ERROR" in line]
+        # A thread that has not stopped yet can notice that the disk has lost its power.
+        assert [line for line in errors if not re.search("is offline: flushing .*Input/output error", line)] == []
         assert replays == server.log_text().count("the journal has restored") > 0
         assert not [each for each in kstore.verify(server.log_directory) if each.is_damage]
