@@ -58,8 +58,18 @@ class Volume(NamedTuple):
         os.close(descriptor)
 
     def mount_again(self) -> None:
+        """Another program's mount namespace can keep the dead file system alive, and `mount` would reuse it."""
+        device = Path("/dev", self.block.name)
+
+        def is_unused() -> bool:
+            with suppress(OSError):
+                os.close(os.open(device, os.O_RDONLY | os.O_EXCL))
+                return True
+            return False
+
         run("umount", self.path)
-        run("mount", "-o", "noatime", Path("/dev", self.block.name), self.path)
+        wait_until(is_unused, timeout=600, what=f"{device} is not mounted anywhere")
+        run("mount", "-o", "noatime", device, self.path)
 
     @contextmanager
     def hanging(self) -> Iterator[None]:
