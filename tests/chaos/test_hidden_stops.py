@@ -82,6 +82,9 @@ def test_brokers_learn_of_a_topic_that_was_created_while_they_denied_the_control
 
 def test_status_names_what_stops_groups_producers_and_a_leader(tmp_path: Path, wait_for_status: WaitForStatus) -> None:
     with KraftCluster(tmp_path, kinds=(KSTORE, KSTORE)) as cluster:
+        # A broker reports only one failing request to its controller. That could be one that it forwards for the
+        # monitor, if the monitor's first round comes after new connections are refused.
+        cluster.monitor.stop()
         cluster.create_topic("orders", assignment=[[1, 2], [2, 1]])
         wait_for_status(cluster, 0)
 
