@@ -7,6 +7,7 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from kstore.errors import RequestTimedOutError
 from tests.fix_broker import Client
 from tests.judge import tiered_kafka
 from tests.judge.java import wait_until
@@ -37,8 +38,12 @@ def tools():
 
 
 def list_offset(client, timestamp):
+    """Repeats a timeout, because Kafka reports one if its search ends while `DelayedRemoteListOffsets` looks at it."""
     topics = [{"name": "t", "partitions": [{"partition_index": 0, "timestamp": timestamp}]}]
-    found = ask(client, "ListOffsets", 11, replica_id=-1, timeout_ms=30_000, topics=topics).topics[0].partitions[0]
+    for _ in range(3):
+        found = ask(client, "ListOffsets", 11, replica_id=-1, timeout_ms=30_000, topics=topics).topics[0].partitions[0]
+        if found.error_code != RequestTimedOutError.code:
+            break
     return found.error_code, found.offset, found.leader_epoch
 
 
