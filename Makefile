@@ -94,7 +94,8 @@ judges: peers
 # Four workers keep two cores busy, because many tests wait for other processes. Without bytecode each of them would
 # compile all tests. The faulthandler ends a worker that hangs within a client library, where pytest-timeout cannot.
 PARALLEL_PYTEST := PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n 4 --dist worksteal
-END_HANGS := -o faulthandler_timeout=360 -o faulthandler_exit_on_timeout=true
+HANG_S := 360
+END_HANGS = -o faulthandler_timeout=$(HANG_S) -o faulthandler_exit_on_timeout=true
 
 test: judges ## the tests for every change, in about ten minutes
 	$(PARALLEL_PYTEST) $(END_HANGS)
@@ -103,6 +104,8 @@ test-extended: judges ## longer tests, which CI runs after `make test`
 	@$(PYTHON) tests/setup/prepare.py fuse minio seaweedfs
 	$(PARALLEL_PYTEST) $(END_HANGS) -m "extended and not slow"
 
+# Its longest tests, such as the real power cuts, may take an hour.
+test-long: HANG_S := 3660
 test-long: judges ## the tests of `make test` and `make test-extended`, with many more random cases
 	@$(PYTHON) tests/setup/prepare.py fuse minio seaweedfs
 	KSTORE_LONG=1 $(PARALLEL_PYTEST) $(END_HANGS) -m "not slow"
