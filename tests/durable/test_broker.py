@@ -3,14 +3,17 @@
 import errno
 import os
 import shutil
+import threading
 
 import pytest
 
 import kstore
 from kstore._native.log.journal import BLOCK_BYTES
+from kstore.embedded import broker as embedded
 from kstore.errors import KafkaStorageError
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, JOURNAL_DIR
 from kstore.log.journal import journal
+from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.main import load_config, new_parser
 from kstore.server.waiting import journal_keeper
@@ -21,6 +24,7 @@ from tests.fix_metrics import collect
 from tests.judge.java import wait_until
 from tests.judge.records import write
 from tests.ordinary import clients
+from tests.server.log_dir_moves.test_log_dir_moves import move
 from tests.server.shares.share_clients import ACCEPT, Queue, configure
 
 SECRET = b"a value that must go"
@@ -123,6 +127,28 @@ def test_clean_stop_removes_the_journal(broker, tmp_path):
     fill(broker)
     broker.close()
     assert (leftovers(tmp_path / "data"), (tmp_path / "data" / CLEAN_SHUTDOWN_FILE).exists()) == ([], True)
+
+
+def test_stop_raises_no_alarm_about_a_move_that_waits_for_a_checkpoint(tmp_path, monkeypatch, caplog):
+    def sync_during_the_stop(jobs, run=journal_keeper._run_evenly):
+        is_waiting.set()
+        wait_until(lambda: context.log_dir_moves.pace.stopping, timeout=30, what="the stop")
+        run(jobs)
+
+    # Only `kstore-server` takes several directories.
+    monkeypatch.setattr(embedded, "config_of", lambda path, keys, **_: ServerConfig.from_arguments(path, 0, keys))
+    monkeypatch.setattr(embedded, "App", lambda config, **_: App(config))
+    roots, is_waiting = [tmp_path / "a", tmp_path / "b"], threading.Event()
+    with kstore.Broker(roots[0], config={"log.dirs": ",".join(map(str, roots))}, durable=True) as broker:
+        context = broker._host.app.context
+        keepers = context.journals.keepers.values()
+        wait_until(lambda: all(each.journal.ready for each in keepers), timeout=60, what="the journals are ready")
+        monkeypatch.setattr(journal_keeper, "_run_evenly", sync_during_the_stop)
+        fill(broker)
+        with Client(broker.port) as client:
+            assert move(client, "t", next(root for root in roots if not (root / "t-0").exists())) == 0
+        assert is_waiting.wait(30)
+    assert [each.message for each in caplog.records if each.levelname == "ERROR"] == []
 
 
 def test_journal_gives_its_space_back_and_returns_later(broker, tmp_path, monkeypatch, caplog):
