@@ -195,7 +195,8 @@ class Segment(SegmentFiles):
         self.time_index.truncate_to(offset)
         self.txn_index.truncate_to(offset)
         last_offset, position = self.offset_index.lookup(LONG_MAX)
-        if not leads_to(self, last_offset, position):
+        has_lost_position = position == 0 and self.offset_index.entries > 1
+        if has_lost_position or not leads_to(self, last_offset, position):
             raise CorruptIndexError(f"no batch for offset index entry {last_offset} at position {position}")
         self.max_timestamp, self.max_timestamp_offset = self.time_index.last_entry
         if not is_time_of(self, self.max_timestamp_offset, self.max_timestamp):

@@ -164,6 +164,20 @@ def test_recovered_indexes_equal_the_original_ones(tmp_path: Path, recovery_poin
     assert log.leader_epoch_cache.entries == undisturbed.leader_epoch_cache.entries
 
 
+def test_last_index_entry_that_has_lost_its_position_is_rebuilt(tmp_path: Path) -> None:
+    config = LogConfig(index_interval_bytes=1)
+    log = open_log(tmp_path / "topic-0", config)
+    for number in range(6):
+        append(log, batch(timestamp=NOW + number))
+    log.flush(now_ms=NOW)
+    log.close()
+    index = tmp_path / "topic-0" / "00000000000000000000.index"
+    whole = index.read_bytes()
+    index.write_bytes(whole[:-12] + bytes(4))
+    recover(tmp_path / "topic-0", config, recovery_point=6).close()
+    assert index.read_bytes() == whole
+
+
 def test_recovery_twice_changes_nothing(tmp_path: Path) -> None:
     directory = tmp_path / "topic-0"
     crash(write(directory, 18))
