@@ -19,6 +19,8 @@ HAS_POLLER = True
 JOINS_REAL_CLUSTERS = True
 MEMORY_DIRECTORY = "/dev/shm"
 DIRECT_READS = os.O_DIRECT
+# A Python that was built for an old glibc, such as some of conda's, lacks these two in `os`.
+SEEK_DATA, SEEK_HOLE = 3, 4
 DAMAGE_ERRNOS: tuple[int, ...] = (errno.EUCLEAN,)
 # The number of descriptors that stands for no limit, and the one that a broker within a program asks for.
 MOST_DESCRIPTORS, GUEST_DESCRIPTORS = 1 << 30, 0

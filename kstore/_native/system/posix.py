@@ -15,6 +15,7 @@ SHARED_FORMAT = "portable 1"
 KEEPS_LOCKS_APART = BINDS_HELD_ADDRESS = HAS_POLLER = JOINS_REAL_CLUSTERS = False
 MEMORY_DIRECTORY = ""
 DIRECT_READS = 0
+SEEK_DATA, SEEK_HOLE = (4, 3) if os.uname().sysname == "Darwin" else (3, 4)
 DAMAGE_ERRNOS = ()
 # OPEN_MAX of macOS, whose kernel caps a higher limit without a word. A process begins with 256 there.
 MOST_DESCRIPTORS = GUEST_DESCRIPTORS = 10_240

@@ -12,6 +12,7 @@ from enum import Enum
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
+from kstore._native.system import calls
 from kstore.log.segment.batch_walk import Readable, find_batch, is_large_batch
 
 ZEROS = bytes(16 * 1024)
@@ -107,7 +108,7 @@ def _start_of_last_hole(descriptor: int, size: int) -> int:
     position = 0
     try:
         while position < size:
-            position = os.lseek(descriptor, os.lseek(descriptor, position, os.SEEK_DATA), os.SEEK_HOLE)
+            position = os.lseek(descriptor, os.lseek(descriptor, position, calls.SEEK_DATA), calls.SEEK_HOLE)
     except OSError as error:
         if error.errno == errno.ENXIO:
             return position
