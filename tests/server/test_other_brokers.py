@@ -1,6 +1,7 @@
 """Requests of transaction coordinators to other brokers."""
 
 import asyncio
+from contextlib import closing
 from types import SimpleNamespace
 from typing import Any
 
@@ -58,10 +59,11 @@ def test_request_on_a_silent_connection_ends_soon_and_the_next_one_waits_longer(
             cluster: Any = SimpleNamespace(
                 broker_epoch=5, endpoint_of=lambda _id: BrokerEndpoint("PLAINTEXT", "127.0.0.1", port)
             )
-            others = OtherBrokers(cluster, node_id=1, new_client=plain_client)
-            for timeout_ms in ("20", "[34].", "[678]."):
-                with pytest.raises(BrokerUnreachableError, match=f"within {timeout_ms} ms"):
-                    await others.ask(2, WriteTxnMarkersRequest(markers=[]), 1)
+            # Newer Pythons wait for all connections when the server closes, so the last replacement must not stay open.
+            with closing(OtherBrokers(cluster, node_id=1, new_client=plain_client)) as others:
+                for timeout_ms in ("20", "[34].", "[678]."):
+                    with pytest.raises(BrokerUnreachableError, match=f"within {timeout_ms} ms"):
+                        await others.ask(2, WriteTxnMarkersRequest(markers=[]), 1)
 
     asyncio.run(ask())
 
