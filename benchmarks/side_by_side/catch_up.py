@@ -15,7 +15,7 @@ from benchmarks.runner import KSTORE, PEER, WarmUp, run_pairs, say
 from benchmarks.side_by_side.bare import copy_seconds
 from benchmarks.side_by_side.cluster import IDS, Cluster, rotated, started
 from benchmarks.side_by_side.load import BATCH_16K, COMMON, load, settle_disk
-from benchmarks.side_by_side.machine import disk_read_bytes, used_memory
+from benchmarks.side_by_side.machine import disk_read_bytes, kept_in_cache, used_memory
 from benchmarks.side_by_side.sendfile import sendfile_seconds
 from benchmarks.side_by_side.setup import Setup
 
@@ -67,7 +67,14 @@ def measure(setup: Setup, names: Sequence[str]) -> list[Figure]:
         leaders = [broker for broker in IDS if broker != away]
         assignment = [[leaders[index % 2], leaders[1 - index % 2], away] for index in range(PARTITIONS)]
         with cluster.topic("catch-up", assignment) as topic:
-            return follow(cluster, topic, away, scale.records, setup.workplace)
+            fall_behind(cluster, topic, away, scale.records)
+            segments = [
+                path
+                for index, (leader, *_) in enumerate(assignment)
+                for path in sorted(cluster.brokers[leader].log_directory.glob(f"{topic}-{index}/*.log"))
+            ]
+            with kept_in_cache(segments):
+                return follow(cluster, topic, away, segments, setup.workplace)
 
     with ExitStack() as stack:
         clusters = {
@@ -91,22 +98,28 @@ def warm_up(cluster: Cluster, seconds: float) -> None:
             load("produce", cluster, topic=topic, records=150_000, partitions=WARM_UP_PARTITIONS, **PRODUCER)
 
 
-def follow(cluster: Cluster, topic: str, away: int, records: int, workplace: Path) -> CatchUp:
-    """Stops the broker `away`, writes the records, and starts it again."""
+def leaders_without(cluster: Cluster, away: int) -> Leaders:
+    staying = [broker for number, broker in cluster.brokers.items() if number != away]
+    return Leaders(",".join(broker.bootstrap for broker in staying), tuple(broker.pid for broker in staying))
+
+
+def fall_behind(cluster: Cluster, topic: str, away: int, records: int) -> None:
+    """Stops the broker `away`, and writes the records without it."""
     cluster.brokers[away].stop(timeout=120)
     cluster.wait_for_isr(topic, 2)
-    staying = [broker for number, broker in cluster.brokers.items() if number != away]
-    leaders = Leaders(",".join(broker.bootstrap for broker in staying), tuple(broker.pid for broker in staying))
-    load("produce", leaders, topic=topic, records=records, partitions=PARTITIONS, **PRODUCER)
+    load("produce", leaders_without(cluster, away), topic=topic, records=records, partitions=PARTITIONS, **PRODUCER)
     settle_disk()
-    other = next(broker for broker in IDS if broker != away)
-    size = cluster.log_bytes(other, topic)
-    files = sorted(cluster.brokers[other].log_directory.glob(f"{topic}-*/*.log"))
+
+
+def follow(cluster: Cluster, topic: str, away: int, segments: Sequence[Path], workplace: Path) -> CatchUp:
+    """Times two plain copies of the leaders' `segments`, and then starts the broker `away` again."""
+    leaders = leaders_without(cluster, away)
+    size = cluster.log_bytes(next(broker for broker in IDS if broker != away), topic)
     memory_bytes = size + size // 5
     used_memory(memory_bytes).close()
-    reference = sendfile_seconds(files, workplace / "sendfile")
+    reference = sendfile_seconds(segments, workplace / "sendfile")
     used_memory(memory_bytes).close()
-    bare = copy_seconds(files, workplace / "bare.log")
+    bare = copy_seconds(segments, workplace / "bare.log")
     settle_disk()
     before = cluster.log_bytes(away, topic)
     read_before = sum(map(disk_read_bytes, leaders.pids))

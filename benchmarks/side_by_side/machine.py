@@ -4,11 +4,13 @@ import mmap
 import os
 import platform
 import subprocess
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 TICKS = os.sysconf("SC_CLK_TCK")
+MAP_LOCKED = 0x2000  # Python's `mmap` does not export it.
 
 
 class ProcessTimes(NamedTuple):
@@ -62,6 +64,20 @@ def used_memory(size: int) -> mmap.mmap:
         memory.madvise(mmap.MADV_HUGEPAGE)  # They are freed in a few milliseconds.
     memory[:: mmap.PAGESIZE] = bytes(size // mmap.PAGESIZE)
     return memory
+
+
+@contextmanager
+def kept_in_cache(files: Sequence[Path]) -> Iterator[None]:
+    """Reads the files into the page cache and locks them there, because some hosts drop idle pages within a minute.
+
+    Only root may lock that much memory. For other users the files stay as they are.
+    """
+    with ExitStack() as stack:
+        for path in files:
+            if path.stat().st_size:
+                with path.open("rb") as file, suppress(BlockingIOError, PermissionError):
+                    stack.enter_context(mmap.mmap(file.fileno(), 0, mmap.MAP_SHARED | MAP_LOCKED, mmap.PROT_READ))
+        yield
 
 
 def describe() -> dict[str, str]:
