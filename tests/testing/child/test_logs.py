@@ -1,7 +1,9 @@
 """The test's logging gets the records of the brokers, in both modes."""
 
 import ctypes
+import errno
 import logging
+import os
 import socket
 import struct
 import threading
@@ -83,11 +85,14 @@ def test_client_that_holds_the_gil_gets_a_response_that_causes_records(kstore_br
     join(raw, "first")
     caplog.set_level(logging.INFO)
     request = ClientConnection("raw").request(join_request("orders"), 3)
-    library = ctypes.PyDLL(None)  # its calls keep the GIL
+    library = ctypes.PyDLL(None, use_errno=True)  # its calls keep the GIL
     with socket.create_connection((kstore_broker.host, kstore_broker.port)) as connection:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 60, 0))
         library.send(connection.fileno(), request, len(request), 0)
-        assert library.recv(connection.fileno(), ctypes.create_string_buffer(4), 4, 0) == 4
+        while (received := library.recv(connection.fileno(), ctypes.create_string_buffer(4), 4, 0)) < 0:
+            # Linux never restarts a call on a socket with a timeout after a signal.
+            assert ctypes.get_errno() == errno.EINTR, os.strerror(ctypes.get_errno())
+        assert received == 4
     wait_until(lambda: "orders" in caplog.text, timeout=60, what="the late records")
 
 
