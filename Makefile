@@ -191,12 +191,12 @@ cluster-test: peers ## clusters on a real ZooKeeper
 	$(BIN)/pytest -q tests/zk tests/chaos
 
 # Three brokers under load and random faults for MINUTES. SEED=n repeats an earlier run. BESIDE_KAFKA=1 makes one of
-# the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.4 in place of ZooKeeper. MAPPED=1 turns on
-# mapped appends, and TIERED=1 tiered storage. A failure leaves all directories and logs, and says where.
+# the three an Apache Kafka broker. KRAFT=1 puts three controllers of Kafka 4.4 in place of ZooKeeper. TIERED=1 turns on
+# tiered storage. A failure leaves all directories and logs, and says where.
 chaos: peers ## three brokers under random faults: MINUTES=n
 	$(BIN)/python -m tests.chaos --minutes $(or $(MINUTES),60) $(if $(SEED),--seed $(SEED)) \
 		$(if $(BESIDE_KAFKA),--kafka) $(if $(KRAFT),--kraft) $(if $(ROLLING),--rolling-restarts) \
-		$(if $(MAPPED),--mapped-appends) $(if $(TIERED),--tiered)
+		$(if $(TIERED),--tiered)
 
 # One broker at transaction version 2, with kills and late EndTxn requests, for MINUTES.
 chaos-version-2: peers ## the same for transaction version 2
@@ -278,7 +278,7 @@ sanitize: $(VENV)/.test ## the native code under AddressSanitizer and UBSan
 	    -o "pythonpath=$(SANITIZED) ." tests/_native tests/replica tests/log/partition \
 	    tests/embedded/reading tests/embedded/queues tests/embedded/test_arguments.py tests/embedded/test_batch.py \
 	    tests/embedded/shared tests/damage/test_unchecked_bytes.py tests/embedded/verifying tests/cli/repair/test_log_repair.py \
-	    tests/log/storage/test_writeback.py tests/log/test_mapped_appends.py tests/embedded/test_batch_backlog.py \
+	    tests/log/storage/test_writeback.py tests/log/test_zeros_at_the_end.py tests/embedded/test_batch_backlog.py \
 	    tests/embedded/zeros --ignore tests/embedded/zeros/test_disks.py \
 	    tests/server/network/test_event_loop.py \
 	    tests/remote/test_fuzz.py \

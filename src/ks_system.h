@@ -27,7 +27,6 @@
 #include <sys/mman.h>
 
 #define KS_SEND_MORE MSG_MORE
-#define KS_NO_ACCESS_TIME O_NOATIME
 #define KS_HAS_ARM_CRC (getauxval(AT_HWCAP) & HWCAP_CRC32) /* reads memory, without a system call */
 #define ks_prefer_large_pages(memory, size) madvise(memory, size, MADV_HUGEPAGE)
 
@@ -46,7 +45,6 @@ enum { KS_READABLE = EPOLLIN, KS_WRITABLE = EPOLLOUT, KS_BROKEN = EPOLLERR | EPO
 #else
 
 #define KS_SEND_MORE 0
-#define KS_NO_ACCESS_TIME 0
 #ifdef __ARM_FEATURE_CRC32
 #define KS_HAS_ARM_CRC true
 #else

@@ -1,12 +1,7 @@
 #include "ks_tail.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <setjmp.h>
-#include <signal.h>
-#include <stdatomic.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -54,11 +49,10 @@ static int64_t append_without_zeros(int fd, int64_t failure, const uint8_t *data
     return failure == KS_OK || is_shortage(failure) ? ks_file_append(fd, data, size, position) : failure;
 }
 
-/* --- with pwrite --- */
-
 /* A read may overlap a write, and a kill may end a write half-way. So the first write begins with the
- * unfinished length, and the last one ends with the right length. Readers then find the same states as in
- * `copy_batches`. */
+ * unfinished length, and the last one ends with the right length. Other processes, and the recovery after a
+ * kill, then find zeros, a batch that the file's end cuts, or all. The missing base offset tells an
+ * unfinished length from a damaged one, so it follows the data. */
 static int64_t overwrite_zeros(int fd, const uint8_t *data, size_t size, int64_t position) {
     uint8_t start[8192];
     size_t copied = size < sizeof start ? size : sizeof start;
@@ -105,95 +99,4 @@ int64_t ks_tail_write(int fd, int64_t *zeros_end, bool may_grow, const uint8_t *
         return give_up_zeros(fd, zeros_end, status, data, size, position);
     *zeros_end = end;
     return status;
-}
-
-/* --- with a mapping --- */
-
-/* The place at which this thread goes on after a fault. NULL outside of a copy. */
-static _Thread_local sigjmp_buf *volatile after_fault;
-static struct sigaction previous_action;
-
-static void on_bus_error(int number, siginfo_t *info, void *context) {
-    (void)context;
-    if (after_fault != NULL && info->si_code > 0) /* from the kernel, not from kill */
-        siglongjmp(*after_fault, 1);
-    sigaction(number, &previous_action, NULL);
-    raise(number);
-}
-
-int64_t ks_tail_prepare(int fd) {
-    struct sigaction current, action = {.sa_sigaction = on_bus_error, .sa_flags = SA_SIGINFO | SA_NODEFER};
-    if (sigaction(SIGBUS, NULL, &current) != 0)
-        return -errno;
-    if (current.sa_sigaction != on_bus_error && sigaction(SIGBUS, &action, &previous_action) != 0)
-        return -errno;
-    /* mmap would write the access time, and hold the lock of all mappings while that waits for the disk. */
-    int flags = fcntl(fd, F_GETFL);
-    return flags < 0 || fcntl(fd, F_SETFL, flags | KS_NO_ACCESS_TIME) != 0 ? -errno : KS_OK;
-}
-
-void ks_tail_unmap(ks_tail *tail) {
-    if (tail->window != NULL)
-        munmap(tail->window, (size_t)(tail->end - tail->start));
-    *tail = (ks_tail){0};
-}
-
-/* Adds zeros, and maps the file from `position` to at least `wanted_end`.
- *
- * The pages are left to their faults. MADV_POPULATE_WRITE would be cheaper, but it holds the lock of all
- * mappings, so that a hung disk would stop the watchdog too.
- */
-static int64_t move_window(ks_tail *tail, int fd, int64_t position, int64_t wanted_end) {
-    int64_t start = position - position % sysconf(_SC_PAGESIZE);
-    int64_t end = tail->end > position ? tail->end : position;
-    ks_tail_unmap(tail);
-    end = add_zeros(fd, end, wanted_end);
-    if (end < 0)
-        return end;
-    void *window = mmap(NULL, (size_t)(end - start), PROT_READ | PROT_WRITE, MAP_SHARED, fd, start);
-    if (window == MAP_FAILED)
-        return -errno;
-    *tail = (ks_tail){window, start, end};
-    return KS_OK;
-}
-
-/* Other processes, and the recovery after a kill, find zeros, a batch that the file's end cuts, or all. */
-static void copy_batches(uint8_t *to, const uint8_t *data, size_t size) {
-    volatile uint8_t *length = to + KS_BATCH_LENGTH;
-    *length = KS_TAIL_UNFINISHED;
-    atomic_thread_fence(memory_order_release);
-    memcpy(to + KS_BATCH_LENGTH + 1, data + KS_BATCH_LENGTH + 1, size - KS_BATCH_LENGTH - 1);
-    /* The missing base offset tells an unfinished length from a damaged one, so it follows the data. */
-    atomic_thread_fence(memory_order_release);
-    memcpy(to, data, KS_BATCH_LENGTH);
-    atomic_thread_fence(memory_order_release);
-    *length = data[KS_BATCH_LENGTH];
-}
-
-static int64_t copy_guarded(uint8_t *to, const uint8_t *data, size_t size) {
-    sigjmp_buf place;
-    if (sigsetjmp(place, 0) != 0) {
-        after_fault = NULL;
-        return -EIO;
-    }
-    after_fault = &place;
-    copy_batches(to, data, size);
-    after_fault = NULL;
-    return (int64_t)size;
-}
-
-int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position) {
-    int64_t end = wanted_end_of(size, position);
-    if (size < KS_BATCH_HEADER_SIZE || position < tail->start)
-        return -EINVAL;
-    int64_t status = end > tail->end ? move_window(tail, fd, position, end) : KS_OK;
-    if (status != KS_OK)
-        return append_without_zeros(fd, status, data, size, position);
-    status = copy_guarded(tail->window + (position - tail->start), data, size);
-    if (KS_LIKELY(status >= 0))
-        return status;
-    /* A fault does not tell a full disk from a broken one, but pwrite does. It must not extend a file that
-     * another program has cut, because that would hide the loss. */
-    ks_tail_unmap(tail);
-    return size_of(fd) < position ? -EIO : append_without_zeros(fd, KS_OK, data, size, position);
 }

@@ -1,8 +1,6 @@
-/* Appends to a segment that overwrite zeros at its end (rule zeros-ahead), either with pwrite or by a copy
- * into a mapping (rule mapped-append).
+/* Appends to a segment that overwrite zeros at its end (rule zeros-ahead).
  *
- * The file grows by zeros, to a multiple of KS_TAIL_PIECE. The mapping is the only part of the core with
- * state: the handler of SIGBUS. So only one Cython module may call its functions.
+ * The file grows by zeros, to a multiple of KS_TAIL_PIECE.
  */
 #ifndef KS_TAIL_H
 #define KS_TAIL_H
@@ -13,7 +11,7 @@
 
 enum {
     KS_TAIL_PIECE = 128 * 1024,
-    /* The first byte of a batch's length during the copy. The batch then seems to end behind the file. */
+    /* The first byte of a batch's length during the write. The batch then seems to end behind the file. */
     KS_TAIL_UNFINISHED = 0x7e
 };
 
@@ -25,21 +23,5 @@ bool ks_tail_needs_zeros(int64_t zeros_end, size_t size, int64_t position);
  * without space for them, it removes the remaining ones and appends as usual. */
 int64_t ks_tail_write(int fd, int64_t *zeros_end, bool may_grow, const uint8_t *data, size_t size,
                       int64_t position);
-
-/* A mapping. All zero at first. */
-typedef struct {
-    uint8_t *window; /* the bytes of the file from `start` to `end`, or NULL */
-    int64_t start;
-    int64_t end;
-} ks_tail;
-
-/* Prepares the process and the descriptor for `ks_tail_append`. Not for several threads at once. */
-int64_t ks_tail_prepare(int fd);
-
-/* As ks_file_append, for whole batches. After a fault in the mapping it tries pwrite. */
-int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position);
-
-/* Leaves the file as it is. */
-void ks_tail_unmap(ks_tail *tail);
 
 #endif

@@ -166,13 +166,8 @@ cdef extern from "ks_tail.h" nogil:
     enum:
         KS_TAIL_PIECE
         KS_TAIL_UNFINISHED
-    ctypedef struct ks_tail:
-        pass
     bint ks_tail_needs_zeros(int64_t zeros_end, size_t size, int64_t position)
     int64_t ks_tail_write(int fd, int64_t *zeros_end, bint may_grow, const uint8_t *data, size_t size, int64_t position)
-    int64_t ks_tail_prepare(int fd)
-    int64_t ks_tail_append(ks_tail *tail, int fd, const uint8_t *data, size_t size, int64_t position)
-    void ks_tail_unmap(ks_tail *tail)
 
 cdef extern from "ks_system.h" nogil:
     int64_t ks_file_open_cached(const char *path, int flags)

@@ -12,7 +12,6 @@ NOT_EPHEMERAL = {
     "from_environment": "--from-environment",
     "check": "--check",
     "durable": "--durable",
-    "mapped_appends": "--mapped-appends",
     "scrub_rate": "--scrub-rate",
     "scrub_interval": "--scrub-interval",
 }

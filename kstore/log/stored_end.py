@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from kstore._native.library.lookup import sparse_positions
 from kstore._native.storage.file_records import FileRecords
-from kstore._native.storage.mapped_tail import PIECE_BYTES
+from kstore._native.storage.zeros_ahead import PIECE_BYTES
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import (

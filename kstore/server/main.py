@@ -82,11 +82,6 @@ def new_parser() -> argparse.ArgumentParser:
         help="how often to start that check (default: 7d); SIGUSR1 starts one now",
     )
     parser.add_argument(
-        "--mapped-appends",
-        action="store_true",
-        help="save CPU by copying small appends of busy logs into a memory mapping; for ext4 and XFS",
-    )
-    parser.add_argument(
         "--check", action="store_true", help="check and print the configuration, without starting the broker"
     )
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
@@ -207,10 +202,6 @@ def run_broker(options: argparse.Namespace) -> int:
         signal.signal(signal.SIGTERM, lambda number, _frame: os._exit(128 + number))
     try:
         config = load_config(options)
-        if options.mapped_appends:
-            from kstore.log.mapped_appends import check_support  # a mistyped option does not wait for it
-
-            check_support(config.log_dirs)
     except (ConfigError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 2
@@ -231,7 +222,7 @@ def run_broker(options: argparse.Namespace) -> int:
         calls.share_freed_memory()
     try:
         topics, scrub = dict(options.create_topic), scrub_settings(options)
-        run(config, options.metrics_port, topics, scrub, maps_appends=options.mapped_appends)
+        run(config, options.metrics_port, topics, scrub)
     except (KstoreError, OSError) as error:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 1

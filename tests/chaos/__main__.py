@@ -43,7 +43,6 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--seconds", type=float, default=60, help="how long the faults of one history last")
     parser.add_argument("--kafka", action="store_true", help="one of the three is an Apache Kafka broker")
     parser.add_argument("--kraft", action="store_true", help="KRaft controllers of Kafka 4 in place of ZooKeeper")
-    parser.add_argument("--mapped-appends", action="store_true", help="kstore's brokers get that option")
     parser.add_argument("--tiered", action="store_true", help="the topics are tiered, and the store fails too")
     parser.add_argument("--rolling-restarts", action="store_true", help="each history begins with one")
     parser.add_argument("--directory", type=Path, default=None, help="where clusters live; kept after a failure")
@@ -115,7 +114,7 @@ class Chaos:
             voters=voters,
             failing_disks=can_fail,
             overrides=overrides,
-            kstore_options=(*SCRUB, *(["--mapped-appends"] if self.options.mapped_appends else [])),
+            kstore_options=SCRUB,
         ) as cluster:
             if self.options.tiered:
                 tiered.initialize_store(cluster)

@@ -11,7 +11,7 @@ import pytest
 
 import kstore
 from kstore._native.storage.file_records import FileRecords
-from kstore._native.storage.mapped_tail import UNFINISHED
+from kstore._native.storage.zeros_ahead import UNFINISHED
 from kstore.cli.main import main
 from kstore.log.cleaner.cleaning.rewrite import Rewrite
 from kstore.log.file_table import CLEANER_NOTES_FILE, RECOVERIES_FILE, RECOVERY_POINT_CHECKPOINT

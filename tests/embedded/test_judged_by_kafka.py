@@ -9,7 +9,7 @@ import pyarrow
 import pytest
 
 import kstore
-from kstore._native.storage.mapped_tail import UNFINISHED
+from kstore._native.storage.zeros_ahead import UNFINISHED
 from kstore.log.dirs.dir_lock import is_locked_by_kafka
 from kstore.log.file_table import TRUNCATION_MARK
 from tests.embedded.logs import fill_flushed, first_segment, zeros_of

@@ -3,7 +3,7 @@
 
     python -m tests.log.kill_victim DIRECTORY SEED
 
-By its seed, its appends extend the files, are mapped, or overwrite zeros with system calls.
+By its seed, its appends extend the files or overwrite zeros.
 """
 
 import os
@@ -20,7 +20,7 @@ from tests.log.build import NOW, batch
 
 PARTITIONS = 3
 PRODUCER_ID = 77
-MAPPED, OVER_ZEROS = 1, 2
+OVER_ZEROS = 1
 CONFIG = LogConfig(segment_bytes=40_000, index_interval_bytes=500)
 
 
@@ -32,7 +32,7 @@ def main(directory: str, seed: int) -> None:
     chance = random.Random(seed)
     manager = LogManager([directory], CONFIG, flush_checkpoint_ms=50, high_watermark_checkpoint_ms=20)
     manager.load_all(NOW, config_for)
-    manager.dirs[0].is_of_library = seed % 3 == OVER_ZEROS
+    manager.dirs[0].is_of_library = seed % 2 == OVER_ZEROS
     set_min_small_flushes(0)
     logs = [
         manager.get_or_create(TopicPartition("victim", number), config=CONFIG, topic_id=bytes(16), now_ms=NOW)
@@ -44,9 +44,7 @@ def main(directory: str, seed: int) -> None:
     while True:
         number = chance.randrange(PARTITIONS)
         log = logs[number]
-        if seed % 3 == MAPPED:
-            log.segments.active.records.map_appends()
-        elif seed % 3 == OVER_ZEROS and chance.random() < 0.2:
+        if seed % 2 == OVER_ZEROS and chance.random() < 0.2:
             log.flush(now_ms=now_ms)
         sequence = -1
         entry = log.producer_state.producers.get(PRODUCER_ID)

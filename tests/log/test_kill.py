@@ -11,7 +11,7 @@ import sys
 import time
 from pathlib import Path
 
-from kstore._native.storage.mapped_tail import PIECE_BYTES
+from kstore._native.storage.zeros_ahead import PIECE_BYTES
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.segment import Segment
@@ -115,7 +115,7 @@ def test_acknowledged_records_survive_kill_9(tmp_path: Path) -> None:
             acknowledged = {}
             directory = tmp_path / str(number)
         kill_one(directory, number, chance, acknowledged)
-        if number % 3 == OVER_ZEROS:
+        if number % 2 == OVER_ZEROS:
             killed_with_zeros += any(file.stat().st_size == PIECE_BYTES for file in directory.glob("*/*.log"))
         check_all(directory, acknowledged)
     assert total + len(acknowledged) > ROUNDS  # the killed processes had appended records

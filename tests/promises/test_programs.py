@@ -27,6 +27,8 @@ CONSTRUCTED = (
     *("AsyncLog", "Broker", "ManualClock", "Message", "Record", "RecordBatch"),
     *("EphemeralBroker", "EphemeralCluster"),
 )
+# Flags of `kstore-server` that were removed on purpose. Each has a step in docs/upgrade.md.
+REMOVED_SERVER_FLAGS = {"--mapped-appends"}
 
 
 @pytest.fixture(params=RELEASES)
@@ -103,9 +105,15 @@ def test_library_takes_the_same_calls(surface: Any, release: str, module: str, n
 
 
 def test_commands_take_the_same_flags(surface: Any, recorded: Any) -> None:
-    assert not set(recorded["kstore-server"]) - set(surface["kstore-server"])
+    assert not set(recorded["kstore-server"]) - set(surface["kstore-server"]) - REMOVED_SERVER_FLAGS
     for command, flags in recorded["kstore"].items():
         assert not set(flags) - set(surface["kstore"].get(command, ())), command
+
+
+@pytest.mark.parametrize("flag", sorted(REMOVED_SERVER_FLAGS))
+def test_removed_flag_has_an_upgrade_step(surface: Any, flag: str) -> None:
+    assert flag not in surface["kstore-server"]
+    assert flag in (REPOSITORY / "docs/upgrade.md").read_text()
 
 
 def test_configuration_keys_are_known(surface: Any, recorded: Any) -> None:

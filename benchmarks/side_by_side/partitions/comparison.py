@@ -40,14 +40,11 @@ class Measured(NamedTuple):
 
 
 def measure(setup: Setup, names: Sequence[str]) -> list[Figure]:
-    """Loads with the same options share their brokers, so that Kafka compiles the common code once."""
-    loads = [LOADS[name] for name in names]
-    groups = ([load for load in loads if load.maps_appends == maps_appends] for maps_appends in (False, True))
-    return [figure for group in groups if group for figure in compare(setup, group)]
+    return compare(setup, [LOADS[name] for name in names])
 
 
 def compare(setup: Setup, loads: Sequence[Load]) -> list[Figure]:
-    """Runs the loads one after the other on the same two clusters."""
+    """Runs the loads one after the other on the same two clusters, so that Kafka compiles the common code once."""
     scale = SHORT if setup.is_short else FULL
     # Kafka can get its exporter only at the start.
     first = loads[0]._replace(is_monitored=any(load.is_monitored for load in loads))

@@ -38,7 +38,6 @@ class Load(NamedTuple):
     partitions: int = 120
     settings: Mapping[str, object] = {}  # of the clients
     is_monitored: bool = False
-    maps_appends: bool = False  # only this kstore, because the other one may be older
     max_p99_ms: int | None = None  # with it, `rate` is only the start of a search for the highest rate
     is_quick: bool = False  # beside another kstore it runs in many short pairs, on topics that stay
 
@@ -50,7 +49,6 @@ LOADS = {
         Load("busy-highest", 25_000, rate_goal=5, max_p99_ms=50),
         Load("busy-max", UNLIMITED, cpu_goal=0.5, rate_goal=1.3, settings={"buffer.memory": 8 << 20}),
         Load("busy-low", 1000, cpu_goal=0.4, is_quick=True),
-        Load("busy-mapped", 25_000, maps_appends=True, is_quick=True),
         # It comes last, because its groups stay on the brokers.
         Load("busy-monitored", 25_000, is_monitored=True),
     )
@@ -73,9 +71,6 @@ class Side:
             for broker, counter in zip(self._brokers, self._counters, strict=True)
             if load.is_monitored
         ]
-        if load.maps_appends and version == "kstore":
-            for broker in self._brokers:
-                broker.options = ["--mapped-appends"]
         self._topic_numbers = itertools.count()
 
     @contextmanager

@@ -10,12 +10,11 @@ from libc.stdint cimport int64_t
 from kstore._native.libkstore cimport ks_file_append
 from kstore._native.log.log cimport Append, LogCore
 from kstore._native.storage.file_records cimport FileRecords
-from kstore._native.storage.mapped_tail cimport MappedTail
 
 cdef struct Write:
     Append *append
-    # The MappedTail if `fd` is -1, and else the FileHandle that keeps `fd` open.
-    PyObject *target
+    # The FileHandle that keeps `fd` open.
+    PyObject *handle
     int fd
     int64_t position
 
@@ -58,7 +57,7 @@ cdef int write_together(Append *appends, int count) except -1:
                 write_all(writes, total)
     finally:
         for number in range(total):
-            Py_DECREF(<object>writes[number].target)
+            Py_DECREF(<object>writes[number].handle)
     return 0
 
 
@@ -71,11 +70,8 @@ cdef bint prepare(Write *write, Append *append) except -1:
     if not isinstance(records, FileRecords) or not (<FileRecords>records).takes_direct_append(append.size):
         return False
     cdef FileRecords file = <FileRecords>records
-    if file._tail is None:
-        write[0] = Write(append, <PyObject *>file._handle, file._handle.fd, file.size_in_bytes)
-    else:
-        write[0] = Write(append, <PyObject *>file._tail, -1, file.size_in_bytes)
-    Py_INCREF(<object>write.target)
+    write[0] = Write(append, <PyObject *>file._handle, file._handle.fd, file.size_in_bytes)
+    Py_INCREF(<object>write.handle)
     return True
 
 
@@ -84,9 +80,6 @@ cdef void write_all(Write *writes, int count) noexcept nogil:
     cdef Append *append
     for write in writes[:count]:
         append = write.append
-        if write.fd < 0:
-            append.status = (<MappedTail>write.target).append(append.data, append.size, write.position)
-        else:
-            append.status = ks_file_append(write.fd, append.data, append.size, write.position)
+        append.status = ks_file_append(write.fd, append.data, append.size, write.position)
         if append.status < 0:
             return

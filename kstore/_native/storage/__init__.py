@@ -1,5 +1,5 @@
 """The files of a segment: records, indexes, and their compaction.
 
-In dependency order: writeback_queue, new_files, file, file_lock, open_files, scan, mapped_tail, zeros_ahead,
-cold_chunks, file_records, writeback_pace, writeback, chunks, plan, compaction, index_file, index, offset_lines.
+In dependency order: writeback_queue, new_files, file, file_lock, open_files, scan, zeros_ahead, cold_chunks,
+file_records, writeback_pace, writeback, chunks, plan, compaction, index_file, index, offset_lines.
 """

@@ -1,5 +1,8 @@
 from typing import final
 
+PIECE_BYTES: int
+UNFINISHED: int
+
 def set_min_small_flushes(count: int) -> int: ...
 
 @final

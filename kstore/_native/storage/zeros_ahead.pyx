@@ -8,7 +8,10 @@ takes two system calls. So a segment gets zeros only while its flushes are frequ
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
-from kstore._native.libkstore cimport ks_tail_needs_zeros, ks_tail_write
+from kstore._native.libkstore cimport KS_TAIL_PIECE, KS_TAIL_UNFINISHED, ks_tail_needs_zeros, ks_tail_write
+
+PIECE_BYTES = KS_TAIL_PIECE
+UNFINISHED = KS_TAIL_UNFINISHED
 
 cdef enum:
     # A flush is small if it follows the previous one within this time, and stays within both of the other limits.

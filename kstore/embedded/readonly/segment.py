@@ -88,7 +88,7 @@ class OpenSegment:
             logger.error("%s: %s. %s", paths.directory, what, repair_hint(paths.directory))
         elif end != known and (doubt := end.doubt(writer)):
             logger.warning("%s: %s", paths.directory, doubt)
-        # A mapped append does not change the time of its file.
+        # An append over zeros keeps the size of its file, and may keep its time too.
         has_stopped = writer in (Writer.CRASHED, Writer.CLOSED)
         paths.known_end = end, status.st_ctime_ns if was_settled and has_stopped else None
         return end

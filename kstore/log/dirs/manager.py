@@ -55,7 +55,6 @@ from kstore.rate_limited_logger import RateLimitedLogger
 if TYPE_CHECKING:
     from kstore.log.cleaner.cleaner import LogCleaner
     from kstore.log.cleaner.config import CleanerConfig
-    from kstore.log.mapped_appends import MappedAppends
 
 logger = logging.getLogger(__name__)
 
@@ -163,8 +162,6 @@ class LogManager(LogTable):
         self._flush_round_agenda = Agenda(self.logs, self.dirs)
         self._flush_ms_agenda = Agenda(self.logs, self.dirs)
         self._flush_messages_agenda = Agenda(self.logs, self.dirs)
-        self._mapping_agenda = Agenda(self.logs, self.dirs)
-        self.mapped_appends: MappedAppends | None = None
         self._to_release: list[PartitionLog] = []
         # The counts of opened files and of changes when unused files were last closed.
         self._counts_at_sweep: tuple[int, ...] = ()
@@ -216,9 +213,6 @@ class LogManager(LogTable):
             rolls = not self.has_cleaner or self.cleaner.config.enable
             logs = self._roll_agenda.due_logs(now_ms, monotonic_ms)
             roll_idle_segments(logs, self._roll_agenda, now_ms, monotonic_ms, rolls=rolls)
-        if self.mapped_appends is not None and self.mapped_appends.is_due(monotonic_ms):
-            logs = self._mapping_agenda.due_logs(now_ms, monotonic_ms)
-            self._mapping_agenda.keep_only(self.mapped_appends.tend(logs, monotonic_ms))
         if self._is_due("descriptors", monotonic_ms):
             self._begin_sweep()
         self._release_descriptors()

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, RecordBatch, iter_batches
 from kstore._native.checksum import crc32c
-from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
+from kstore._native.storage.zeros_ahead import PIECE_BYTES, UNFINISHED
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 from kstore.log.segment.segment_reader import CRC_END, CRC_POSITION
 from kstore.model import LONG_MAX

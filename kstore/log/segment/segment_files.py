@@ -391,7 +391,7 @@ class SegmentFiles(SegmentCore):
     def drop_handles(self) -> None:
         """Drops the references to the files. They are closed when no slice of them is being sent.
 
-        No append may follow, because the zeros of a mapping stay in the file.
+        No append may follow, because the zeros after the last batch stay in the file.
         """
         self._records = None
         self._drop_indexes()

@@ -11,7 +11,7 @@ from enum import Enum
 
 from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD
 from kstore._native.storage.file_records import FileRecords
-from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
+from kstore._native.storage.zeros_ahead import PIECE_BYTES, UNFINISHED
 from kstore._native.system import calls
 from kstore.log.segment.batch_walk import Readable, find_batch, is_large_batch
 

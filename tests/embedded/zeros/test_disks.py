@@ -13,7 +13,7 @@ import pytest
 import kstore
 from benchmarks.cloud_volume.volume import run
 from tests.embedded.logs import fill_flushed, first_segment, in_a_child, offsets, zeros_of
-from tests.log.test_mapped_disks import volume  # noqa: F401
+from tests.log.test_real_disks import volume  # noqa: F401
 
 pytestmark = [pytest.mark.slow, pytest.mark.fuse]
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import kstore
-from kstore._native.storage.mapped_tail import PIECE_BYTES, UNFINISHED
+from kstore._native.storage.zeros_ahead import PIECE_BYTES, UNFINISHED
 from kstore.log.segment.torn_writes import SECTOR_BYTES
 from tests.cli.run import Kstore
 from tests.embedded.logs import damage_in, fill_flushed, first_segment, offsets, open_log, quick_directory, zeros_of

@@ -10,7 +10,7 @@ import pytest
 
 import kstore
 from kstore._native.batches.batch import HEADER_SIZE
-from kstore._native.storage.mapped_tail import PIECE_BYTES
+from kstore._native.storage.zeros_ahead import PIECE_BYTES
 from tests.embedded.logs import fill, fill_flushed, first_segment, offsets, open_log, zeros_of
 from tests.fix_broker import Client, batch
 

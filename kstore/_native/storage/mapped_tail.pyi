@@ -1,4 +1,0 @@
-PIECE_BYTES: int
-UNFINISHED: int
-
-class MappedTail: ...
