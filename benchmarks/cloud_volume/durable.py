@@ -1,167 +1,187 @@
-"""`make bench NAME=durable`: one broker with `--durable` on a cloud volume, with Java clients.
+"""`make bench NAME=durable`: what flushes cost one broker on a cloud volume.
 
-The other sides are kstore without flushes, and Kafka and an earlier release (`FROM`) with `flush.messages=1`. Each run
-has a new volume and a new broker. A load has goals for its ratios to one of these sides, and runs beside that one.
-Three loads also get short runs on the other sides.
+`librdkafka` is an idempotent producer with 10,000 keyed records a second in 120 partitions. `start` has the time to
+the first acknowledgement, and the bytes that this start and a stop write. `bytes-ext4` and `bytes-btrfs` count the
+bytes that the device writes for each record of 100 bytes, at 20 a second. These four run by default. The loads with
+Java clients, and `replay`, a start with a full journal, run only by name and need 40 minutes together.
+
+The sides are kstore with and without flushes, and an earlier release (`FROM`) without flushes and with
+`flush.messages=1`. Each run has a new volume and a new broker.
 """
 
-import json
+import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
-from statistics import median
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.request import urlopen
 
-from confluent_kafka import Producer
+from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
+from benchmarks.cloud_volume.sides import (
+    DURABLE,
+    RELEASE,
+    RELEASE_FLUSHED,
+    UNFLUSHED,
+    Goal,
+    Report,
+    Sample,
+    chosen_sides,
+    describe,
+    durability,
+    like_release,
+    percentiles,
+    sample_of,
+    sides_for,
+)
 from benchmarks.cloud_volume.volume import Volume, cloud_volume, local_disk
-from benchmarks.report import Figure, goal_text, markdown, ratio_text, spread_text
 from benchmarks.runner import WarmUp, run_pairs
-from benchmarks.side_by_side.brokers import CHECKOUT, KAFKA, Broker, first_ack_seconds, running, topic
-from benchmarks.side_by_side.load import Run
+from benchmarks.side_by_side.brokers import CHECKOUT, first_ack_seconds, make_broker, topic
 from benchmarks.side_by_side.machine import description, process_times
-from benchmarks.side_by_side.partitions.clients import JavaClients, JavaProcess
+from benchmarks.side_by_side.partitions.clients import JavaClients
 from benchmarks.side_by_side.partitions.counters import compiler_seconds
 from benchmarks.side_by_side.setup import prepared
-from tests.judge import home
-from tests.judge.java import QUICK_JVM, free_port, java_command, wait_until
+from tests.judge.java import free_port
 from tests.judge.kstore import KstoreServer
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 
-DURABLE, UNFLUSHED, RELEASE, KAFKA_SIDE = "durable", "unflushed", "release", "kafka"
-FLUSHED = {"log.flush.interval.messages": "1"}
 VOLUME_GB = 8
-# A long run includes two periodic flushes.
-LONG_S, SHORT_S, LEAD_IN_S, WARM_UP_S = 125, 10, 2, 60
-UNITS = {"p50": "ms", "p99": "ms", "rate": "in a second", "cpu": "µs for each"}
-Sample = Mapping[str, float]
-
-
-class Load(NamedTuple):
-    partitions: int
-    rate: int  # records in a second, or 0 for no limit
-    reference: str
-    goals: Mapping[str, float]
-    seconds: float = SHORT_S
-    settings: Mapping[str, object] = {"buffer.memory": 8 << 20}
-    is_local: bool = False
-
-
-LARGE_BATCHES = {"batch.size": 900_000, "linger.ms": 100, "buffer.memory": 8 << 20}
-LOADS = {
-    "steady-16": Load(16, 10_000, UNFLUSHED, {"p50": 1.6, "p99": 2}, LONG_S),
-    "steady-120": Load(120, 10_000, UNFLUSHED, {"p50": 1.6, "p99": 2}, LONG_S),
-    "steady-1000": Load(1000, 10_000, UNFLUSHED, {"p50": 2, "p99": 5}, LONG_S),
-    "peak-120": Load(120, 0, UNFLUSHED, {"rate": 0.75, "cpu": 1.8}),
-    "transactions": Load(24, 0, RELEASE, {"rate": 2}),
-    "steady-1": Load(1, 10_000, RELEASE, {"p99": 1}, 20),
-    "peak-1": Load(1, 0, RELEASE, {"rate": 1, "p99": 1}),
-    "large-batches": Load(1, 0, RELEASE, {"rate": 1, "p99": 1}, settings=LARGE_BATCHES),
-    "steady-local": Load(120, 10_000, RELEASE, {"p99": 1}, 20, is_local=True),
-    "peak-local": Load(120, 0, RELEASE, {"rate": 1, "p99": 1}, is_local=True),
-}
-LOADS_ON_ALL_SIDES = ("steady-120", "peak-120", "transactions")
-START = "start"
-CHOICES = {"only": (*LOADS, START), "on": (UNFLUSHED, RELEASE, KAFKA_SIDE)}
-WORKERS, TRANSACTIONS_OF_EACH = 16, 60
+PARTITIONS, RATE, VALUE_BYTES = 120, 10_000, 500
+SMALL_RATE, SMALL_VALUE_BYTES = 20, 100
+# A long run includes two periodic flushes, and a run that counts bytes includes two checkpoints of the journal.
+LONG_S, COUNTED_S, SHORT_S, LEAD_IN_S, WARM_UP_S = 125, 30, 10, 2, 60
+# The start is short and noisy, so it gets this many runs for each round.
+STARTS = 3
+SMALL_BUFFER = {"buffer.memory": 8 << 20}
+LARGE_BATCHES = {"batch.size": 900_000, "linger.ms": 100, **SMALL_BUFFER}
 # Both files of a journal have entries only during a checkpoint.
 FULL_RATIO = 0.5
-REPLAY_GOAL_S = 3
 
 
 class Bench:
-    def __init__(self, top: Path, stack: ExitStack, against: str | None, file_system: str) -> None:
+    """Each of its loads is a method that runs one side once."""
+
+    def __init__(self, top: Path, stack: ExitStack, against: str | None, file_system: str, seconds: float | None):
+        self._against = against
         self._file_system = file_system
-        self._brokers = {
-            DURABLE: ("kstore", {"kstore.durable": "true"}),
-            UNFLUSHED: ("kstore", {}),
-            RELEASE: (f"{CHECKOUT}{against}", FLUSHED),
-            KAFKA_SIDE: (KAFKA, FLUSHED),
-        }
-        source = Path(__file__).parents[1] / "secured/Workers.java"
-        command = [*java_command(home.KAFKA_4, heap="512m", flags=QUICK_JVM), str(source)]
-        self._workers = stack.enter_context(JavaProcess(command, top / "workers.log"))
-        self._clients = stack.enter_context(JavaClients(top / "clients.log"))
+        self._seconds = seconds
+        self._clients = cache(lambda: stack.enter_context(JavaClients(top / "clients.log")))
 
     @contextmanager
-    def _running(self, side: str, *, is_local: bool = False) -> Iterator[tuple[Broker, Volume]]:
-        version, overrides = self._brokers[side]
-        is_local = is_local or self._file_system == "local"
+    def _broker(self, side: str, file_system: str | None = None) -> Iterator[tuple[KstoreServer, Volume]]:
+        """The broker has not started yet."""
+        file_system = file_system or self._file_system
+        version = "kstore" if side in (DURABLE, UNFLUSHED) else f"{CHECKOUT}{self._against}"
+        flushes = {"log.flush.interval.messages": "1"} if side == RELEASE_FLUSHED else {}
         with (
-            local_disk() if is_local else cloud_volume(VOLUME_GB, self._file_system) as volume,
-            running(version, volume.path / "data", overrides) as broker,
+            local_disk() if file_system == "local" else cloud_volume(VOLUME_GB, file_system) as volume,
+            tempfile.TemporaryDirectory() as outputs,
         ):
-            if side == DURABLE:
-                wait_until(lambda: "the journal is ready" in broker.log_text(), timeout=60, what="the journal")
-            yield broker, volume
-
-    def measure(self, name: str, side: str, seconds: float | None) -> Sample:
-        load = LOADS[name]
-        seconds = seconds or (load.seconds if side in (DURABLE, load.reference) else SHORT_S)
-        with self._running(side, is_local=load.is_local) as (broker, _):
-            if name == "transactions":
-                return self._transactions(broker, load, side)
-            settings = {"bootstrap.servers": broker.bootstrap, **load.settings}
-
-            @contextmanager
-            def connected(topic_name: str) -> Iterator[Callable[[float], Run]]:
-                with (
-                    topic(broker, topic_name, load.partitions),
-                    self._clients.connected(topic_name, load.partitions, settings),
-                ):
-                    yield lambda length_s: self._clients.run(broker, length_s, load.rate)
-
-            if side == KAFKA_SIDE:
-                with connected("warm-up") as run:
-                    warm_up(broker.pid, partial(run, LEAD_IN_S))
-            with connected("load") as run:
-                warm_up(self._clients.pid, partial(run, LEAD_IN_S))
-                found = run(seconds)
-        latencies = {key: found.latency_us[key] / 1000 for key in ("p50", "p99")}
-        return latencies | {"rate": found.rate, "cpu": found.cpu_us_per_record}
-
-    def _transactions(self, broker: Broker, load: Load, side: str) -> Sample:
-        def run(count: int) -> list[int]:
-            return sorted(json.loads(self._workers.ask(f"{broker.bootstrap} transactions {WORKERS} {count} 0")))
-
-        with WireClient(broker.port) as client:
-            for name in ("app-in", "app-out"):
-                create_topic(client, name, load.partitions)
-        run(TRANSACTIONS_OF_EACH // 4)
-        if side == KAFKA_SIDE:
-            warm_up(broker.pid, partial(run, TRANSACTIONS_OF_EACH // 4))
-        began, cpu_s = time.monotonic(), process_times(broker.pid).total
-        times_ns = run(TRANSACTIONS_OF_EACH)
-        seconds, cpu_s = time.monotonic() - began, process_times(broker.pid).total - cpu_s
-        self._workers.ask(f"{broker.bootstrap} close")
-        count = len(times_ns)
-        latencies = {"p50": median(times_ns) / 1e6, "p99": times_ns[count * 99 // 100] / 1e6}
-        return latencies | {"rate": count / seconds, "cpu": 1e6 * cpu_s / count}
-
-    def start_seconds(self, ending: str) -> float:
-        """From the start of the process to its first acknowledgement, with a full journal."""
-        with self._running(DURABLE) as (broker, volume):
+            broker = make_broker(version, volume.path / "data", durability(side) | flushes)
             assert isinstance(broker, KstoreServer)
+            broker.log_file = Path(outputs, "server.log")  # Its lines must not count as bytes on the volume.
+            try:
+                yield broker, volume
+            finally:
+                broker.kill()
+
+    def librdkafka(self, side: str) -> Sample:
+        with self._broker(side) as (broker, _):
+            producer = start_with_producer(broker, PARTITIONS, {"enable.idempotence": True})
+            send_paced(producer, RATE, LEAD_IN_S, VALUE_BYTES)
+            cpu_s = process_times(broker.pid).total
+            times_ms = send_paced(producer, RATE, self._seconds or SHORT_S, VALUE_BYTES)
+            return {"cpu": 1e6 * (process_times(broker.pid).total - cpu_s) / len(times_ms), **percentiles(times_ms)}
+
+    def start(self, side: str) -> Sample:
+        with self._broker(side) as (broker, volume):
+            volume.sync()
+            before = volume.written_bytes()
+            seconds = first_ack_seconds(broker, "first")
+            broker.wait_until_settled()  # A journal may be created in the background.
             broker.stop()
-            broker.options = ["--metrics-port", str(metrics_port := free_port())]
+            volume.sync()
+            return {"time": 1000 * seconds, "written": (volume.written_bytes() - before) / 1e6}
+
+    def bytes_of_record(self, side: str, file_system: str) -> Sample:
+        with self._broker(side, file_system) as (broker, volume):
+            producer = start_with_producer(broker, 1, {"linger.ms": 0})
+            send_paced(producer, SMALL_RATE, LEAD_IN_S, SMALL_VALUE_BYTES)
+            volume.sync()
+            before = volume.written_bytes()
+            count = len(send_paced(producer, SMALL_RATE, self._seconds or COUNTED_S, SMALL_VALUE_BYTES))
+            volume.sync()
+            return {"bytes": (volume.written_bytes() - before) / count}
+
+    def java(
+        self,
+        side: str,
+        partitions: int,
+        rate: int,
+        seconds: float = SHORT_S,
+        settings: Mapping[str, object] = SMALL_BUFFER,
+        file_system: str | None = None,
+    ) -> Sample:
+        clients = self._clients()
+        with self._broker(side, file_system) as (broker, _):
             broker.start()
-            with WireClient(broker.port) as client:
-                create_topic(client, "load", 120)
-            producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0, "linger.ms": 5})
+            with (
+                topic(broker, "load", partitions),
+                clients.connected("load", partitions, {"bootstrap.servers": broker.bootstrap, **settings}),
+            ):
+                warm_up(clients.pid, partial(clients.run, broker, LEAD_IN_S, rate))
+                return sample_of(clients.run(broker, self._seconds or seconds, rate))
+
+    def replay(self, side: str) -> Sample:
+        """The time that a power cut adds to the start after a kill."""
+        return {"time": 1000 * (self._restart_seconds(side, has_cut=True) - self._restart_seconds(side, has_cut=False))}
+
+    def _restart_seconds(self, side: str, *, has_cut: bool) -> float:
+        with self._broker(side) as (broker, volume):
+            broker.options = ["--metrics-port", str(metrics_port := free_port())]
+            producer = start_with_producer(broker, PARTITIONS, {})
             while journal_fill(metrics_port) < FULL_RATIO:
-                for number in range(2400):
-                    producer.produce("load", bytes(500), partition=number % 120)
+                for number in range(20 * PARTITIONS):
+                    producer.produce("load", bytes(VALUE_BYTES), partition=number % PARTITIONS)
                 producer.flush()
-            if ending == "power cut":
+            if has_cut:
                 volume.cut_power()
             broker.kill()
-            if ending == "power cut":
+            if has_cut:
                 volume.mount_again()
             return first_ack_seconds(broker, "load")
+
+
+def start_with_producer(broker: KstoreServer, partitions: int, settings: Mapping[str, object]) -> Producer:
+    broker.start()
+    broker.wait_until_settled()
+    with WireClient(broker.port) as client:
+        create_topic(client, "load", partitions)
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "log_level": 0, **settings})
+    producer.list_topics("load", timeout=30)
+    return producer
+
+
+def send_paced(producer: Producer, rate: int, seconds: float, value_bytes: int) -> list[float]:
+    """Sends keyed records, and returns the milliseconds until the acknowledgement of each."""
+
+    def on_delivery(error: KafkaError | None, message: Message) -> None:
+        if error is not None:
+            raise KafkaException(error)
+        times_ms.append(1000 * (message.latency() or 0))
+
+    times_ms, value, began = list[float](), bytes(value_bytes), time.monotonic()
+    for number in range(round(rate * seconds)):
+        if (early_s := began + number / rate - time.monotonic()) > 0:
+            producer.poll(0)
+            time.sleep(max(early_s, 0.001))
+        producer.produce("load", value, b"%d" % number, on_delivery=on_delivery)
+    producer.flush()
+    return times_ms
 
 
 def warm_up(pid: int, run: Callable[[], object]) -> None:
@@ -175,42 +195,83 @@ def warm_up(pid: int, run: Callable[[], object]) -> None:
 
 def journal_fill(port: int) -> float:
     with urlopen(f"http://127.0.0.1:{port}/metrics", timeout=30) as page:
-        return next(float(line.split()[-1]) for line in page if line.startswith(b"kstore_journal_fill_ratio"))
+        return next((float(line.split()[-1]) for line in page if line.startswith(b"kstore_journal_fill_ratio")), 0)
 
 
-def rows_of(name: str, sides: Sequence[str], samples: Mapping[str, Sequence[Sample]]) -> Iterator[list[str]]:
+class Load(NamedTuple):
+    run: Callable[[Bench, str], Sample]
+    goals: Sequence[Goal]
+    runs_in_round: int = 1
+    is_parallel: bool = False  # Its figures do not depend on the speed, so all runs take place at the same time.
+
+
+def java(goals: Sequence[Goal], **options: Any) -> Load:
+    return Load(partial(Bench.java, **options), goals)
+
+
+def steady(partitions: int, p50: float, p99: float) -> Load:
+    goals = [Goal("p50", UNFLUSHED, p50), Goal("p99", UNFLUSHED, p99)]
+    return java(goals, partitions=partitions, rate=RATE, seconds=LONG_S)
+
+
+def like_direct_flushes(*keys: str) -> list[Goal]:
+    return [Goal(key, RELEASE_FLUSHED, 1) for key in keys]
+
+
+DEFAULT_LOADS = {
+    "librdkafka": Load(Bench.librdkafka, [Goal("p99", None, 60), *like_release("cpu", "p50", "p99")]),
+    "start": Load(
+        Bench.start,
+        [Goal("time", UNFLUSHED, 30, is_difference=True), Goal("written", None, 4), *like_release("time", "written")],
+        runs_in_round=STARTS,
+    ),
+    "bytes-ext4": Load(
+        partial(Bench.bytes_of_record, file_system="ext4"),
+        [Goal("bytes", None, 5500), Goal("bytes", RELEASE_FLUSHED), *like_release("bytes")],
+        is_parallel=True,
+    ),
+    "bytes-btrfs": Load(
+        partial(Bench.bytes_of_record, file_system="btrfs"),
+        [*like_direct_flushes("bytes"), *like_release("bytes")],
+        is_parallel=True,
+    ),
+}
+LOADS = DEFAULT_LOADS | {
+    "steady-120": steady(PARTITIONS, 1.6, 2),
+    "steady-1000": steady(1000, 2, 5),
+    "peak-120": java([Goal("rate", UNFLUSHED, 0.75), Goal("cpu", UNFLUSHED, 1.8)], partitions=PARTITIONS, rate=0),
+    "steady-1": java(like_direct_flushes("p99"), partitions=1, rate=RATE),
+    "peak-1": java(like_direct_flushes("rate", "p99"), partitions=1, rate=0),
+    "large-batches": java(like_direct_flushes("rate", "p99"), partitions=1, rate=0, settings=LARGE_BATCHES),
+    "steady-local": java(like_direct_flushes("p99"), partitions=PARTITIONS, rate=RATE, file_system="local"),
+    "peak-local": java(like_direct_flushes("rate", "p99"), partitions=PARTITIONS, rate=0, file_system="local"),
+    "replay": Load(Bench.replay, [Goal("time", None, 3000)]),
+}
+CHOICES = {"only": tuple(LOADS), "on": (DURABLE, UNFLUSHED, RELEASE, RELEASE_FLUSHED)}
+
+
+def compare(bench: Bench, name: str, sides: Sequence[str], rounds: int) -> dict[str, list[Sample]]:
     load = LOADS[name]
-    for key, unit in UNITS.items():
-        values = {side: [each[key] for each in samples.get(side, ())] for side in (*sides, load.reference)}
-        figure = Figure(name, unit, values[load.reference], values[DURABLE], load.goals.get(key), key == "rate")
-        ratio = ratio_text(figure) and f"{ratio_text(figure)} of {load.reference}"
-        if key in load.goals or (load.rate and key != "rate") or (not load.rate and key == "cpu"):
-            yield [f"{name} {key}", unit, *(spread_text(values[side]) for side in sides), ratio, goal_text(figure)]
+    if not load.is_parallel:
+        return run_pairs(sides, partial(load.run, bench), rounds * load.runs_in_round, title=name, describe=describe)
+    with ThreadPoolExecutor(len(sides) * rounds) as threads:
+        runs = run_pairs(sides, lambda side: threads.submit(load.run, bench, side), rounds)
+    return {side: [each.result() for each in of_side] for side, of_side in runs.items()}
 
 
 def main(
-    only: Sequence[str] = CHOICES["only"],
+    only: Sequence[str] = tuple(DEFAULT_LOADS),
     on: Sequence[str] = CHOICES["on"],
     against: str | None = None,
     file_system: str = "ext4",
     rounds: int = 3,
     seconds: float | None = None,
 ) -> None:
-    sides = [DURABLE, *(side for side in on if against or side != RELEASE)]
-    rows, starts = list[list[str]](), {}
+    chosen = chosen_sides(on, against)
+    report = Report(chosen)
     with prepared() as top, ExitStack() as stack:
-        bench = Bench(top, stack, against, file_system)
-        for name in (each for each in only if each != START):
-            run = partial(bench.measure, name, seconds=seconds)
-            used = [side for side in sides if name in LOADS_ON_ALL_SIDES or side in (DURABLE, LOADS[name].reference)]
-            rows += rows_of(name, sides, run_pairs(used, run, rounds, title=name))
-        if START in only:
-            starts = run_pairs(("kill", "power cut"), bench.start_seconds, rounds, title=START)
-    print(markdown(["figure", "unit", *sides, "ratio", "goal"], rows))
-    for ending, values in starts.items():
-        print(f"A start after a {ending} with a full journal takes {spread_text(values)} s.")
-    if starts:
-        replay_s = median(starts["power cut"]) - median(starts["kill"])
-        verdict = "met" if replay_s <= REPLAY_GOAL_S else "not met"
-        print(f"The power cut adds {replay_s:.1f} s. Goal: {REPLAY_GOAL_S} s, {verdict}.")
-    print(f"Values are medians (smallest - largest). File system: {file_system}. {description()}.")
+        bench = Bench(top, stack, against, file_system, seconds)
+        for name in only:
+            if sides := sides_for(LOADS[name].goals, chosen):
+                report.add(name, compare(bench, name, sides, rounds), LOADS[name].goals)
+    print(report, f"File system: {file_system}. {description()}.", sep="\n")

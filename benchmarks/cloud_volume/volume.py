@@ -1,4 +1,4 @@
-"""A real ext4 or XFS on a model of a small cloud volume (disk.c): 125 MB/s and 3,000 requests a second.
+"""A real file system on a model of a small cloud volume (disk.c): 125 MB/s and 3,000 requests a second.
 
 The model limits dirty pages, but not the page cache, and keeps the written bytes in memory. No real volume was
 measured beside it.
@@ -30,6 +30,7 @@ SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, struct.pack("I", 2)
 FILE_SYSTEMS = {
     "ext4": ("mkfs.ext4", "-q", "-T", "largefile", "-N", "60000", "-E", "nodiscard,assume_storage_prezeroed=1"),
     "xfs": ("mkfs.xfs", "-q", "-K"),
+    "btrfs": ("mkfs.btrfs", "-q", "-K"),
 }
 
 
@@ -41,9 +42,12 @@ class Volume(NamedTuple):
     def written_bytes(self) -> int:
         return int((self.block / "stat").read_text().split()[SECTORS_WRITTEN]) * SECTOR_BYTES
 
+    def sync(self) -> None:
+        run("sync", "-f", self.path)
+
     def evict(self, *directories: Path) -> None:
         """Writes all dirty pages, and drops the files of the directories from the page cache."""
-        run("sync", "-f", self.path)
+        self.sync()
         for path in [path for directory in directories for path in directory.iterdir()]:
             drop_pages(path)
 

@@ -83,18 +83,21 @@ class Side(NamedTuple):
         self.workers.ask(f"{self.cluster.secured_bootstrap} close")
 
 
+def workers_command(*settings: str) -> list[str]:
+    source = Path(__file__).with_name("Workers.java")
+    return [*java_command(home.KAFKA_4, heap="512m", flags=QUICK_JVM), str(source), *settings]
+
+
 @contextmanager
 def started(versions: Versions, directory: Path) -> Iterator[Mapping[str, Side]]:
     pki = Pki(directory / "certificates")
     settings = [f"{key}={value}" for key, value in client_settings(pki).items()]
-    source = Path(__file__).with_name("Workers.java")
-    command = [*java_command(home.KAFKA_4, heap="512m", flags=QUICK_JVM), str(source), *settings]
     with ExitStack() as stack:
         clusters = {side: SecuredCluster(version, directory / side, pki) for side, version in versions.items()}
         for cluster in clusters.values():
             stack.callback(cluster.end)
             cluster.start()
-        workers = stack.enter_context(JavaProcess(command, directory / "workers.log"))
+        workers = stack.enter_context(JavaProcess(workers_command(*settings), directory / "workers.log"))
         yield {side: Side(cluster, workers) for side, cluster in clusters.items()}
 
 

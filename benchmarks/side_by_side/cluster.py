@@ -1,6 +1,7 @@
 """Three brokers of one kind on a ZooKeeper or a KRaft controller of their own, as their users run them."""
 
 import shutil
+import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -14,6 +15,7 @@ from benchmarks.side_by_side.brokers import CHECKOUT, KAFKA_FLAGS, SETTINGS, Bro
 from kstore.cli.admin.elections import ELECT_VERSION, error_codes
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.terminal.errors import CommandError
+from kstore.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest as Reassignment
 from kstore.protocol.messages.elect_leaders import ElectLeadersRequest
 from tests.judge.java import wait_until
 from tests.judge.kafka import KafkaBroker, ZooKeeper
@@ -42,6 +44,7 @@ class Cluster:
         self.zookeeper = ZooKeeper(directory / "zookeeper")
         self.quorum = Quorum("4.3.0", directory / "controllers") if version.endswith(KRAFT) else None
         self.brokers: dict[int, Broker] = {number: self._make(number) for number in IDS}
+        self._suspended: Broker | None = None
 
     def _make(self, number: int) -> Broker:
         directory = self.directory / f"broker-{number}"
@@ -87,11 +90,23 @@ class Cluster:
         (self.quorum or self.zookeeper).kill()
         shutil.rmtree(self.directory, ignore_errors=True)
 
+    @contextmanager
+    def suspended(self, broker_id: int) -> Iterator[None]:
+        """The broker's process is stopped within this context."""
+        broker = self._suspended = self.brokers[broker_id]
+        broker.signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            broker.signal(signal.SIGCONT)
+            self._suspended = None
+
     # --- what it says of itself ---
 
     def ask(self) -> ClusterClient:
         """The brokers that run."""
-        return ClusterClient(",".join(each.bootstrap for each in self.brokers.values() if each.is_running), PATIENCE_S)
+        running = [each for each in self.brokers.values() if each.is_running and each is not self._suspended]
+        return ClusterClient(",".join(each.bootstrap for each in running), PATIENCE_S)
 
     def partitions(self, topic: str) -> dict[int, Any]:
         with self.ask() as client:
@@ -129,6 +144,19 @@ class Cluster:
 
         wait_until(preferred, timeout=PATIENCE_S, what=f"the preferred replicas of {topic} lead", interval=0.1)
 
+    def reassign(self, topic: str, assignment: list[list[int]]) -> None:
+        """Only begins the reassignment."""
+        partitions = [
+            Reassignment.ReassignablePartition(partition_index=index, replicas=replicas)
+            for index, replicas in enumerate(assignment)
+        ]
+        request = Reassignment(topics=[Reassignment.ReassignableTopic(name=topic, partitions=partitions)])
+        with self.ask() as client:
+            response = client.send_to_controller(request, 0, codes=lambda each: [each.error_code])
+        codes = {response.error_code, *(each.error_code for found in response.responses for each in found.partitions)}
+        if codes != {0}:
+            raise RuntimeError(f"{self.name} refuses to reassign {topic}: {response}")
+
     # --- topics ---
 
     def create_topic(self, name: str, assignment: list[list[int]], **config: str) -> None:
@@ -141,7 +169,7 @@ class Cluster:
     def topic(self, name: str, assignment: list[list[int]], **config: str) -> Iterator[str]:
         """A topic with all replicas in sync, deleted with its files in the end."""
         self.create_topic(name, assignment, **config)
-        self.wait_for_isr(name)
+        self.wait_for_isr(name, len(assignment[0]))
         # A Kafka leader refuses batches until it has the metadata too, and may then accept a producer's second batch.
         wait_until(
             lambda: self._is_known_to_all(name), timeout=PATIENCE_S, what=f"all brokers know {name}", interval=0.1

@@ -44,6 +44,7 @@ FAKETIME: dict[str, Callable[[], bool]] = {"faketime": lambda: shutil.which("fak
 FUSE: dict[str, Callable[[], bool]] = {
     "libfuse3-dev": lambda: Path("/usr/include/fuse3").exists(),
     "xfsprogs": lambda: shutil.which("mkfs.xfs") is not None,
+    "btrfs-progs": lambda: shutil.which("mkfs.btrfs") is not None,
 }
 # Only for `make image`.
 PODMAN: dict[str, Callable[[], bool]] = {

@@ -21,7 +21,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  *
  * <pre>
  * connect OPTIONS           key=value with tabs between them. A key with a dot is a setting of the clients
- * run SECONDS RATE          records per second, 0 for no limit
+ * run SECONDS RATE RECORDS  records per second, and at most so many in all; 0 for no limit
  * close
  * use NAME                  the next commands are for this set of clients; the other sets stay connected
  * </pre>
@@ -61,9 +61,9 @@ public class Clients {
     }
 
     /** Returns the number of records, and fills `latenciesUs` as a ring. */
-    long work(long endNanos, long rate, int[] latenciesUs) {
+    long work(long endNanos, long rate, long maxRecords, int[] latenciesUs) {
         long started = System.nanoTime(), count = 0;
-        for (long due = started; due < endNanos; ) {
+        for (long due = started; due < endNanos && (maxRecords == 0 || count < maxRecords); ) {
             for (long wait; (wait = due - System.nanoTime()) > 0; ) LockSupport.parkNanos(wait);
             send(due, latenciesUs, (int) (count++ % LATENCY_SAMPLES));
             due = rate > 0 ? started + count * 1_000_000_000L / rate : System.nanoTime();
@@ -94,10 +94,10 @@ public class Clients {
         Runtime.getRuntime().halt(1);
     }
 
-    String run(double seconds, long rate) {
+    String run(double seconds, long rate, long maxRecords) {
         int[] latenciesUs = new int[LATENCY_SAMPLES];
         long cpu = cpuNanos(), started = System.nanoTime();
-        long count = work(started + (long) (seconds * 1e9), rate, latenciesUs);
+        long count = work(started + (long) (seconds * 1e9), rate, maxRecords, latenciesUs);
         double took = (System.nanoTime() - started) / 1e9, spent = (cpuNanos() - cpu) / 1e9;
         int[] sorted = Arrays.copyOf(latenciesUs, (int) Math.min(count, LATENCY_SAMPLES));
         Arrays.sort(sorted);
@@ -126,7 +126,7 @@ public class Clients {
             switch (words[0]) {
                 case "connect" -> sets.put(used, connect(line.substring("connect ".length())));
                 case "run" -> response = sets.get(used)
-                    .run(Double.parseDouble(words[1]), Long.parseLong(words[2]));
+                    .run(Double.parseDouble(words[1]), Long.parseLong(words[2]), Long.parseLong(words[3]));
                 case "close" -> sets.remove(used).close();
                 case "use" -> used = words[1];
                 default -> throw new IllegalArgumentException(line);

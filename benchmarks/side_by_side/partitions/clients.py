@@ -82,9 +82,9 @@ class JavaClients(JavaProcess):
         yield
         self.ask("close")
 
-    def run(self, target: Target | None, seconds: float, rate: int) -> Run:
+    def run(self, target: Target | None, seconds: float, rate: int, max_records: int = 0) -> Run:
         def run() -> dict[str, Any]:
-            found: dict[str, Any] = json.loads(self.ask(f"run {seconds} {rate}"))
+            found: dict[str, Any] = json.loads(self.ask(f"run {seconds} {rate} {max_records}"))
             return found
 
         return measured(target, run)
