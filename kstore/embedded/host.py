@@ -19,6 +19,7 @@ from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
 from kstore._native.library.host import HostCore
 from kstore._native.library.lookup import Place
+from kstore._native.log.flush import Scope
 from kstore._native.storage.file_records import FileRecords
 from kstore.clock import Clock
 from kstore.embedded.compacting import Compacting, import_cleaner
@@ -36,7 +37,7 @@ from kstore.errors import (
 )
 from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.append import LogAppendInfo
-from kstore.log.partition.flush import abandon_flush, sync_segments
+from kstore.log.partition.flush import save_records
 from kstore.log.partition.partition_log import FetchData, PartitionLog
 from kstore.log.recoveries import FlushNotes, begin_recoveries
 from kstore.log.segment.page_cache_warmup import warm_page_cache
@@ -292,17 +293,18 @@ class LocalHost(HostCore, Tending):
             return None
         if partition.leader is None:
             self.check_partition(partition)
-        if partition in self._flushing or (job := log.begin_flush(is_awaited=log.must_flush)) is None:
+        scope = Scope.RECORDS if log.must_flush else Scope.EVERYTHING
+        if partition in self._flushing or (job := log.begin_flush(scope)) is None:
             return None
         self._flushing.add(partition)
         try:
             self.run_unlocked(job.run)
         except BaseException as interrupt:
-            if not abandon_flush(log, job):
+            if not job.abandon():
                 raise
             return interrupt
         else:
-            log.complete_flush(job, now_ms=self.clock.now_ms())
+            job.complete(self.clock.now_ms())
             self._on_flushed(log)
             return None
         finally:
@@ -462,7 +464,7 @@ class LocalHost(HostCore, Tending):
         failure: KstoreError | OSError | None = None
         try:
             if self.is_interrupted:
-                close_all(partial(sync_segments, log) for log in logs)
+                close_all(partial(save_records, log) for log in logs)
             else:
                 self._end_cleaning()
                 if self._background:
@@ -475,7 +477,7 @@ class LocalHost(HostCore, Tending):
         for log in logs:
             if log.recovery_point < log.log_end_offset and log.log_dir.space.is_short:
                 with suppress(KafkaStorageError):  # A full disk has refused an index, which recovery rebuilds.
-                    sync_segments(log)
+                    save_records(log)
                     self._flush_notes.note(log.directory, log.recovery_point)
         self.close_handles()
         lost = [log for log in logs if log.recovery_point < log.log_end_offset]

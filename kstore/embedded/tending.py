@@ -145,7 +145,7 @@ class Tending(Guard):
         for piece in work:
             self.run_unlocked(piece.run)
             piece.complete(self.clock.now_ms())
-            if isinstance(piece, FlushWork):
+            if isinstance(piece, FlushWork) and piece.has_records:
                 self._on_flushed(piece.log)
         return bool(work) or self.logs.has_pending_retention or self.logs.has_pending_flushes
 

@@ -14,6 +14,7 @@ from contextlib import ExitStack
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.checks.sound_part import sound_part
 from kstore._native.groups.last_records import KeptRecord
+from kstore._native.log.flush import Scope
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.other_directories import listed
 from kstore.cluster.standalone_election import claim
@@ -26,7 +27,6 @@ from kstore.embedded.reading.reader import content
 from kstore.embedded.truncating import Truncation
 from kstore.errors import CorruptRecordError, InvalidTxnStateError, KafkaStorageError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import COORDINATOR
-from kstore.log.partition.flush import sync_records
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
@@ -131,7 +131,7 @@ class TopicTruncation(ExitStack):
                     data, 0, len(data), required_acks=1, now_ms=now_ms, origin=COORDINATOR
                 )
                 self._effects.deliver(effects)
-            sync_records(partition.log)
+            partition.log.flush(Scope.RECORD_FILES)
         finally:
             # This log has only grown, so requests that wait for it stay valid.
             self._effects.deliver(partition.interrupt_term(partition.require_leader(NO_EPOCH).since_epoch))

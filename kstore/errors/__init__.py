@@ -80,7 +80,7 @@ class CorruptIndexError(KstoreError):
 class DiskWaitError(KstoreError):
     """An append or a truncation needs an fsync or a read first, and may not wait for it. This is no fault.
 
-    No record was written. Run the job of `PartitionLog.begin_sync` in a thread, and try again.
+    No record was written. Run a flush job of `Scope.BLOCKING_FILES` in a thread, and try again.
     """
 
 

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Container
 from contextlib import AbstractContextManager, suppress
 
+from kstore._native.log.flush import Scope
 from kstore._native.replica.partition import PartitionCore
 from kstore.errors import (
     KafkaError,
@@ -15,7 +16,6 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     PolicyViolationError,
 )
-from kstore.log.partition.flush import sync_records
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.partition.partition_log import (
     PartitionLog,
@@ -130,7 +130,7 @@ class Partition(PartitionCore):
             if len(replicas) - len(move.copying(isr)) == 1 and previous is None and self.log.log_dir.space.is_short:
                 # A full disk refuses the indexes of that flush, which must not hide acknowledged records.
                 with suppress(KafkaStorageError):
-                    sync_records(self.log)
+                    self.log.flush(Scope.RECORD_FILES)
                     self.log.update_high_watermark(self.log.log_end_offset)
         return (*began, *self.leader.advance_high_watermark())
 

@@ -10,11 +10,11 @@ import logging
 from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeGuard
 
 from kstore.isolation import isolated
 from kstore.log.cleaner.cleaner import CleaningWork
-from kstore.log.dirs.background_work import FlushWork, RetentionWork, SyncWork, Work
+from kstore.log.dirs.background_work import FlushWork, RetentionWork, Work
 from kstore.log.dirs.space_check import SpaceCheck
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX
@@ -50,9 +50,13 @@ def pause_ms(now_ms: float, interval_ms: int) -> float:
     return interval_ms if interval_ms < BEAT_MS else round((now_ms + interval_ms) / BEAT_MS) * BEAT_MS - now_ms
 
 
+def flushes_records(work: Work) -> TypeGuard[FlushWork]:
+    return isinstance(work, FlushWork) and work.has_records
+
+
 def has_deadline(work: Work) -> bool:
     """True for the flush of a log with `flush.ms`, which must not fall behind however many such logs there are."""
-    return isinstance(work, FlushWork) and work.log.config.flush_ms != LONG_MAX
+    return flushes_records(work) and work.log.config.flush_ms != LONG_MAX
 
 
 def space_checks(context: Context) -> list[SpaceCheck]:
@@ -152,8 +156,8 @@ class Tasks:
         due = replicas.logs.tick(clock.now_ms(), clock.monotonic_ms())
         slices = TimeSlices()
         # Flushes and syncs run at the same time. Other work keeps its order, because the checkpoints have one.
-        syncs: list[Work] = [work for work in due if isinstance(work, FlushWork | SyncWork)]
-        others = [work for work in due if not isinstance(work, FlushWork | SyncWork | RetentionWork)]
+        syncs: list[Work] = [work for work in due if isinstance(work, FlushWork)]
+        others = [work for work in due if not isinstance(work, FlushWork | RetentionWork)]
         running = self._start_work([*([others[:WORK_AT_ONCE]] if others else []), *([work] for work in syncs)])
         if replicas.logs.has_pending_flushes and self._flushing is None:
             self._flushing = self._context.loop.create_task(self._flush_rest())
@@ -213,7 +217,7 @@ class Tasks:
             for work in finished:
                 with isolated("completing %s", type(work).__name__):
                     work.complete(self._context.clock.now_ms())
-                    if isinstance(work, FlushWork):
+                    if flushes_records(work):
                         self._tell_of_flush(work)
             remaining -= 1
             if not remaining:
@@ -231,10 +235,10 @@ class Tasks:
         """Runs in a thread, and adds the work that has run to `finished`."""
         for work in group:
             # The next start finds what is left to delete. A flush has taken files from its log, so it has to run.
-            if self._stopping and not isinstance(work, FlushWork):
+            if self._stopping and not flushes_records(work):
                 continue
             with isolated("running %s", type(work).__name__):
-                if isinstance(work, FlushWork):
+                if flushes_records(work):
                     self._context.flusher.run_measured(work)
                 else:
                     work.run()

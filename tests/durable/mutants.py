@@ -5,9 +5,8 @@ from types import SimpleNamespace
 
 from kstore.log.dirs import log_table
 from kstore.log.journal import replay, waiting
-from kstore.log.journal.journal import Journal
 from kstore.log.journal.presence import remove_journal
-from kstore.log.partition import partition_log
+from kstore.log.partition import flush, partition_log
 from kstore.server.waiting.journals import Journals
 
 
@@ -29,7 +28,7 @@ def replay_without_sync():
 
 
 def retire_without_sync():
-    Journal.begin_sync = lambda self, log: None
+    flush._add_journaled_segment = lambda log, job: False
 
 
 def read_before_replay():

@@ -169,15 +169,15 @@ def test_failed_sync_of_one_log_keeps_no_other_from_being_synced(
     for partition in range(3):
         store.log("t", partition).append(b"value")
     interrupt_a_change(store.log("t"))
-    sync_segments, calls = host.sync_segments, []
+    save_records, calls = host.save_records, []
 
     def fail_once(log: Any) -> None:
         calls.append(log.topic_partition)
         if len(calls) == 1:
             raise kstore.KafkaStorageError("too many open files")
-        sync_segments(log)
+        save_records(log)
 
-    monkeypatch.setattr(host, "sync_segments", fail_once)
+    monkeypatch.setattr(host, "save_records", fail_once)
     with pytest.raises(kstore.KafkaStorageError, match=r"but t-\d could not be made durable"):
         store.close()
 

@@ -48,7 +48,7 @@ def reopened(log: PartitionLog) -> PartitionLog:
     job = log.begin_close()
     assert job is not None
     job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     log.close()
     again = open_log(log.directory.path, log.config, recovery_point=log.log_end_offset)
     again.update_high_watermark(again.log_end_offset)

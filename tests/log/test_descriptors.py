@@ -91,7 +91,7 @@ def test_flush_needs_only_one_free_descriptor(manager: LogManager) -> None:
     job = log.begin_flush()
     with no_descriptors():  # Its listing leaves one free.
         job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     assert log.recovery_point == 7
 
 

@@ -190,7 +190,7 @@ class LogMachine(RuleBasedStateMachine):
         job = self.disk.begin_close()
         assert job is not None
         job.run()
-        self.disk.complete_flush(job, now_ms=self.clock)
+        job.complete(self.clock)
         self.disk.close()
         self.disk = self.opened(str(self.path), clean_shutdown=True)
         # If the log start offset is inside a truncated batch, the log restarts empty.

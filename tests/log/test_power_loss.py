@@ -111,7 +111,7 @@ def test_snapshot_of_the_flush_before_goes_when_the_next_is_durable() -> None:
     assert job is not None
     assert log.producer_state.snapshots.offsets == [1, 2]
     job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     assert [name for name in log.memory.names() if name.endswith(".snapshot")] == ["00000000000000000002.snapshot"]
 
 
@@ -144,7 +144,7 @@ def test_flush_that_finds_a_segment_deleted_makes_that_durable(tmp_path: Path, m
     assert log.delete_old_segments(NOW) == 1
     synced.clear()
     job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     assert log.recovery_point == 2
     assert synced == [str(tmp_path / "topic-0")]
 
@@ -358,7 +358,7 @@ class Deletions:
                 self.job = log.begin_flush()
             else:
                 self.job.run()
-                log.complete_flush(self.job, now_ms=NOW)
+                self.job.complete(NOW)
                 self.confirmed, self.job = max(self.confirmed, log.recovery_point), None
         elif what < 0.3:
             log.maybe_increment_log_start_offset(self.choose.randint(log.log_start_offset, log.high_watermark))
@@ -408,7 +408,7 @@ def stopped_and_started(log: MemoryLog, now_ms: int) -> MemoryLog:
     job = log.begin_close()
     if job is not None:
         job.run()
-        log.complete_flush(job, now_ms=now_ms)
+        job.complete(now_ms)
     log.close()
     log.memory.crash()
     again = MemoryLog.open(

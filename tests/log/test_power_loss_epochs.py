@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from kstore._native.log.flush import Scope
 from kstore.errors import DiskWaitError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import TRUNCATION_MARK
@@ -41,9 +42,9 @@ class Replica:
                 attempt()
             except DiskWaitError:
                 assert len(self.log.memory.syncs) == syncs
-                if (job := self.log.begin_sync(with_new_epochs=False)) is not None:
+                if (job := self.log.begin_flush(Scope.BLOCKING_FILES)) is not None:
                     job.run()
-                    self.log.complete_sync(job)
+                    job.complete(0)
             else:
                 assert len(self.log.memory.syncs) == syncs
                 return
@@ -52,12 +53,12 @@ class Replica:
     def step(self) -> None:
         log, what = self.log, self.choose.random()
         if what < 0.2:
-            if (job := log.begin_flush() if what < 0.1 else log.begin_sync()) is not None:
+            if (job := log.begin_flush() if what < 0.1 else log.begin_flush(Scope.PENDING_FILES)) is not None:
                 self.jobs.append(job)
         elif what < 0.35 and self.jobs:
             job = self.jobs.pop(self.choose.randrange(len(self.jobs)))
             job.run()
-            log.complete_flush(job, now_ms=NOW)
+            job.complete(NOW)
             self.checkpointed = log.recovery_point
         elif what < 0.42:
             log.assign_epoch_start_offset(log.latest_epoch + 3, log.log_end_offset)
@@ -129,10 +130,10 @@ def test_awaited_flush_syncs_only_the_records() -> None:
     for sequence in range(2):
         append(log, batch(producer_id=7, producer_epoch=0, base_sequence=sequence))
         log.memory.syncs.clear()
-        job = log.begin_flush(is_awaited=True)
+        job = log.begin_flush(Scope.RECORDS)
         assert job is not None
         job.run()
-        log.complete_flush(job, now_ms=NOW)
+        job.complete(NOW)
     assert log.memory.syncs == [f"{0:020}.log"]
     assert log.crash(now_ms=NOW).producer_state.find_duplicate(7, 0, 1, 1) is not None
 

@@ -5,6 +5,7 @@ from typing import Any
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.codec.follower_fetch import FOLLOWER_FETCH_VERSION, decode_fetch_response
+from kstore._native.log.flush import Scope
 from kstore._native.replica.fetcher import Need
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
@@ -23,10 +24,10 @@ LAG = 30_000
 
 def sync(log: PartitionLog) -> None:
     """Runs the fsyncs that an append or a truncation would wait for."""
-    job = log.begin_sync()
+    job = log.begin_flush(Scope.PENDING_FILES)
     if job is not None:
         job.run()
-        log.complete_sync(job)
+        job.complete(0)
 
 
 def sync_blocked(fetcher: Fetcher, monotonic_ms: int = START) -> tuple:

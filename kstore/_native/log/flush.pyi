@@ -1,18 +1,31 @@
 from abc import abstractmethod
 from collections.abc import Sequence
+from enum import IntFlag
 
 from kstore._native.storage.file_records import FileRecords
 from kstore.log.partition.durability import Durability
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.leader_epoch import EpochWrite
 from kstore.log.partition.log_state import LogState
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.cold_ends import ColdEnds
 from kstore.log.segment.segment import Segment
 from kstore.log.storage.files import Directory, RecordsFile
 from kstore.log.storage.log_dir import LogDir
 from kstore.log.storage.offset_checkpoint import Replacement
 
+class Scope(IntFlag):
+    EVERYTHING = 0
+    RECORDS = 1
+    CLOSING = 2
+    BLOCKING_FILES = 3
+    PENDING_FILES = 4
+    JOURNALED_SEGMENT = 5
+    RECORD_FILES = 6
+
 class FlushJobCore:
+    log: PartitionLog
+    scope: Scope
     directory: Directory
     log_dir: LogDir
     durability: Durability
@@ -31,8 +44,9 @@ class FlushJobCore:
     error: OSError | None
     is_writing: bool
 
-    def __init__(self, log: LogState, offset: int) -> None: ...
+    def __init__(self, log: LogState, scope: Scope, offset: int = 0) -> None: ...
     def run(self) -> None: ...
+    def complete(self, now_ms: int) -> None: ...
 
     # The steps that `FlushJob` in `log/partition/flush_job.py` adds:
 
@@ -48,7 +62,16 @@ class FlushJobCore:
     def _sync_names(self) -> None:
         """Syncs the directories whose names have changed."""
 
-def begin_flush(
-    log: LogState, *, up_to: int | None = None, closing: bool = False, is_awaited: bool = False
-) -> FlushJob | None: ...
-def complete_flush(log: LogState, job: FlushJob, now_ms: int) -> None: ...
+    @abstractmethod
+    def _sync_record_files(self) -> None:
+        """Syncs the files of Scope.RECORD_FILES."""
+
+    @abstractmethod
+    def _raise_error(self) -> None:
+        """Returns the work of a failed job to the log, and raises KafkaStorageError."""
+
+    @abstractmethod
+    def _complete_files(self) -> None:
+        """Tells the log which of its small files are durable now."""
+
+def begin_flush(log: LogState, scope: Scope = ...) -> FlushJob | None: ...

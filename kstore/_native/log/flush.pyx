@@ -1,8 +1,10 @@
 """Flushing a log, in three steps so that the fsyncs can run in another thread (LocalLog.flush, UnifiedLog.flush).
 
-    job = log.begin_flush()       owner of the log: selects the files and writes buffered index entries
+    job = log.begin_flush(scope)  owner of the log: selects the files and writes buffered index entries
     job.run()                     any thread: fsync
-    log.complete_flush(job)       owner of the log: raises the recovery point
+    job.complete(now_ms)          owner of the log: takes the result, and raises the error of a failed job
+
+Every sync of a log's files is such a job, and its `Scope` says which files it covers.
 
 Recovery does not check records below the recovery point, so it is raised only after the fsync, and only when leader
 epochs and sealed segments are durable with their indexes and file names (rule epoch-before-recovery-point). Offset and
@@ -28,7 +30,8 @@ cdef enum:
 
 
 cdef class FlushJobCore:
-    def __init__(self, LogCore log not None, int64_t offset):
+    def __init__(self, LogCore log not None, Scope scope, int64_t offset=0):
+        self.log, self.scope = log, scope
         self.directory = log.directory
         self.log_dir = log.log_dir
         self.durability = log._durability
@@ -49,6 +52,8 @@ cdef class FlushJobCore:
                 return
             try:
                 self.sync_records()
+                if self.scope == Scope.RECORD_FILES:
+                    self._sync_record_files()
                 for name in self.names:
                     self.directory.sync_file(name)
                 if self.epochs is not None or self.checkpoints or durability.topic_id_file is not None:
@@ -69,23 +74,52 @@ cdef class FlushJobCore:
                 records.release_unwritten()  # It may have been opened with the last descriptor, which the indexes need.
         return 0
 
+    def complete(self, now_ms):
+        """Raises KafkaStorageError if the job has failed."""
+        if self.error is not None:
+            self._raise_error()
+        if self.epochs is not None or self.truncated_segment is not None or self.cold_file is not None:
+            self._complete_files()
+        for records in self.records:
+            if records.is_missing:
+                self.log.on_missing_file(records)
+        if self.scope <= Scope.CLOSING:
+            self.raise_recovery_point(now_ms)
 
-def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is_awaited=False):
-    """A job that makes all records below `up_to`, or below the log end, durable. None if they already are.
+    cdef int raise_recovery_point(self, object now_ms) except -1:
+        cdef LogCore log = self.log
+        log.last_flush_ms = now_ms
+        LogCore.note_change(log)
+        if isinstance(log._active._records, FileRecords):
+            (<FileRecords>log._active._records).count_flush(may_add_zeros(log), now_ms)
+        if self.truncations == log._truncations and self.offset > log.recovery_point:
+            if self.offset >= log.journaled_offset:
+                log.durable_segment, log.durable_position = self.segment, self.position
+            log.recovery_point = min(self.offset, log.log_end_offset)
+            for segment in self.sealed:
+                segment.release_descriptors(is_durable=True)
+        if self.obsolete_snapshot >= 0:
+            try:
+                log.producer_state.snapshots.delete(self.obsolete_snapshot)
+            except OSError as error:
+                log.log_dir.io_error(f"deleting a producer snapshot of {log.topic_partition}", error)
+        return 0
 
-    A flush that `is_awaited` is one of many small ones (`flush.messages`). Raises KafkaStorageError.
-    """
+
+def begin_flush(LogCore log not None, Scope scope=Scope.EVERYTHING):
+    """A job that makes the files of this scope durable. None if they already are. Raises KafkaStorageError."""
     log.check_online()
+    if scope > Scope.CLOSING:
+        return log._begin_partial_flush(scope)
+    cdef bint closing = scope == Scope.CLOSING, is_awaited = scope == Scope.RECORDS
     cdef int64_t end_offset = log.log_end_offset
-    cdef int64_t offset = end_offset if up_to is None else min(<int64_t>up_to, end_offset)
-    if offset <= log.recovery_point and not closing:
+    if end_offset <= log.recovery_point and not closing:
         return None
     durability, state, epochs = log._durability, log.producer_state, log.leader_epoch_cache
     cdef SegmentCore active = log._active
-    cdef FlushJobCore job = log._job_type(log, offset)
-    if offset == end_offset:
-        job.segment, job.position = active, active.size
-    cdef bint is_due = not is_awaited or offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT
+    cdef FlushJobCore job = log._job_type(log, scope, end_offset)
+    job.segment, job.position = active, active.size
+    cdef bint is_due = not is_awaited or end_offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT
     cdef bint has_sealed = bool(durability.sealed) or log.recovery_point < active.base_offset
     try:
         # An awaited flush leaves out the offset and time index, because recovery completes them.
@@ -93,7 +127,7 @@ def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is
             log._add_segments(job, closing=closing, is_awaited=is_awaited)
         else:
             job.records.append(active.records if active._records is None else active._records)
-        if is_due and offset == end_offset == log.producer_state.map_end_offset:
+        if is_due and end_offset == log.producer_state.map_end_offset:
             # Write a producer snapshot, so that recovery can start here instead of at the segment's base offset.
             job.obsolete_snapshot = log._snapshot_at_end()
     except OSError as error:
@@ -118,30 +152,3 @@ def begin_flush(LogCore log not None, *, up_to=None, bint closing=False, bint is
 cdef bint may_add_zeros(LogCore log) except -1:
     """A broker's files end with zeros only where Kafka's would (rule zeros-ahead)."""
     return not log.log_dir.space.is_full and (log.log_dir.is_of_library or log.log_config.preallocate)
-
-
-def complete_flush(LogCore log not None, FlushJobCore job not None, now_ms):
-    """Raises the recovery point after a job has run. Raises KafkaStorageError if the job has failed."""
-    if job.error is not None:
-        log._durability.sealed[:0] = job.sealed
-        log.producer_state.snapshots.unsynced[:0] = job.snapshots
-    if job.error is not None or job.epochs is not None or job.truncated_segment is not None:
-        log.complete_sync(job)
-    for records in job.records:
-        if records.is_missing:
-            log.on_missing_file(records)
-    log.last_flush_ms = now_ms
-    LogCore.note_change(log)
-    if isinstance(log._active._records, FileRecords):
-        (<FileRecords>log._active._records).count_flush(may_add_zeros(log), now_ms)
-    if job.truncations == log._truncations and job.offset > log.recovery_point:
-        if job.offset >= log.journaled_offset:
-            log.durable_segment, log.durable_position = job.segment, job.position
-        log.recovery_point = min(job.offset, log.log_end_offset)
-        for segment in job.sealed:
-            segment.release_descriptors(is_durable=True)
-    if job.obsolete_snapshot >= 0:
-        try:
-            log.producer_state.snapshots.delete(job.obsolete_snapshot)
-        except OSError as error:
-            log.log_dir.io_error(f"deleting a producer snapshot of {log.topic_partition}", error)

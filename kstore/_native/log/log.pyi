@@ -5,6 +5,7 @@ from typing import Any
 from typing_extensions import Buffer
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.log.flush import Scope
 from kstore._native.log.producers import CompletedTxn
 from kstore._native.log.recent_records import RecentRecords
 from kstore._native.log.segment import SegmentCore
@@ -148,8 +149,8 @@ class LogCore:
         """Writes a producer snapshot at the log end. `flush.pyx` calls it (`flush.py`)."""
 
     @abstractmethod
-    def complete_sync(self, job: FlushJob) -> None:
-        """Takes over the result of a job's syncs. `flush.pyx` calls it (`flush.py`)."""
+    def _begin_partial_flush(self, scope: Scope) -> FlushJob | None:
+        """The job for a scope that leaves the recovery point as it is. `flush.pyx` calls it (`flush.py`)."""
 
     @abstractmethod
     def epoch_end_offset(self, leader_epoch: int) -> EpochEndOffset:

@@ -5,7 +5,7 @@ from libc.errno cimport EINTR
 from libc.stdint cimport int64_t
 
 from kstore._native.durations cimport Durations
-from kstore._native.log.flush cimport FlushJobCore
+from kstore._native.log.flush cimport FlushJobCore, Scope
 from kstore._native.log.journal cimport JournalCore, Round
 from kstore._native.log.log cimport LogCore
 from kstore._native.replica.partition cimport PartitionCore
@@ -127,7 +127,7 @@ cdef class FlusherCore:
             waiters = self._held.get(log, self._running.get(log))
             if waiters is None:
                 if journal is None or not journal.offer(log):
-                    jobs.append((log, <FlushJobCore?>log.begin_flush(is_awaited=True)))
+                    jobs.append((log, <FlushJobCore?>log.begin_flush(Scope.RECORDS)))
                 waiters = self._running[log] = []
             waiters.append((request, partition))
         except Exception as error:
@@ -183,7 +183,7 @@ cdef class FlusherCore:
             try:
                 if failure is not None:
                     raise self._exception_of(failure)
-                log.complete_flush(job, now_ms)
+                job.complete(now_ms)
             except Exception as error:
                 for request, partition in self._running.pop(log):
                     request.errors[partition] = self._kafka_error(log, error)

@@ -14,6 +14,7 @@ import os
 from collections.abc import Sequence
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.log.flush import Scope
 from kstore._native.storage.file_records import FileRecords
 from kstore._native.storage.new_files import make_directory
 from kstore.cluster.image import ClusterImage
@@ -319,7 +320,7 @@ class MetadataLog:
         self._writing = None
         if write.job is not None:
             try:
-                self._log.complete_flush(write.job, now_ms=now_ms)
+                write.job.complete(now_ms)
             except KafkaError:
                 self._take_back(write.info.first_offset, now_ms)
                 raise
@@ -350,7 +351,7 @@ class MetadataLog:
         try:
             self._log.prepare_append(self.epoch, self._log.log_end_offset, wait=False)
         except DiskWaitError:
-            job = self._log.begin_sync(with_new_epochs=False)
+            job = self._log.begin_flush(Scope.BLOCKING_FILES)
         if not self._leads:
             node_id = self._controller.node_id
             version = self._quorum.version if self._quorum else int(KRAFT_VERSION in self._control)
@@ -370,7 +371,7 @@ class MetadataLog:
             raise self._log.log_dir.io_error("writing quorum-state", preparation.error) from preparation.error
         self._leads = True
         if preparation.job is not None:
-            self._log.complete_sync(preparation.job)
+            preparation.job.complete(now_ms=0)
 
     # --- snapshots ---
 
@@ -440,7 +441,7 @@ class MetadataLog:
                 job = self._log.begin_close()
             if job is not None:
                 job.run()
-                self._log.complete_flush(job, now_ms=now_ms)
+                job.complete(now_ms)
         self._log.close()
         if self._lock is not None:
             self._lock.release()

@@ -157,7 +157,7 @@ class Building:
             log.first_dirty_offset = min(source.clean_offset, log.segments.active.base_offset)
             if (job := log.begin_close()) is not None:
                 job.run()
-                log.complete_flush(job, now_ms=now_ms)
+                job.complete(now_ms)
         finally:
             log.close()
 

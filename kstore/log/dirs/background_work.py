@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Protocol
 
+from kstore._native.log.flush import Scope
 from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.partition_log import PartitionLog
@@ -34,29 +35,39 @@ class Work(Protocol):
 
 
 class FlushWork:
+    """A flush job that no request waits for. `flushing` has its log until it is complete."""
+
     __slots__ = ("cold_ends", "flushing", "job", "log", "segment")
 
-    def __init__(self, flushing: set[PartitionLog], log: PartitionLog, job: FlushJob) -> None:
-        self.flushing = flushing
-        self.log = log
-        self.job = job
+    def __init__(self, job: FlushJob, flushing: set[PartitionLog] | None = None) -> None:
+        self.job, self.log, self.flushing = job, job.log, flushing
         # The flush has left out the entries of the active indexes if their last pages are not cached.
-        self.segment = log.segments.active
-        self.cold_ends = ColdEnds(self.segment) if self.segment.has_unwritten_entries else None
+        self.segment = job.log.segments.active
+        self.cold_ends = ColdEnds(self.segment) if self.has_records and self.segment.has_unwritten_entries else None
+
+    @property
+    def has_records(self) -> bool:
+        """False if it only syncs the files of a new log before its first append would wait for them, or new epochs."""
+        return self.job.scope != Scope.PENDING_FILES
 
     def run(self) -> None:
-        self.job.run_evenly()
+        if self.has_records:
+            self.job.run_evenly()
+        else:
+            self.job.run()
         if self.cold_ends is not None:
             self.cold_ends.warm_end()
 
     def complete(self, now_ms: int) -> None:
-        self.flushing.discard(self.log)
+        if self.flushing is not None:
+            self.flushing.discard(self.log)
         obsolete = -1
         if self.log.log_dir.writeback is not None:
             obsolete, self.job.obsolete_snapshot = self.job.obsolete_snapshot, -1
         with suppress(KafkaStorageError):  # logged by the log directory
-            self.log.complete_flush(self.job, now_ms=now_ms)
-            self.log.delete_snapshot_later(obsolete, now_ms)
+            self.job.complete(now_ms)
+            if obsolete >= 0:
+                self.log.delete_snapshot_later(obsolete, now_ms)
             if self.cold_ends is not None and not self.segment.is_removed:
                 with suppress(OSError):  # The entries stay in memory, and the next flush reports the error.
                     self.segment.flush_indexes()
@@ -129,23 +140,6 @@ class FlushQueue:
             return False
         self._round = None
         return True
-
-
-class SyncWork:
-    """Makes the files of a new log durable before its first append would wait for them, or writes new epochs."""
-
-    __slots__ = ("job", "log")
-
-    def __init__(self, log: PartitionLog, job: FlushJob) -> None:
-        self.log = log
-        self.job = job
-
-    def run(self) -> None:
-        self.job.run()
-
-    def complete(self, now_ms: int) -> None:
-        with suppress(KafkaStorageError):  # logged by the log directory
-            self.log.complete_sync(self.job)
 
 
 class RetentionWork:

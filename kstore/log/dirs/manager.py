@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING
 
+from kstore._native.log.flush import Scope
 from kstore._native.storage.file import count_opened_files
 from kstore.errors import KafkaError, KafkaStorageError, NotCachedError
 from kstore.isolation import isolated
@@ -21,7 +22,6 @@ from kstore.log.dirs.background_work import (
     FlushQueue,
     FlushWork,
     RetentionWork,
-    SyncWork,
     UnlinkWork,
     Work,
 )
@@ -362,8 +362,8 @@ class LogManager(LogTable):
                 log = self.logs.get(topic_partition)
                 with isolated("%s: first sync", topic_partition):
                     try:
-                        if log is not None and (job := log.begin_sync()) is not None:
-                            work.append(SyncWork(log, job))
+                        if log is not None and (job := log.begin_flush(Scope.PENDING_FILES)) is not None:
+                            work.append(FlushWork(job))
                     except KafkaStorageError as error:
                         self._rarely.log("prepare", logging.ERROR, "%s", error)
         return work
@@ -413,7 +413,7 @@ class LogManager(LogTable):
                 try:
                     if (job := log.begin_flush()) is not None:
                         self.flushing.add(log)
-                        work.append(FlushWork(self.flushing, log, job))
+                        work.append(FlushWork(job, self.flushing))
                 except KafkaStorageError as error:
                     self._rarely.log("flush", logging.ERROR, "%s: flush failed: %s", log.topic_partition, error)
         return work
@@ -486,7 +486,7 @@ class LogManager(LogTable):
                     not_closed.setdefault(log.log_dir, str(error))
                     continue
                 if job is not None:
-                    closing.append(FlushWork(self.flushing, log, job))
+                    closing.append(FlushWork(job, self.flushing))
 
         def flush(work: FlushWork) -> None:
             work.run()

@@ -19,8 +19,6 @@ from kstore._native.system import calls
 from kstore.log.file_table import JOURNAL_DIR
 from kstore.log.journal.layout import encode_header
 from kstore.log.journal.presence import file_paths, has_journal, remove_journal
-from kstore.log.partition.flush import begin_records_sync
-from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.disk_space import MIB, FileSystemSize
@@ -159,13 +157,6 @@ class Journal(JournalCore):
             file = self.current = self.ready.pop(0)
             self._handle, self._size, self._salt, self._position = file.handle, file.size, file.salt, BLOCK_BYTES
             self._first_offsets = file.first_offsets
-
-    def begin_sync(self, log: LogState) -> FlushJob | None:
-        """A job that makes the log's entries unnecessary."""
-        segment = log.durable_segment
-        if log.log_dir is not self.log_dir or segment is None or log.journaled_offset <= log.recovery_point:
-            return None  # The log was deleted, or a flush has synced its segments.
-        return begin_records_sync(log, segment)
 
     def on_renewed(self, file: JournalFile) -> None:
         """The oldest sealed file has a new salt, so the segments that only it has named may change."""

@@ -1,20 +1,10 @@
-"""The rare steps before and after a flush (`_native/log/flush.pyx`), and the syncs that an append waits for.
+"""Selects the files of rare flush jobs (`_native/log/flush.pyx`), and runs jobs in the calling thread."""
 
-`begin_sync`, `job.run` and `complete_sync` are the three steps for what an append or a truncation waits for
-(DiskWaitError).
-"""
-
-from contextlib import suppress
-
-from kstore._native.log.flush import begin_flush, complete_flush
+from kstore._native.log.flush import Scope, begin_flush
 from kstore.errors import DiskWaitError
-from kstore.log.file_table import PARTITION_METADATA, TRUNCATION_MARK
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
-from kstore.log.segment.segment import Segment
-from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX
-from kstore.log.storage.files import Directory
 
 
 def add_segments(log: LogState, job: FlushJob, *, closing: bool, is_awaited: bool) -> None:
@@ -63,108 +53,70 @@ def snapshot_at_end(log: LogState) -> int:
     return -1 if previous in log.segments else previous
 
 
-def flush(log: LogState, *, now_ms: int) -> None:
-    """Makes all records durable, in this thread. Raises KafkaStorageError."""
-    job = begin_flush(log)
-    if job is not None:
+def flush(log: LogState, scope: Scope = Scope.EVERYTHING, *, now_ms: int = 0) -> None:
+    """Runs a job in this thread. Only the scopes that raise the recovery point need the time.
+
+    Raises KafkaStorageError.
+    """
+    if (job := begin_flush(log, scope)) is not None:
         job.run()
-        complete_flush(log, job, now_ms=now_ms)
+        job.complete(now_ms)
 
 
-def abandon_flush(log: LogState, job: FlushJob) -> bool:
-    """Leaves the work of an interrupted job to the next flush. False if the job may have half replaced a file."""
-    log._durability.sealed[:0] = job.sealed
-    log.producer_state.snapshots.unsynced[:0] = job.snapshots
-    return not job.is_writing
-
-
-def sync_segments(log: LogState) -> None:
+def save_records(log: LogState) -> None:
     """Makes the records of a log durable whose state in memory cannot be trusted. Its recovery has to follow.
 
     The checkpoint keeps the old recovery point. Raises KafkaStorageError.
     """
-    sync_records(log)
+    flush(log, Scope.RECORD_FILES)
     log.recovery_point = log.log_end_offset
     log.note_change()
 
 
-def sync_records(log: LogState) -> None:
-    """Makes the records durable without their indexes, which needs no free space. Raises KafkaStorageError."""
-    log.log_dir.check()
+def begin_partial_flush(log: LogState, scope: Scope) -> FlushJob | None:
+    """Raises KafkaStorageError."""
+    job = FlushJob(log, scope)
     try:
-        sync_record_files(log.directory)
+        if scope == Scope.JOURNALED_SEGMENT:
+            return job if _add_journaled_segment(log, job) else None
+        return job if scope == Scope.RECORD_FILES or _add_pending_files(log, job) else None
     except OSError as error:
-        raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error
+        raise log.log_dir.io_error(f"flushing {log.topic_partition}", error) from error
 
 
-def begin_records_sync(log: LogState, segment: Segment) -> FlushJob:
-    """A job that syncs the `.log` file of one segment, and leaves the recovery point as it is. Raises OSError."""
-    job = FlushJob(log, 0)
+def _add_journaled_segment(log: LogState, job: FlushJob) -> bool:
+    """False if a flush has synced the records of all entries."""
+    if (segment := log.durable_segment) is None or log.journaled_offset <= log.recovery_point:
+        return False
     if segment.is_removed:
         job.changes = log._durability.changes  # A power cut must not bring it back without its end.
     else:
         job.records.append(segment.records)
-    return job
+    return True
 
 
-def sync_record_files(directory: Directory) -> None:
-    """Any thread may call it. Raises OSError."""
-    for name in directory.names():
-        if name.removesuffix(SWAP_SUFFIX).endswith(LOG_SUFFIX) or name == PARTITION_METADATA:
-            directory.sync_file(name)
-    directory.sync()
-    directory.sync_parent()
-
-
-def begin_sync(log: LogState, *, with_new_epochs: bool = True) -> FlushJob | None:
-    """A job for all that an append or a truncation waits for. None if there is nothing to do.
-
-    No append waits for new epochs, so a job that is awaited leaves them out. Raises KafkaStorageError.
-    """
-    log.log_dir.check()
+def _add_pending_files(log: LogState, job: FlushJob) -> bool:
+    """False if there are none. Raises OSError."""
     durability = log._durability
-    job = FlushJob(log, 0)
     job.cold_file = log.cold_file
-    if with_new_epochs or durability.has_stale_epochs:
+    if job.scope == Scope.PENDING_FILES or durability.has_stale_epochs:
         job.epochs = log.leader_epoch_cache.begin_write(log.log_end_offset, is_stale=durability.has_stale_epochs)
     cut = job.truncated_segment = durability.truncated_segment
     if cut is not None and log.segments.get(cut.base_offset) is cut:
         # Sync the truncation, or a power loss could bring old records back beside new segments and new epochs.
-        try:
-            job.records.append(cut.records)
-        except OSError as error:
-            raise log.log_dir.io_error(f"flushing {log.topic_partition}", error) from error
+        job.records.append(cut.records)
     job.checkpoints, durability.checkpoints = durability.checkpoints, []
     durability.has_stale_epochs = False
     if durability.is_blocking:
         job.changes = durability.changes
-    return job if job.changes or job.epochs is not None or job.checkpoints or cut is not None or job.cold_file else None
-
-
-def complete_sync(log: LogState, job: FlushJob) -> None:
-    """Takes the result of a job. Raises KafkaStorageError. After a failed fsync the directory stays offline."""
-    if job.error is not None:
-        job.records.clear()  # The traceback keeps the job, and its open files would keep their space on a full disk.
-        report = log.log_dir.io_error if job.is_writing else log.log_dir.sync_error
-        raise report(f"flushing {log.topic_partition}", job.error) from job.error
-    if job.cold_file is not None:
-        log.on_end_warmed()
-    if job.epochs is not None:
-        log.leader_epoch_cache.complete_write(job.epochs)
-    if job.truncated_segment is not None and job.truncations == log._truncations:
-        log._durability.truncated_segment = None
-        with suppress(OSError):  # A mark that stays costs the next start one fsync.
-            log.directory.delete(TRUNCATION_MARK)
+    return bool(job.changes or job.epochs is not None or job.checkpoints or cut is not None or job.cold_file)
 
 
 def wait_for_disk(log: LogState, wait: bool) -> None:
-    """Runs the job of `begin_sync` in this thread. Without `wait` it raises DiskWaitError instead."""
+    """Syncs the files that an append or a truncation waits for. Without `wait` it raises DiskWaitError instead."""
     if not wait:
         raise DiskWaitError(f"{log.topic_partition} has to wait for the disk")
-    job = begin_sync(log, with_new_epochs=False)
-    if job is not None:
-        job.run()
-        complete_sync(log, job)
+    flush(log, Scope.BLOCKING_FILES)
 
 
 def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bool = True) -> None:

@@ -1,7 +1,11 @@
-"""The rare steps of a flush that wait for the disk. They may run in any thread (`_native/log/flush.pyx`)."""
+"""The rare steps of a flush job, and the judgement of its failure (`_native/log/flush.pyx`)."""
 
-from kstore._native.log.flush import FlushJobCore
-from kstore.log.file_table import COPY_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, TIERED_FILE
+from contextlib import suppress
+
+from kstore._native.log.flush import FlushJobCore, Scope
+from kstore.errors import KafkaStorageError
+from kstore.log.file_table import COPY_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, TIERED_FILE, TRUNCATION_MARK
+from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
 from kstore.log.storage.log_dir import DISK_FAILURE_ERRNOS
 from kstore.model import METADATA_TOPIC
@@ -27,12 +31,58 @@ class FlushJob(FlushJobCore):
                 self.log_dir.writeback.wait_for(records)
         self.run()
 
+    def abandon(self) -> bool:
+        """Leaves the work of an interrupted job to the next flush. False if the job may have half replaced a file."""
+        self.durability.sealed[:0] = self.sealed
+        self.log.producer_state.snapshots.unsynced[:0] = self.snapshots
+        return not self.is_writing
+
+    # --- failures ---
+
+    @property
+    def _has_missed_file(self) -> bool:
+        """True if the partition was renamed while the job listed its files. That says nothing of the disk."""
+        return self.scope == Scope.RECORD_FILES and isinstance(self.error, FileNotFoundError)
+
     def _on_error(self, error: OSError) -> None:
         self.error = error
         # The owner of the log judges a failed write, because the partition may have been deleted since. A broken disk
         # goes offline before the next job gets the lock.
-        if not self.is_writing or error.errno in DISK_FAILURE_ERRNOS:
+        if not (self.is_writing or self._has_missed_file) or error.errno in DISK_FAILURE_ERRNOS:
             self.log_dir.sync_error(f"flushing {self.directory.path}", error)
+
+    def _raise_error(self) -> None:
+        """After a failed fsync the directory stays offline."""
+        assert self.error is not None
+        self.abandon()
+        self.records.clear()  # The traceback keeps the job, and its open files would keep their space on a full disk.
+        name, log_dir = self.log.topic_partition, self.log.log_dir
+        if self._has_missed_file:
+            raise KafkaStorageError(f"a file of {name} was renamed during its flush: {self.error}")
+        report = log_dir.io_error if self.is_writing else log_dir.sync_error
+        raise report(f"flushing {name}", self.error) from self.error
+
+    # --- in the owner of the log ---
+
+    def _complete_files(self) -> None:
+        log = self.log
+        if self.cold_file is not None:
+            log.on_end_warmed()
+        if self.epochs is not None:
+            log.leader_epoch_cache.complete_write(self.epochs)
+        if self.truncated_segment is not None and self.truncations == log._truncations:
+            self.durability.truncated_segment = None
+            with suppress(OSError):  # A mark that stays costs the next start one fsync.
+                self.directory.delete(TRUNCATION_MARK)
+
+    # --- in any thread ---
+
+    def _sync_record_files(self) -> None:
+        for name in self.directory.names():
+            if name.removesuffix(SWAP_SUFFIX).endswith(LOG_SUFFIX) or name == PARTITION_METADATA:
+                self.directory.sync_file(name)
+        self.directory.sync()
+        self.directory.sync_parent()
 
     def _replace_files(self) -> None:
         topic_id_file = self.durability.topic_id_file

@@ -10,7 +10,7 @@ import logging
 from contextlib import suppress
 from itertools import pairwise
 
-from kstore._native.log.flush import begin_flush, complete_flush
+from kstore._native.log.flush import Scope, begin_flush
 from kstore._native.log.log import HIGH_WATERMARK, LOG_END, TXN_COMMITTED, FetchData
 from kstore.errors import CorruptRecordError, InconsistentTopicIdError, KafkaStorageError, NotCachedError
 from kstore.log.config import LogConfig
@@ -96,10 +96,8 @@ class PartitionLog(LogState):
     skip_to = rolling.skip_to
 
     prepare_append = flush.prepare_append
-    begin_sync = flush.begin_sync
-    complete_sync = flush.complete_sync
     begin_flush = begin_flush
-    complete_flush = complete_flush
+    _begin_partial_flush = flush.begin_partial_flush
     _add_segments = flush.add_segments
     _snapshot_at_end = flush.snapshot_at_end
     _job_type = FlushJob
@@ -785,7 +783,7 @@ class PartitionLog(LogState):
             self._active.flush_indexes()
         except OSError as error:
             raise self.log_dir.io_error(f"closing {self.topic_partition}", error) from error
-        return self.begin_flush(closing=True)
+        return self.begin_flush(Scope.CLOSING)
 
     def _is_durable(self) -> bool:
         """True if a clean shutdown has nothing to flush, because no file has changed since the last one."""

@@ -14,6 +14,7 @@ import time
 from asyncio.tasks import sleep
 from typing import TYPE_CHECKING
 
+from kstore._native.log.flush import Scope
 from kstore.errors import CorruptRecordError, DiskWaitError, NotCachedError, UnsupportedForMessageFormatError
 from kstore.log.dirs.log_moves import is_durable
 from kstore.log.partition.partition_log import LOG_END, FetchData, PartitionLog
@@ -103,10 +104,10 @@ class ReplicaMove:
 
     async def _sync(self, copy: PartitionLog) -> bool:
         """Syncs the copy's topic id and epochs, and what its truncation waits for. False if there was nothing."""
-        job = copy.begin_sync()
+        job = copy.begin_flush(Scope.PENDING_FILES)
         if job is not None:
             await self._context.disk_threads.run(job.run, is_urgent=False)
-            copy.complete_sync(job)
+            job.complete(self._context.clock.now_ms())
         return job is not None
 
     async def _try_step(self, source: PartitionLog, copy: PartitionLog) -> bool:
@@ -205,7 +206,7 @@ class ReplicaMove:
         job = copy.begin_flush()
         if job is not None:
             await self._context.disk_threads.run(job.run if is_awaited else job.run_evenly, is_urgent=is_awaited)
-            copy.complete_flush(job, now_ms=self._context.clock.now_ms())
+            job.complete(self._context.clock.now_ms())
 
     # --- the end ---
 

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from functools import partial
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.log.flush import Scope
 from kstore._native.storage.file_records import FileSlice
 from kstore.errors import CorruptRecordError, KafkaStorageError, NotCachedError, UnsupportedForMessageFormatError
 from kstore.log.checks.epochs import epoch_at
-from kstore.log.partition.flush import sync_record_files
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.partition.retention import SegmentFacts
 from kstore.log.segment.damaged_range import AwaitsRepairError
@@ -98,22 +98,14 @@ def _with_file_times(log: PartitionLog, segments: list[SegmentFacts]) -> list[Se
 
 async def flush(archive: Archive) -> None:
     """Precedes each rise of the archive's end, so that no power cut takes a record or a marker that it relies on."""
+    context = archive.context
     try:
-        await archive.context.flusher.flush(archive.partition, archive.log.log_end_offset)
+        await context.flusher.flush(archive.partition, archive.log.log_end_offset)
     except KafkaStorageError:
         archive.check_current()
         if not archive.log.log_dir.space.is_short:
             raise
         # A full disk refuses the indexes, and only an upload can free it.
-        await _sync_records(archive)
-
-
-async def _sync_records(archive: Archive) -> None:
-    log, context = archive.log, archive.context
-    log.log_dir.check()
-    try:
-        await context.loop.run_in_executor(context.cold_reads, sync_record_files, log.directory)
-    except FileNotFoundError as error:  # The next round tries again.
-        raise KafkaStorageError(f"a file of {log.topic_partition} was renamed during its flush: {error}") from None
-    except OSError as error:
-        raise log.log_dir.sync_error(f"flushing {log.topic_partition}", error) from error
+        if (job := archive.log.begin_flush(Scope.RECORD_FILES)) is not None:
+            await context.loop.run_in_executor(context.cold_reads, job.run)
+            job.complete(context.clock.now_ms())

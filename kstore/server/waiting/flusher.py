@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from kstore._native.durations import Durations
+from kstore._native.log.flush import Scope
 from kstore._native.requests.flusher import FlusherCore, FlushRequest
 from kstore.clock import Clock
 from kstore.errors import KafkaError, KafkaStorageError
@@ -96,7 +97,7 @@ class Flusher(FlusherCore):
         if log not in self._syncing:
             self._syncing[log] = []
             try:
-                job = log.begin_sync(with_new_epochs=False)
+                job = log.begin_flush(Scope.BLOCKING_FILES)
             except Exception as error:
                 self._loop.call_soon(self._on_synced, log, None, error)
             else:
@@ -120,7 +121,7 @@ class Flusher(FlusherCore):
             if failure is not None:
                 raise self._exception_of(failure)
             if job is not None:
-                log.complete_sync(job)
+                job.complete(self._clock.now_ms())
         except Exception as error:
             result = self._kafka_error(log, error)
         for on_done in self._syncing.pop(log):

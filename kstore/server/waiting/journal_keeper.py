@@ -11,12 +11,12 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator
 from functools import partial
 from itertools import islice
 
+from kstore._native.log.flush import Scope, begin_flush
 from kstore._native.log.journal import BLOCK_BYTES
 from kstore.clock import Clock
 from kstore.errors import KafkaStorageError
 from kstore.log.journal.journal import Journal, JournalFile, create_files, file_bytes_for
 from kstore.log.journal.presence import remove_files, remove_journal
-from kstore.log.partition.damage import on_missing_file
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
@@ -165,31 +165,21 @@ class JournalKeeper:
         return all(await asyncio.gather(*(self._sync_some(logs) for _ in range(LANES))))
 
     async def _sync_some(self, logs: Iterator[LogState]) -> bool:
-        while some := list(islice(logs, LOGS_PER_STEP)):
-            try:
-                jobs = {each: job for each in some if (job := self.journal.begin_sync(each)) is not None}
-            except OSError as error:
-                self._log_dir.io_error("opening a segment for the journal", error)
-                return False
-            if jobs:
-                await self._in_thread(partial(_run_evenly, jobs.values()))
-            if self._is_stopping or not all(_is_synced(*each) for each in jobs.items()):
-                return False
+        try:
+            while some := list(islice(logs, LOGS_PER_STEP)):
+                jobs = [begin_flush(each, Scope.JOURNALED_SEGMENT) for each in some if each.log_dir is self._log_dir]
+                if any(jobs):
+                    await self._in_thread(partial(_run_evenly, filter(None, jobs)))
+                for job in filter(None, jobs):
+                    job.complete(self._clock.now_ms())
+                if self._is_stopping:
+                    return False
+        except KafkaStorageError:  # logged by the log directory
+            return False
         return self._log_dir.failure is None
 
     async def _in_thread(self, function: Callable[[], object]) -> None:
         await self._threads.run(function, is_urgent=False, is_paced=False)
-
-
-def _is_synced(synced: LogState, job: FlushJob) -> bool:
-    """False if the job has failed. A missing active segment takes the directory offline, as it does in a flush."""
-    try:
-        for records in job.records:
-            if records.is_missing:
-                on_missing_file(synced, records)
-    except KafkaStorageError:
-        return False
-    return job.error is None
 
 
 def _run_evenly(jobs: Iterable[FlushJob]) -> None:

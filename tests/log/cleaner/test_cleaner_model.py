@@ -148,7 +148,7 @@ class CleanedLogMachine(RuleBasedStateMachine):
             job = old.begin_close()
             assert job is not None
             job.run()
-            old.complete_flush(job, now_ms=self.now)
+            job.complete(self.now)
             old.close()
             self.log = type(old).open(
                 old.directory, TP, CONFIG, log_start_offset=old.log_start_offset, clean_shutdown=True, now_ms=self.now

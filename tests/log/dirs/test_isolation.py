@@ -22,7 +22,6 @@ DAY_MS = 86_400_000
         (PartitionLog, "remove_expired_producers"),
         (PartitionLog, "delete_old_segments"),
         (PartitionLog, "release_descriptors"),
-        (PartitionLog, "begin_sync"),
         (PartitionLog, "begin_flush"),
         (PartitionLog, "roll"),
         (cleaner, "cleanable_part"),

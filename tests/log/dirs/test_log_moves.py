@@ -481,7 +481,7 @@ def test_next_flush_includes_the_unflushed_records_of_a_copy(manager: LogManager
     }
     assert [name for name in job.names if name.endswith("6.snapshot")]
     job.run()
-    moved.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     assert moved.recovery_point == 6
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from kstore._native.log.flush import Scope
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.partition.flush_job import FlushJob
@@ -134,7 +135,7 @@ def test_stop_that_fails_is_no_orderly_stop(tmp_path: Path, managers: MakeManage
     assert job is not None
     job.error = OSError(errno.EIO, "broken")
     with pytest.raises(KafkaStorageError):
-        log.complete_flush(job, now_ms=NOW)
+        job.complete(NOW)
     manager.close(NOW)
     assert not (tmp_path / ".kafka_cleanshutdown").exists()
 
@@ -149,7 +150,7 @@ def test_log_that_cannot_be_closed_leaves_its_directory_unclean(
     def begin_close(log: PartitionLog) -> FlushJob | None:
         if log is logs[0]:
             raise log.log_dir.io_error("closing", full)
-        return log.begin_flush(closing=True)
+        return log.begin_flush(Scope.CLOSING)
 
     def close(log: PartitionLog) -> None:
         if log is logs[0]:
@@ -272,11 +273,11 @@ def test_new_partitions_are_made_durable_before_their_first_append_asks(tmp_path
 def test_epoch_assigned_during_the_first_sync_is_kept(tmp_path: Path, managers: MakeManager) -> None:
     manager = managers(tmp_path)
     log = create(manager)
-    job = log.begin_sync()
+    job = log.begin_flush(Scope.PENDING_FILES)
     assert job is not None
     log.assign_epoch_start_offset(4, 0)
     job.run()
-    log.complete_sync(job)
+    job.complete(0)
     append(log, batch(), leader_epoch=4)
     manager.run_due(NOW)
     assert log.directory.read_file("leader-epoch-checkpoint") == b"0\n1\n4 0\n"
@@ -302,12 +303,12 @@ def test_epochs_of_a_deleted_partition_stay_out_of_its_successor(
 def test_sync_of_a_partition_that_is_gone_leaves_the_directory_online(tmp_path: Path, managers: MakeManager) -> None:
     log = create(managers(tmp_path))
     append(log, batch(), leader_epoch=3)
-    job = log.begin_sync()
+    job = log.begin_flush(Scope.PENDING_FILES)
     assert job is not None
     assert job.epochs is not None
     log.directory.delete_self()
     job.run()
-    log.complete_sync(job)
+    job.complete(0)
     assert log.log_dir.failure is None
 
 
@@ -552,7 +553,7 @@ def test_flush_behind_a_failed_one_does_not_count(tmp_path: Path, managers: Make
     log.log_dir.fail("flushing in another thread", OSError(errno.EIO, "broken"))
     second.run()
     with pytest.raises(KafkaStorageError):
-        log.complete_flush(second, now_ms=NOW)
+        second.complete(NOW)
     assert log.recovery_point == 0
 
 

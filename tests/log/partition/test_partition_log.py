@@ -300,7 +300,7 @@ def test_recovery_point_advances_when_the_flush_is_complete(make_log: MakeLog) -
     fill(log, 2)
     job.run()
     assert log.recovery_point == 0
-    log.complete_flush(job, now_ms=NOW + 5)
+    job.complete(NOW + 5)
     assert (log.recovery_point, log.unflushed_messages, log.last_flush_ms) == (5, 2, NOW + 5)
     log.flush(now_ms=NOW)
     assert log.recovery_point == 7
@@ -315,7 +315,7 @@ def test_truncation_during_a_flush_keeps_the_recovery_point(make_log: MakeLog) -
     log.truncate_to(2, now_ms=NOW)
     fill(log, 9)
     job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     assert log.recovery_point == 0
 
 
@@ -374,7 +374,7 @@ def test_closed_log_is_found_again_without_recovery(make_log: MakeLog) -> None:
     job = log.begin_close()
     assert job is not None
     job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     log.close()
     again = make_log(segment_bytes=4 * SIZE)
     assert (again.log_end_offset, again.recovery_point, again.recovered_from_crash) == (10, 10, False)
@@ -396,7 +396,7 @@ def test_empty_log_is_closed_and_opened(make_log: MakeLog) -> None:
     job = log.begin_close()
     assert job is not None
     job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     log.close()
     log = make_log()
     assert (log.log_end_offset, bases(log)) == (0, [0])

@@ -426,7 +426,7 @@ def close(log: PartitionLog) -> None:
     job = log.begin_close()
     assert job is not None
     job.run()
-    log.complete_flush(job, now_ms=NOW)
+    job.complete(NOW)
     log.close()
 
 

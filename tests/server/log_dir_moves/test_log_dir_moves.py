@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from kstore._native.log.flush import Scope
 from kstore.clock import ManualClock
 from kstore.errors import NotCachedError
 from kstore.log.dirs.log_moves import LogMoves
@@ -450,7 +451,7 @@ def test_topic_id_of_an_empty_replica_is_durable_before_the_move(
     is_durable: list[bool] = []
 
     def look(moves: LogMoves, key: TopicPartition, now_ms: int) -> Any:
-        is_durable.append(moves.futures[key].begin_sync() is None)
+        is_durable.append(moves.futures[key].begin_flush(Scope.PENDING_FILES) is None)
         return complete(moves, key, now_ms)
 
     monkeypatch.setattr(LogMoves, "complete", look)

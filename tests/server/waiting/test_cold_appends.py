@@ -5,6 +5,7 @@ import threading
 
 import pytest
 
+from kstore._native.log.flush import Scope
 from kstore._native.requests.coordinator_append import CoordinatorAppend
 from kstore.errors import DiskWaitError
 from kstore.log.config import LogConfig
@@ -74,9 +75,9 @@ def test_follower_waits_once_even_if_the_page_is_gone_again(cold_path):
     for _ in range(2):
         with pytest.raises(DiskWaitError):
             log.append_as_follower(second, now_ms=10_000, wait=False)
-    job = log.begin_sync()
+    job = log.begin_flush(Scope.PENDING_FILES)
     job.run()
-    log.complete_sync(job)
+    job.complete(0)
     assert log.segments.active.records.is_end_cached()
     evict(cold_path)
     assert log.append_as_follower(second, now_ms=20_000, wait=False).first_offset == 1
@@ -94,9 +95,9 @@ def test_abort_marker_waits_for_the_last_page_of_the_transaction_index(cold_path
     evict_file(*cold_path.glob("*.txnindex"))
     with pytest.raises(DiskWaitError):
         log.append_as_follower(aborted(2, 2), wait=False)
-    job = log.begin_sync()
+    job = log.begin_flush(Scope.PENDING_FILES)
     job.run()
-    log.complete_sync(job)
+    job.complete(0)
     with nothing_read_by_this_thread():
         log.append_as_follower(aborted(2, 2), wait=False)
     assert len(log.segments.active.txn_index.entries()) == 2

@@ -3,13 +3,11 @@
 import asyncio
 import threading
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from kstore._native.storage.writeback import start_writeback
 from kstore.log.partition.flush_job import FlushJob
-from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.log_copy import append_to_copy
 from kstore.replica.partition import Partition
 from kstore.server.app import App
@@ -28,7 +26,7 @@ def test_a_request_that_arrives_as_a_flush_ends_gets_a_new_flush(
     """Waiting for the finished flush would return at once, again and again, and block the event loop."""
     broker = start_broker()
     broker.connect().create_topic("t")
-    complete = PartitionLog.complete_flush
+    complete = FlushJob.complete
     others: list[asyncio.Task[None]] = []
 
     async def run(app: App) -> list[int]:
@@ -39,12 +37,12 @@ def test_a_request_that_arrives_as_a_flush_ends_gets_a_new_flush(
             partition.append_as_leader(records, 0, len(records), required_acks=1, now_ms=app.clock.now_ms())
             return partition.log.log_end_offset
 
-        def complete_and_let_another_in(log: PartitionLog, *arguments: Any, **options: Any) -> None:
-            complete(log, *arguments, **options)
-            if len(others) < 5:
+        def complete_and_let_another_in(job: FlushJob, now_ms: int) -> None:
+            complete(job, now_ms)
+            if job.offset and len(others) < 5:
                 others.append(asyncio.ensure_future(app.context.flusher.flush(partition, append())))
 
-        monkeypatch.setattr(PartitionLog, "complete_flush", complete_and_let_another_in)
+        monkeypatch.setattr(FlushJob, "complete", complete_and_let_another_in)
         await app.context.flusher.flush(partition, append())
         points = [partition.log.recovery_point]
         for other in others:
