@@ -144,6 +144,7 @@ class Link(asyncio.BufferedProtocol):
         assert not self._waiting or not (series or self.connection.series), "a series needs the connection alone"
         if series is not None:
             series.transport, series.renewal_due_s = self._transport, self._renewal_due_s
+            series.connection, series.on_end = self.connection, self.end_requests
         self.connection.series = series
         self._waiting.append(waiting)
         self._transport.write(self.connection.request(request, version))
@@ -322,6 +323,7 @@ class BrokerClient:
                 raise
             finally:
                 series.timer.cancel()
+                series.connection = series.on_end = None  # They would keep the link and its buffer.
             if series.error is not None:
                 raise series.error
             request = series.unsent

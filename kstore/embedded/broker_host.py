@@ -275,7 +275,7 @@ class BrokerHost(Guard):
         steps = TopicTruncation(truncation, context.replicas, context.effects)
 
         async def truncate() -> None:
-            async with context.journals.without(truncation.partition.log):
+            async with context.flusher.without_entries(truncation.partition.log):
                 with steps:
                     await topics.change(steps.raise_epoch, on_written=steps.truncate)
 
@@ -354,8 +354,8 @@ class BrokerHost(Guard):
         compacting, tasks = Compacting(self.logs, partition, self.clock), self.app.tasks
 
         async def compact() -> None:
-            async with self.app.context.journals.without(partition.log):
-                await tasks.clean_now(partition.log, compacting.take)
+            await self.app.context.flusher.void_entries(partition.log)
+            await tasks.clean_now(partition.log, compacting.take)
             self.check()  # A stop cancels the cleaning.
             if (error := compacting.error) is not None:
                 raise error

@@ -170,7 +170,7 @@ FILES = {
         ),
         KnownFile(
             JOURNAL_DIR,
-            "a directory with [the journal](../internals/journal.md) of a broker with `--durable`, until a clean stop",
+            "a directory with [the journal](../internals/journal.md) of a broker, until a clean stop",
             "after a power cut, acknowledged records are lost",
         ),
     ),

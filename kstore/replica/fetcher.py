@@ -188,7 +188,7 @@ class Fetcher(FetcherCore):
         """The flush comes before the next fetch, so that no power cut makes an ISR member an unfinished copy."""
         log, mark = partition.log, partition.log.copy_mark
         end_copy(partition)
-        if mark is not None and log.recovery_point < mark.end_offset <= log.log_end_offset:
+        if mark is not None and log.durable_offset < mark.end_offset <= log.log_end_offset:
             self.require(state, Need.FLUSH)
             self.mark_changed(state)
         state.is_copying = is_copying(partition)
@@ -363,25 +363,26 @@ class Fetcher(FetcherCore):
     def on_disk_work_ended(
         self, need: Need, partition: Partition, error: KafkaError | None, *, now_ms: int, monotonic_ms: int
     ) -> tuple[Effect, ...]:
-        """Ends one `hold` of the partition, for a SYNC, a FLUSH or a PAUSE."""
-        key = partition.topic_partition
-        self._on_disk[key] -= 1
-        if not self._on_disk[key]:
-            del self._on_disk[key]
-        state = self.fetch_states.get(key)
-        if state is None or self._partitions(key) is not partition:
+        """Ends one `hold` of the partition, for a SYNC or a PAUSE."""
+        if (state := self.end_hold(partition)) is None:
             return NO_EFFECTS
-        self.mark_changed(state)
         if error is not None:
-            state.kept = None
-            if need is Need.FLUSH:
-                self.require(state, need)  # No request may report the records before they are flushed.
-            self._retry_or_fail(partition, state, "fsync", error, monotonic_ms)
+            self._on_disk_error(partition, state, error, monotonic_ms)
         elif state.kept is not None and need is Need.SYNC:
             return self._apply_kept(partition, state, now_ms, monotonic_ms)
-        elif state.is_copying and need is Need.FLUSH:
-            self.after_copy(partition, state)
         return NO_EFFECTS
+
+    def on_flush_error(
+        self, partition: Partition, state: PartitionFetchState, error: KafkaError, monotonic_ms: int
+    ) -> None:
+        self.require(state, Need.FLUSH)  # No request may report the records before they are flushed.
+        self._on_disk_error(partition, state, error, monotonic_ms)
+
+    def _on_disk_error(
+        self, partition: Partition, state: PartitionFetchState, error: KafkaError, monotonic_ms: int
+    ) -> None:
+        state.kept = None
+        self._retry_or_fail(partition, state, "fsync", error, monotonic_ms)
 
     def _apply_kept(
         self, partition: Partition, state: PartitionFetchState, now_ms: int, monotonic_ms: int

@@ -44,7 +44,7 @@ def is_copying(partition: Partition) -> bool:
 def end_copy(partition: Partition) -> None:
     """Removes a mark that has no effect any more."""
     log = partition.log
-    if log.copy_mark is not None and log.recovery_point >= log.copy_mark.end_offset and not _is_added(partition):
+    if log.copy_mark is not None and log.durable_offset >= log.copy_mark.end_offset and not _is_added(partition):
         with suppress(KafkaStorageError):  # logged by the log directory
             log.set_copy_mark(None)
 

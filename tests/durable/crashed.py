@@ -4,7 +4,9 @@ import os
 import shutil
 
 import kstore
+from kstore._native.log.journal import BLOCK_BYTES
 from kstore.log.file_table import JOURNAL_DIR
+from kstore.log.journal.layout import decode_header
 from tests.fix_broker import Client, batch
 from tests.judge.java import wait_until
 
@@ -13,9 +15,13 @@ VALUES = [b"%d" % number * 100 for number in range(FLUSHED + JOURNALED)]
 FIRST = f"{0:020}.log"
 
 
-def journal_of(broker):
+def keeper_of(broker):
     (keeper,) = broker._host.app.context.journals.keepers.values()
-    return keeper.journal
+    return keeper
+
+
+def journal_of(broker):
+    return keeper_of(broker).journal
 
 
 def durable_broker(path, **options):
@@ -41,9 +47,20 @@ def crash(source, target, *, loses=True):
                 assert produce(broker, value, partition) == 0
             sizes.append(broker.log("t").size_in_bytes)
         assert journal_of(broker).rounds == 2 * JOURNALED
-        shutil.copytree(source, target)
+        copy_as_original(source, target)
     if loses:
         os.truncate(target / "t-0" / FIRST, sizes[FLUSHED + 1] - 7)
+    return target
+
+
+def copy_as_original(source, target):
+    """A copy that the journal does not recognize as one, like a snapshot of the disk."""
+    shutil.copytree(source, target)
+    for path in (target / JOURNAL_DIR).iterdir():
+        with path.open("r+b") as file:
+            header = decode_header(file.read(BLOCK_BYTES))
+            file.seek(0)
+            file.write(header._replace(inode=path.stat().st_ino).encode())
     return target
 
 

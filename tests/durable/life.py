@@ -5,7 +5,7 @@ from contextlib import suppress
 
 import kstore
 from kstore.embedded import broker
-from kstore.log.journal import journal
+from kstore.log.journal import journal_file
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from tests.fix_broker import Client, batch, produce_request, records_in
@@ -39,7 +39,8 @@ def content_of(records):
 
 class Life:
     def __init__(self, root, ledger, chance):
-        journal.MAX_FILE_BYTES = journal.MIN_FILE_BYTES = FILE_BYTES
+        journal_file.MIN_FILE_BYTES, journal_file.MAX_FILE_BYTES = FILE_BYTES // 8, FILE_BYTES
+        journal_file.IN_MEMORY = ()
         # Only the library truncates, and only `kstore-server` takes several directories.
         broker.config_of = lambda path, overrides, **_: ServerConfig.from_arguments(path, 0, overrides)
         broker.App = lambda config, **_: App(config)

@@ -1,18 +1,16 @@
 """Each function breaks one rule of `docs/internals/journal.md`, to prove that the lives notice it."""
 
-from contextlib import nullcontext
 from types import SimpleNamespace
 
 from kstore.log.dirs import log_table
 from kstore.log.journal import replay, waiting
+from kstore.log.journal.journal import Journal
 from kstore.log.journal.presence import remove_journal
 from kstore.log.partition import flush, partition_log
-from kstore.server.waiting.journals import Journals
 
 
 def change_with_live_entries():
-    Journals.without = lambda self, held: nullcontext()
-    partition_log.LONG_MAX = -1
+    Journal.request_void = lambda self, log, offset: False
 
 
 def compact_with_live_entries():
@@ -20,7 +18,7 @@ def compact_with_live_entries():
 
 
 def skip_replay():
-    log_table.replay_journals = lambda log_dirs: [remove_journal(each.path) for each in log_dirs]
+    log_table.replay_journals = lambda log_dirs, **_: [remove_journal(each.path) for each in log_dirs]
 
 
 def replay_without_sync():

@@ -1,28 +1,32 @@
-"""A running broker with `--durable`."""
+"""The journal of a running broker."""
 
+import asyncio
 import errno
 import os
 import shutil
-import threading
+import sys
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
 
 import pytest
 
 import kstore
 from kstore._native.log.journal import BLOCK_BYTES
 from kstore.embedded import broker as embedded
-from kstore.errors import KafkaStorageError
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, JOURNAL_DIR
-from kstore.log.journal import journal
+from kstore.log.journal import journal_file
+from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.server.app import App
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.main import load_config, new_parser
 from kstore.server.waiting import journal_keeper
-from kstore.testing import EphemeralCluster
-from tests.durable.crashed import FIRST, durable_broker, journal_of, leftovers, produce
+from kstore.server.waiting.round_writer import RoundWriter
+from tests.durable.crashed import FIRST, copy_as_original, durable_broker, journal_of, keeper_of, leftovers, produce
 from tests.fix_broker import Client, batch, produce_request
 from tests.fix_metrics import collect
 from tests.judge.java import wait_until
-from tests.judge.records import write
 from tests.ordinary import clients
 from tests.server.log_dir_moves.test_log_dir_moves import move
 from tests.server.shares.share_clients import ACCEPT, Queue, configure
@@ -50,6 +54,18 @@ def logs_of(broker):
 def stored(broker):
     top = os.path.join(broker.path, JOURNAL_DIR)
     return b"".join(open(os.path.join(top, name), "rb").read() for name in os.listdir(top))
+
+
+def size_of(broker):
+    return sum(each.stat().st_size for each in Path(broker.path, JOURNAL_DIR).iterdir())
+
+
+def wait_through_ages(broker, condition):
+    def advance_and_check():
+        broker.clock.advance(milliseconds=journal_keeper.MAX_AGE_MS)
+        return condition()
+
+    wait_until(advance_and_check, timeout=30, what="the journal has changed")
 
 
 def fill(broker, count=3):
@@ -107,20 +123,46 @@ def test_abort_is_flushed_directly_with_its_index(broker, client):
     assert (journal_of(broker).fallbacks["abort"], logs_of(broker)["t", 0].recovery_point) == (1, 5)
 
 
-def test_full_file_is_retired_and_used_again(broker):
-    fill(broker, count=3 * journal_of(broker).current.size // BLOCK_BYTES)
-    assert journal_of(broker).written_bytes > sum(file.size for file in journal_of(broker).files)
+def test_full_file_is_retired_and_used_again(tmp_path, monkeypatch):
+    monkeypatch.setattr(journal_file, "MAX_FILE_BYTES", journal_file.MIN_FILE_BYTES)
+    with durable_broker(tmp_path) as broker:
+        fill(broker, count=3 * journal_file.MIN_FILE_BYTES // BLOCK_BYTES)
+        assert journal_of(broker).written_bytes > size_of(broker) == 2 * journal_file.MIN_FILE_BYTES
 
 
-@pytest.mark.parametrize("step", ["deleted topic", "age"])
-def test_records_leave_the_journal_of_an_idle_broker(broker, step):
+def test_journal_grows_with_the_load_and_shrinks_when_the_broker_is_idle(broker):
+    small = 2 * journal_file.MIN_FILE_BYTES
+    assert size_of(broker) == small < 3_000_000
+    fill(broker)
+    for _ in range(50):
+        assert produce(broker, bytes(100_000)) == 0
+    assert size_of(broker) > 6_000_000
+    assert not journal_of(broker).sealed
+    wait_through_ages(broker, lambda: size_of(broker) == small)
+
+
+def test_records_leave_the_journal_of_an_idle_broker(broker):
     fill(broker)
     assert SECRET in stored(broker)
-    if step == "age":
+    for _ in range(2):
+        current = journal_of(broker).current
+        salts = {file.salt for file in journal_of(broker).files}
         broker.clock.advance(milliseconds=journal_keeper.MAX_AGE_MS)
-    else:
-        broker.delete("t")
+        wait_until(lambda: current.salt not in salts and journal_of(broker).ready, timeout=30, what="the checkpoint")  # noqa: B023
     wait_until(lambda: SECRET not in stored(broker), timeout=30, what="the journal is erased")
+
+
+def test_deleted_topic_leaves_the_journal_at_once_and_the_next_one_after_a_pause(broker):
+    fill(broker)
+    broker.delete("t")
+    wait_until(lambda: SECRET not in stored(broker), timeout=30, what="the journal is erased")
+    broker.tend()
+    fill(broker)
+    broker.delete("t")
+    broker._host.run(keeper_of(broker).tend())
+    assert SECRET in stored(broker)
+    broker.clock.advance(milliseconds=journal_keeper.MAX_AGE_MS)
+    wait_until(lambda: SECRET not in stored(broker), timeout=30, what="the journal is erased again")
 
 
 def test_clean_stop_removes_the_journal(broker, tmp_path):
@@ -129,49 +171,49 @@ def test_clean_stop_removes_the_journal(broker, tmp_path):
     assert (leftovers(tmp_path / "data"), (tmp_path / "data" / CLEAN_SHUTDOWN_FILE).exists()) == ([], True)
 
 
-def test_stop_raises_no_alarm_about_a_move_that_waits_for_a_checkpoint(tmp_path, monkeypatch, caplog):
-    def sync_during_the_stop(jobs, run=journal_keeper._run_evenly):
-        is_waiting.set()
-        wait_until(lambda: context.log_dir_moves.pace.stopping, timeout=30, what="the stop")
-        run(jobs)
-
+def test_move_needs_a_void_entry_and_no_checkpoint(tmp_path, monkeypatch, caplog):
     # Only `kstore-server` takes several directories.
     monkeypatch.setattr(embedded, "config_of", lambda path, keys, **_: ServerConfig.from_arguments(path, 0, keys))
     monkeypatch.setattr(embedded, "App", lambda config, **_: App(config))
-    roots, is_waiting = [tmp_path / "a", tmp_path / "b"], threading.Event()
+    roots = [tmp_path / "a", tmp_path / "b"]
     with kstore.Broker(roots[0], config={"log.dirs": ",".join(map(str, roots))}, durable=True) as broker:
         context = broker._host.app.context
         keepers = context.journals.keepers.values()
         wait_until(lambda: all(each.journal.ready for each in keepers), timeout=60, what="the journals are ready")
-        monkeypatch.setattr(journal_keeper, "_run_evenly", sync_during_the_stop)
+        monkeypatch.setattr(journal_keeper.JournalKeeper, "_retire_sealed", lambda *_, **__: asyncio.sleep(0))
         fill(broker)
+        source, target = logs_of(broker)["t", 0], next(root for root in roots if not (root / "t-0").exists())
+        assert source.journal_end_offset == 3
         with Client(broker.port) as client:
-            assert move(client, "t", next(root for root in roots if not (root / "t-0").exists())) == 0
-        assert is_waiting.wait(30)
+            assert move(client, "t", target) == 0
+        wait_until((target / "t-0").exists, timeout=30, what="the partition has moved")
+        assert source.journal_end_offset == 0
     assert [each.message for each in caplog.records if each.levelname == "ERROR"] == []
 
 
 def test_journal_gives_its_space_back_and_returns_later(broker, tmp_path, monkeypatch, caplog):
     fill(broker)
     with monkeypatch.context() as short:
-        short.setattr(journal_keeper, "FILES_TO_KEEP", 10**12)
-        short.setattr(journal_keeper, "FILES_TO_CREATE", 10**12)
-        wait_until(lambda: "Each partition is flushed alone" in caplog.text, timeout=30, what="the warning")
+        short.setattr(journal_keeper, "FREE_SPACE_PART", 10**12)
+        wait_until(lambda: not leftovers(tmp_path / "data"), timeout=30, what="the journal is given back")
+        assert "too little free space. Each partition is flushed alone" in caplog.text
         fill(broker)
         assert (leftovers(tmp_path / "data"), logs_of(broker)["t", 0].recovery_point) == ([], 6)
     broker.clock.advance(milliseconds=journal_keeper.RETRY_MS)
     wait_until(lambda: journal_of(broker).ready, timeout=30, what="the journal is back")
 
 
-@pytest.mark.parametrize("number", [errno.EMFILE, errno.EDQUOT], ids=errno.errorcode.get)
+@pytest.mark.parametrize(
+    "number", [errno.EMFILE, errno.EDQUOT, errno.EINVAL, errno.EFBIG, errno.EIO], ids=errno.errorcode.get
+)
 def test_failed_creation_is_repeated_later(tmp_path, monkeypatch, caplog, number):
     def fail(*_):
         raise OSError(number, os.strerror(number))
 
-    monkeypatch.setattr(journal.JournalFile, "erase", fail)
+    monkeypatch.setattr(journal_file.JournalFile, "_write", fail)
     (tmp_path / JOURNAL_DIR).mkdir()
     with kstore.Broker(tmp_path, durable=True, clock=kstore.ManualClock()) as broker:
-        wait_until(lambda: "journal" in caplog.text, timeout=30, what="the warning")
+        wait_until(lambda: os.strerror(number) in caplog.text, timeout=30, what="the warning")
         fill(broker)
         monkeypatch.undo()
         (tmp_path / JOURNAL_DIR).mkdir()  # Without a free descriptor, the removal fails too.
@@ -195,29 +237,106 @@ def test_checkpoint_notices_a_removed_active_segment_and_keeps_the_journal(broke
     assert SECRET in stored(broker)
 
 
-def test_last_round_of_a_full_file_does_not_outlast_the_next_use(broker):
+def test_last_round_of_a_full_file_does_not_outlast_the_next_use(tmp_path, monkeypatch):
     """The clock stands still, as if each file were full before its age."""
-    fill(broker, count=1)
-    size = journal_of(broker).current.size
-    while size - journal_of(broker)._position > 140 * 1024:
-        assert produce(broker, b"small") == 0
-    assert produce(broker, bytes(120_000) + SECRET) == 0
-    wait_until(lambda: produce(broker, b"small") or SECRET not in stored(broker), timeout=60, what="it is overwritten")
+    monkeypatch.setattr(journal_file, "MAX_FILE_BYTES", size := journal_file.MIN_FILE_BYTES)
+    with durable_broker(tmp_path) as broker:
+        fill(broker, count=1)
+        while size - journal_of(broker).current.position > 140 * 1024:
+            assert produce(broker, b"small") == 0
+        assert produce(broker, bytes(120_000) + SECRET) == 0
+        wait_until(lambda: produce(broker, b"small") or SECRET not in stored(broker), timeout=60, what="it is gone")
 
 
-def test_failed_round_acknowledges_nothing_and_takes_the_directory_offline(tmp_path, monkeypatch):
-    """A pipe refuses the write with another error than a disk, so the test makes that one a failure of the disk."""
-    monkeypatch.setattr("kstore.log.storage.log_dir.DISK_FAILURE_ERRNOS", {errno.ESPIPE})
-    broker = durable_broker(tmp_path / "data")
+def test_failed_round_means_direct_flushes_and_a_new_journal_later(broker, tmp_path, caplog):
     fill(broker)
     log, pipe = logs_of(broker)["t", 0], os.pipe()
-    os.dup2(pipe[1], journal_of(broker).current.handle.fd)
+    os.dup2(pipe[1], journal_of(broker).current.handle.fd)  # A pipe refuses a write at a position.
     for descriptor in pipe:
         os.close(descriptor)
-    assert produce(broker, b"not acknowledged") == KafkaStorageError.code
-    assert (log.durable_offset, "writing the journal" in log.log_dir.failure) == (3, True)
-    broker.close()
-    assert leftovers(tmp_path / "data") == [JOURNAL_DIR]
+    assert produce(broker, b"flushed directly") == 0
+    assert (log.recovery_point, log.log_dir.failure) == (4, None)
+    wait_until(lambda: not leftovers(tmp_path / "data"), timeout=30, what="the journal is given back")
+    assert "it cannot be written: [Errno 29]" in caplog.text
+    broker.clock.advance(milliseconds=journal_keeper.RETRY_MS)
+    wait_until(lambda: journal_of(broker).ready, timeout=30, what="the journal is back")
+
+
+def test_failed_sync_of_a_segment_in_a_checkpoint_takes_the_directory_offline(broker, tmp_path):
+    fill(broker)
+    log, pipe = logs_of(broker)["t", 0], os.pipe()
+    os.dup2(pipe[1], log.segments.active.records.fileno())
+    for descriptor in pipe:
+        os.close(descriptor)
+    wait_through_ages(broker, lambda: log.log_dir.failure)
+    assert SECRET in stored(broker)
+
+
+def test_broker_without_a_free_thread_flushes_directly(tmp_path, monkeypatch, caplog):
+    def refuse(**_):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr("kstore.server.waiting.round_writer.Thread", refuse)
+    with kstore.Broker(tmp_path, durable=True) as broker:
+        wait_until(lambda: "can't start new thread" in caplog.text, timeout=30, what="the warning")
+        fill(broker)
+        assert (leftovers(tmp_path), logs_of(broker)["t", 0].recovery_point) == ([], 3)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /dev/shm")
+def test_file_system_in_memory_gets_no_journal_and_no_warning(caplog):
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as path, kstore.Broker(path, durable=True) as broker:
+        fill(broker)
+        broker.tend()
+        assert (leftovers(Path(path)), logs_of(broker)["t", 0].recovery_point, caplog.messages) == ([], 3, [])
+
+
+def test_lone_partition_is_flushed_directly_where_each_write_gets_new_blocks(tmp_path, monkeypatch):
+    monkeypatch.setattr(journal_keeper.calls, "file_system_of", lambda path: b"btrfs")
+    with durable_broker(tmp_path) as broker, Client(broker.port) as client:
+        client.create_topic("t", 2)
+        fill(broker)
+        assert (journal_of(broker).rounds, size_of(broker)) == (0, 2 * BLOCK_BYTES)
+        both = produce_request({("t", number): batch(b"v", timestamp=broker.clock.now_ms()) for number in range(2)})
+        for _ in range(3):
+            client.ask(both, 9)
+        assert (journal_of(broker).rounds, size_of(broker)) == (3, 5 * BLOCK_BYTES)
+
+
+def test_first_flush_after_a_clean_stop_or_a_kill_is_a_round_but_not_in_a_copy(tmp_path):
+    def count_rounds(path):
+        with durable_broker(path) as broker:
+            assert produce(broker, b"v") == 0
+            return journal_of(broker).rounds
+
+    with durable_broker(tmp_path / "stopped") as broker:
+        fill(broker)
+        copy_as_original(tmp_path / "stopped", tmp_path / "killed")
+    shutil.copytree(tmp_path / "stopped", tmp_path / "copied")
+    assert [count_rounds(tmp_path / name) for name in ("stopped", "killed", "copied")] == [1, 1, 0]
+
+
+def test_producer_without_acks_is_paused_while_the_disk_stalls(broker, client, monkeypatch):
+    def hand_over_later(writer, round):
+        stalled.append(partial(hand_over, writer, round))
+        return 0
+
+    fill(broker)
+    log, stalled, hand_over = logs_of(broker)["t", 0], [], RoundWriter._hand_over
+    request = produce_request({("t", 0): batch(b"v", timestamp=broker.clock.now_ms())}, acks=0)
+    with monkeypatch.context() as stall, ThreadPoolExecutor() as threads:
+        stall.setattr(RoundWriter, "_hand_over", hand_over_later)
+        sending = threads.submit(lambda: [client.send(request, 9) for _ in range(3000)])
+        wait_until(lambda: log.log_end_offset > 2000, timeout=30, what="the first requests are appended")
+        with Client(broker.port) as other:
+            for _ in range(100):
+                other.ask(ApiVersionsRequest(), 0)
+        appended = log.log_end_offset
+        stall.undo()
+        broker._host.call_locked(stalled.pop())
+        sending.result()
+    assert appended < 2100
+    wait_until(lambda: log.durable_offset == 3003, timeout=30, what="all requests are flushed")
 
 
 def test_metrics_show_rounds_fill_and_fallbacks(broker):
@@ -234,16 +353,6 @@ def test_other_brokers_have_no_journal_even_if_they_flush(tmp_path):
         fill(broker)
         broker.tend()
         assert (leftovers(tmp_path), logs_of(broker)["t", 0].recovery_point) == ([], 3)
-
-
-def test_brokers_of_a_cluster_flush_each_partition_without_a_journal():
-    with EphemeralCluster(2, config={"kstore.durable": "true"}) as cluster:
-        cluster.create_topic("t", replicas=2)
-        write(cluster.bootstrap_servers, "t", [b"first"])
-        write(cluster.bootstrap_servers, "t", [b"second"])
-        for node in cluster._nodes.all:
-            assert node.host.logs.logs["t", 0].recovery_point == 2
-            assert not node.context.journals.keepers
 
 
 @pytest.mark.parametrize(
@@ -288,8 +397,7 @@ def test_journal_is_removed_on_a_file_system_that_hides_open_files(mount_fuse, m
     with durable_broker(path := mount_fuse() / "data") as broker:
         fill(broker)
         with monkeypatch.context() as short:
-            short.setattr(journal_keeper, "FILES_TO_KEEP", 10**12)
-            short.setattr(journal_keeper, "FILES_TO_CREATE", 10**12)
+            short.setattr(journal_keeper, "FREE_SPACE_PART", 10**12)
             wait_until(lambda: not leftovers(path), timeout=30, what="the journal is given back")
         broker.clock.advance(hours=1)
         wait_until(lambda: journal_of(broker).ready, timeout=30, what="the journal is back")

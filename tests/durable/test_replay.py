@@ -4,6 +4,7 @@ import errno
 import logging
 import os
 import random
+import re
 import shutil
 import subprocess
 from contextlib import nullcontext
@@ -18,9 +19,21 @@ from kstore.errors import KafkaStorageError
 from kstore.log.dirs.journal_replays import replay_journals
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, JOURNAL_DIR
 from kstore.log.journal import fit, replay
-from kstore.log.journal.layout import CRC_BYTES, ENTRY, ROUND
+from kstore.log.journal.layout import CRC_BYTES, ENTRY, HEADER, ROUND
+from kstore.log.journal.presence import REMOVED
 from kstore.log.storage.log_dir import LogDir
-from tests.durable.crashed import FIRST, FLUSHED, VALUES, crash, durable_broker, leftovers, produce, values
+from tests.durable.crashed import (
+    FIRST,
+    FLUSHED,
+    VALUES,
+    copy_as_original,
+    crash,
+    durable_broker,
+    keeper_of,
+    leftovers,
+    produce,
+    values,
+)
 from tests.marks import amount
 
 KEPT = [f"{JOURNAL_DIR}.0.damaged"]
@@ -191,29 +204,137 @@ def test_replay_leaves_no_hole(crashed, caplog):
     assert "ends before the records that were flushed earlier" in errors(caplog)
 
 
-def test_entries_of_a_deleted_topic_do_not_reach_its_successor(crashed, caplog):
-    (crashed / JOURNAL_DIR).rename(hidden := crashed.with_name("hidden"))
-    with kstore.LogStore.open(crashed) as store:
-        store.delete("t")
-        store.create("t")
-    (crashed / CLEAN_SHUTDOWN_FILE).unlink()
-    hidden.rename(crashed / JOURNAL_DIR)
-    assert (values(crashed), leftovers(crashed), errors(caplog)) == ([], [], "")
+@pytest.mark.parametrize("suffix", ["delete", "stray"])
+@pytest.mark.parametrize("has_successor", [False, True])
+def test_entries_of_a_deleted_replica_are_no_loss_and_do_not_reach_its_successor(
+    crashed, caplog, suffix, has_successor
+):
+    """The power has failed before the void entry."""
+    (crashed / "t-0").rename(old := crashed / f"t-0.{32 * 'a'}-{suffix}")
+    if has_successor:
+        (crashed / "t-0").mkdir()
+        shutil.copy(old / "partition.metadata", crashed / "t-0")
+        (crashed / "t-0" / FIRST).touch()
+    replay_journals([log_dir := LogDir(str(crashed))])
+    assert (leftovers(crashed), log_dir.has_lost_batches, caplog.messages) == ([], False, [])
+    assert not has_successor or (crashed / "t-0" / FIRST).stat().st_size == 0
 
 
-def test_torn_last_round_is_no_damage(crashed, caplog):
-    flip(crashed / JOURNAL_DIR / "0", rounds_in(crashed)[-1] + 100)
+def test_entries_without_a_directory_are_reported_and_kept(crashed, caplog):
+    (crashed / "t-0").rename(crashed.with_name("elsewhere"))
+    assert "journal" in damage(crashed)
+    assert values(crashed, 1) == VALUES
+    assert re.search(r"may be lost: partition 0 of the topic .* has no directory, .* offsets 1 to 5", errors(caplog))
+    assert leftovers(crashed) == KEPT
+
+
+@pytest.mark.parametrize("place", [0, 5, 10, 20, 100], ids=["crc", "magic", "salt", "sequence", "records"])
+def test_torn_last_round_is_a_warning_and_no_damage(crashed, caplog, place):
+    flip(crashed / JOURNAL_DIR / "0", (position := rounds_in(crashed)[-1]) + place)
+    assert (values(crashed), leftovers(crashed), errors(caplog)) == (VALUES, [], "")
+    assert f"is incomplete or damaged, position={position}" in caplog.text
+
+
+@pytest.mark.parametrize("place", range(0, HEADER.size, 3))
+def test_flipped_bit_in_the_header_costs_no_round(crashed, caplog, place):
+    flip(crashed / JOURNAL_DIR / "0", place)
+    assert (values(crashed), leftovers(crashed), errors(caplog)) == (VALUES, [], "")
+    assert "is damaged, but its rounds are used" in caplog.text
+
+
+LOSSES = {
+    "earlier round": lambda path: flip(path / JOURNAL_DIR / "0", rounds_in(path)[-4] + 100),
+    "shortened file": lambda path: os.truncate(path / JOURNAL_DIR / "0", rounds_in(path)[-4]),
+    "missing first file": lambda path: (path / JOURNAL_DIR / "0").unlink(),
+    "missing second file": lambda path: (path / JOURNAL_DIR / "1").unlink(),
+}
+
+
+@pytest.mark.parametrize("is_copy", [False, True])
+@pytest.mark.parametrize("loss", LOSSES)
+def test_other_damage_is_reported_as_a_loss(crashed, caplog, loss, is_copy):
+    LOSSES[loss](path := shutil.copytree(crashed, crashed.with_name("copy")) if is_copy else crashed)
+    assert "journal" in damage(path)
+    found = values(path)
+    assert found == VALUES[: len(found)]
+    assert "acknowledged records may be lost" in errors(caplog)
+    assert KEPT[0] in leftovers(path)
+
+
+def test_file_that_has_grown_must_keep_its_size(tmp_path):
+    with durable_broker(tmp_path / "data") as broker:
+        broker.create("t")
+        for _ in range(30):
+            assert produce(broker, bytes(100_000)) == 0
+        copy = copy_as_original(tmp_path / "data", tmp_path / "copy")
+    assert damage(copy) == set()
+    os.truncate(copy / JOURNAL_DIR / "0", 2 * 1024 * 1024)
+    assert damage(copy) == {"journal"}
+
+
+def test_interrupted_removal_leaves_no_entry_and_no_alarm(tmp_path, caplog):
+    killed = crash(tmp_path / "running", tmp_path / "killed", loses=False)
+    (killed / JOURNAL_DIR / "0").rename(killed / JOURNAL_DIR / REMOVED)
+    assert (damage(killed), values(killed), leftovers(killed), errors(caplog)) == (set(), VALUES, [], "")
+
+
+def fail_reads(monkeypatch, path, bad_position):
+    def pread(descriptor, size, position, real=os.pread):
+        if os.fstat(descriptor).st_ino == inode and position <= bad_position < position + size:
+            raise OSError(errno.EIO, os.strerror(errno.EIO))
+        return real(descriptor, size, position)
+
+    inode = path.stat().st_ino
+    monkeypatch.setattr(os, "pread", pread)
+
+
+@pytest.mark.parametrize("name", ["0", "1"])
+def test_unreadable_sector_behind_the_rounds_is_ignored(crashed, monkeypatch, caplog, name):
+    fail_reads(monkeypatch, crashed / JOURNAL_DIR / name, 100 * BLOCK_BYTES)
     assert (values(crashed), leftovers(crashed), errors(caplog)) == (VALUES, [], "")
 
 
-@pytest.mark.parametrize("place", ["header", "earlier round"])
-def test_other_damage_is_reported_as_a_loss(crashed, caplog, place):
-    flip(crashed / JOURNAL_DIR / "0", 10 if place == "header" else rounds_in(crashed)[-4] + 100)
-    assert "journal" in damage(crashed)
-    found = values(crashed)
-    assert found == VALUES[: len(found)]
-    assert "acknowledged records may be lost" in errors(caplog)
-    assert KEPT[0] in leftovers(crashed)
+@pytest.mark.parametrize("has_other_replicas", [False, True])
+def test_unreadable_round_takes_only_a_lone_directory_offline(crashed, monkeypatch, has_other_replicas):
+    fail_reads(monkeypatch, crashed / JOURNAL_DIR / "0", rounds_in(crashed)[-2])
+    replay_journals([log_dir := LogDir(str(crashed))], has_other_replicas=has_other_replicas)
+    assert (log_dir.failure is None, log_dir.has_lost_batches) == (has_other_replicas, has_other_replicas)
+    assert (JOURNAL_DIR in leftovers(crashed)) != has_other_replicas
+
+
+@pytest.mark.parametrize("link", ["outside", "inside"])
+def test_reader_finds_the_journal_through_a_link(crashed, tmp_path, capsys, link):
+    (other := tmp_path / "other").mkdir()
+    if link == "outside":
+        (path := other / "t-0").symlink_to(crashed / "t-0")
+    else:
+        (crashed / "t-0").rename(other / "t-0")
+        (path := crashed / "t-0").symlink_to("../other/t-0")
+    with pytest.raises(KafkaStorageError, match="only in the journal"):
+        kstore.Log.open(path, readonly=True)
+    assert (main(["log", "dump", str(path)]), damage(path) >= {"journal"}) == (1, True)
+
+
+def test_copy_whose_journal_is_newer_than_its_logs_raises_no_alarm(tmp_path, caplog):
+    """The segments are copied before a checkpoint and before a new topic, and the journal afterwards."""
+    source, copy = tmp_path / "data", tmp_path / "copy"
+    with durable_broker(source) as broker:
+        for topic in ("t", "fitting", "new"):
+            broker.create(topic, retention_ms=-1)
+        for topic in ("t", "fitting"):
+            assert produce(broker, VALUES[0], topic=topic) == 0
+        shutil.copytree(source, copy, ignore=shutil.ignore_patterns(JOURNAL_DIR, "new-0"))
+        assert produce(broker, b"before the checkpoint") == 0
+        broker._host.run(keeper_of(broker).tend(retires_all=True))
+        for topic in ("t", "fitting", "new", "new"):
+            assert produce(broker, b"later", topic=topic) == 0
+        shutil.copytree(source / JOURNAL_DIR, copy / JOURNAL_DIR)
+    assert "journal" not in damage(copy)
+    with pytest.raises(KafkaStorageError, match="in this copy, records of fitting-0 are only in the journal"):
+        kstore.Log.open(copy / "fitting-0", readonly=True)
+    replay_journals([LogDir(str(copy))])
+    assert [each.value for each in kstore.Log.open(copy / "fitting-0", readonly=True)] == [VALUES[0], b"later"]
+    assert (errors(caplog), "this is a copy" in caplog.text) == ("", True)
 
 
 def test_file_without_its_first_blocks_is_damaged_and_repair_fails(crashed, capsys):

@@ -281,14 +281,14 @@ def test_partition_is_not_fetched_until_a_refused_flush_is_repeated(fetcher: Fet
     partition.log.update_config(LogConfig(flush_messages=1))
     append(partition.log, batch())
     fetcher.add(partition)
-    assert fetcher.take_disk_work(Need.FLUSH) == [partition]
-    fetcher.on_disk_work_ended(Need.FLUSH, partition, KafkaStorageError("no space"), now_ms=NOW, monotonic_ms=START)
+    assert list(fetcher.take_unflushed()) == [partition]
+    fetcher.on_flushed(partition, KafkaStorageError("no space"), START)
     assert named(ask(fetcher, later)) == [1, 2]
     answer(fetcher)
-    assert fetcher.take_disk_work(Need.FLUSH) == [partition]
+    assert list(fetcher.take_unflushed()) == [partition]
     assert named(ask(fetcher, later)) == []
     answer(fetcher)
-    fetcher.on_disk_work_ended(Need.FLUSH, partition, None, now_ms=NOW, monotonic_ms=later)
+    fetcher.on_flushed(partition, None, later)
     assert named(ask(fetcher, later)) == [0]
 
 

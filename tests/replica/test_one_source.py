@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 
 from kstore._native.batches.batch import iter_batches
-from kstore._native.replica.fetcher import Need
 from kstore.errors import NotLeaderOrFollowerError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.manager import LogManager
@@ -43,9 +42,9 @@ class Follower(Broker):
         self.fetcher.add(self.partition)
 
     def receive(self, **fields: object) -> None:
-        for partition in self.fetcher.take_disk_work(Need.FLUSH):
+        for partition in self.fetcher.take_unflushed():
             self.log.flush(now_ms=NOW)
-            self.fetcher.on_disk_work_ended(Need.FLUSH, partition, None, now_ms=NOW, monotonic_ms=START)
+            self.fetcher.on_flushed(partition, None, START)
         assert self.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START) is not None
         self.answer(FetchResponse.PartitionData(log_start_offset=0, **fields))
         for suspicion in self.fetcher.take_suspicions():

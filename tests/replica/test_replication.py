@@ -5,7 +5,6 @@ from pathlib import Path
 
 import pytest
 
-from kstore._native.replica.fetcher import Need
 from kstore.errors import NotEnoughReplicasError, NotLeaderOrFollowerError, UnknownLeaderEpochError
 from kstore.log.config import LogConfig
 from kstore.log.partition.leader_epoch import EpochEndOffset
@@ -436,11 +435,11 @@ def test_partition_with_flush_messages_is_listed_for_flush_before_next_fetch(tmp
     follower.log.update_config(LogConfig(flush_messages=2))
     leader.append(b"a")
     follower.fetch(leader)
-    assert follower.fetcher.take_disk_work(Need.FLUSH) == []
+    assert list(follower.fetcher.take_unflushed()) == []
     leader.append(b"b")
     follower.fetch(leader)
-    assert follower.fetcher.take_disk_work(Need.FLUSH) == [follower.partition]
-    assert follower.fetcher.take_disk_work(Need.FLUSH) == []
+    assert list(follower.fetcher.take_unflushed()) == [follower.partition]
+    assert list(follower.fetcher.take_unflushed()) == []
 
 
 def test_follower_restarts_if_its_records_below_leader_log_start_differ(one: Broker, two: Broker) -> None:
@@ -521,7 +520,7 @@ def test_records_are_flushed_before_a_new_leader_hears_of_them(one: Broker, two:
     two.fetcher.remove(KEY)
     two.follow(one, 1)
     assert as_message(two.fetcher.fetch_request(broker_epoch=1, monotonic_ms=START)) is None
-    assert two.fetcher.take_disk_work(Need.FLUSH) == [two.partition]
+    assert list(two.fetcher.take_unflushed()) == [two.partition]
 
 
 def test_follower_that_the_controller_removes_does_not_hold_the_high_watermark(one: Broker, two: Broker) -> None:

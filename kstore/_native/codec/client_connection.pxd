@@ -14,11 +14,20 @@ cdef class RequestKind:
     cdef Py_ssize_t response_header_size
 
 
+cdef class SeriesCore
+cdef class ClientConnectionCore
+
+
 cdef class Transport:
     cpdef write(self, bytes frame)
 
 
 cdef class Requester:
+    # The series whose next request is postponed, or None.
+    cdef SeriesCore paused
+
+    cdef bint is_paused(self) except -1
+    cdef int resume(self) except -1
     cpdef object next_request(self, object response)
 
 
@@ -27,6 +36,9 @@ cdef class SeriesCore:
     cdef public int version
     cdef public object transport
     cdef public LoopTime time
+    cdef public ClientConnectionCore connection
+    # It is called like the receiver of responses if the series ends in `Requester.resume`.
+    cdef public object on_end
     # The time of the last request, and the time from which the SASL session has to be renewed first.
     cdef public double sent_s
     cdef public double renewal_due_s

@@ -1,4 +1,5 @@
 from abc import abstractmethod
+from collections.abc import Callable
 from typing import Any
 
 from kstore._native.codec.follower_fetch import FollowerFetchRequest
@@ -10,6 +11,7 @@ from kstore.protocol.schema import Message
 MAX_FETCH: int
 MAX_OTHER: int
 BUFFER_SIZE: int
+LATER: object
 
 class RequestKind:
     def __init__(self, api_key: int, version: int, header: bytes, response_header_size: int) -> None: ...
@@ -23,6 +25,8 @@ class SeriesCore:
     requester: Requester
     version: int
     transport: object
+    connection: ClientConnectionCore | None
+    on_end: Callable[[list[Response]], object] | None
     time: LoopTime
     sent_s: float
     renewal_due_s: float

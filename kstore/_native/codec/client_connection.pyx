@@ -35,6 +35,9 @@ cdef enum:
     CORRELATION_ID = 4
     ID_SIZE = 4
 
+# The result of `next_request` that pauses a series.
+LATER = object()
+
 
 @cython.final
 cdef class RequestKind:
@@ -60,8 +63,24 @@ cdef class Requester:
     """The source of the requests of a series."""
 
     cpdef object next_request(self, object response):
-        """Returns the request that follows the response, or None."""
+        """Returns the request that follows the response, or None to end the series.
+
+        After LATER it has to call `resume`, which asks again with None for the response.
+        """
         raise NotImplementedError
+
+    cdef bint is_paused(self) except -1:
+        """False if the connection was closed during the pause."""
+        cdef SeriesCore series = self.paused
+        return series is not None and series.connection is not None and series.connection.series is series
+
+    cdef int resume(self) except -1:
+        cdef SeriesCore series = self.paused
+        cdef bint is_paused = self.is_paused()
+        self.paused = None
+        if is_paused and not series.connection.continue_series(series, None):
+            series.on_end([None])
+        return 0
 
 
 cdef class SeriesCore:
@@ -143,7 +162,7 @@ cdef class ClientConnectionCore:
         return [*(responses or ()), response]
 
     cdef bint continue_series(self, SeriesCore series, object response) except -1:
-        """Sends the next request of a series. False if there is none."""
+        """Sends the next request of a series, or pauses it. False if there is none."""
         try:
             request = series.requester.next_request(response)
         except Exception as error:
@@ -151,6 +170,9 @@ cdef class ClientConnectionCore:
             return False
         if request is None or self.series is not series:
             return False
+        if request is LATER:
+            series.requester.paused = series
+            return True
         series.sent_s = series.time.now()
         if series.sent_s >= series.renewal_due_s:
             series.unsent = request

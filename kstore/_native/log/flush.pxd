@@ -28,10 +28,10 @@ cdef class FlushJobCore:
     cdef readonly object log_dir
     cdef readonly object durability
     cdef readonly int64_t truncations
+    # The log end when the job began, and its place.
     cdef readonly int64_t offset
-    # The place of `offset`, which was the log end when the job began.
-    cdef SegmentCore segment
-    cdef int64_t position
+    cdef readonly SegmentCore segment
+    cdef readonly int64_t position
     cdef readonly list records
     cdef public list names
     cdef public int64_t changes

@@ -31,6 +31,8 @@ class FlushJobCore:
     durability: Durability
     truncations: int
     offset: int
+    segment: Segment
+    position: int
     records: list[RecordsFile]
     names: list[str]
     changes: int
@@ -44,7 +46,7 @@ class FlushJobCore:
     error: OSError | None
     is_writing: bool
 
-    def __init__(self, log: LogState, scope: Scope, offset: int = 0) -> None: ...
+    def __init__(self, log: LogState, scope: Scope) -> None: ...
     def run(self) -> None: ...
     def complete(self, now_ms: int) -> None: ...
 

@@ -30,13 +30,13 @@ cdef enum:
 
 
 cdef class FlushJobCore:
-    def __init__(self, LogCore log not None, Scope scope, int64_t offset=0):
+    def __init__(self, LogCore log not None, Scope scope):
         self.log, self.scope = log, scope
         self.directory = log.directory
         self.log_dir = log.log_dir
         self.durability = log._durability
         self.truncations = log._truncations
-        self.offset = offset
+        self.offset, self.segment, self.position = log.log_end_offset, log._active, log._active.size
         self.records = []
         self.names = []
         self.checkpoints = self.sealed = self.snapshots = ()
@@ -93,9 +93,8 @@ cdef class FlushJobCore:
         if isinstance(log._active._records, FileRecords):
             (<FileRecords>log._active._records).count_flush(may_add_zeros(log), now_ms)
         if self.truncations == log._truncations and self.offset > log.recovery_point:
-            if self.offset >= log.journaled_offset:
-                log.durable_segment, log.durable_position = self.segment, self.position
             log.recovery_point = min(self.offset, log.log_end_offset)
+            LogCore.mark_durable(log, log.recovery_point, self.segment, self.position)
             for segment in self.sealed:
                 segment.release_descriptors(is_durable=True)
         if self.obsolete_snapshot >= 0:
@@ -117,8 +116,7 @@ def begin_flush(LogCore log not None, Scope scope=Scope.EVERYTHING):
         return None
     durability, state, epochs = log._durability, log.producer_state, log.leader_epoch_cache
     cdef SegmentCore active = log._active
-    cdef FlushJobCore job = log._job_type(log, scope, end_offset)
-    job.segment, job.position = active, active.size
+    cdef FlushJobCore job = log._job_type(log, scope)
     cdef bint is_due = not is_awaited or end_offset - <int64_t>state.snapshot_offset >= RECORDS_PER_SNAPSHOT
     cdef bint has_sealed = bool(durability.sealed) or log.recovery_point < active.base_offset
     try:

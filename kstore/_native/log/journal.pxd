@@ -5,17 +5,33 @@ from kstore._native.log.log cimport LogCore
 from kstore._native.storage.file cimport FileHandle
 
 
+cdef class JournalFileCore:
+    cdef public FileHandle handle
+    cdef public int64_t salt
+    # The size of the file, and the size that its header names. The second one is never the larger one.
+    cdef public int64_t size
+    cdef public int64_t noted_size
+    # The end of the rounds since it got its salt.
+    cdef public int64_t position
+    # False on a file system that gives each write new blocks, so that zeros ahead would save nothing.
+    cdef public bint writes_in_place
+    # The first offset of each log with live entries in it.
+    cdef readonly dict first_offsets
+
+
 cdef class JournalCore:
     cdef public object log_dir
-    # The file that takes rounds, or None. `_first_offsets` has the first offset of each log with entries in it.
-    cdef public FileHandle _handle
-    cdef public int64_t _position
-    cdef public int64_t _size
-    cdef public int64_t _salt
-    cdef public dict _first_offsets
+    # The file that takes rounds, or None, and the size up to which it may grow.
+    cdef public JournalFileCore current
+    cdef public int64_t max_file_bytes
+    # It is called when there is work for the next round.
+    cdef public object on_waiting
     cdef int64_t sequence
-    # The logs that wait for the next round, and the round that is being written.
+    # The logs that wait for the next round.
     cdef list waiting
+    # Log -> the offset from which the next round has to void its entries.
+    cdef readonly dict voids
+    # The round that is being written.
     cdef readonly Round round
     cdef uint8_t *buffer
     cdef readonly int64_t rounds
@@ -23,21 +39,31 @@ cdef class JournalCore:
     cdef int64_t direct_flushes[4]
 
     cdef int obstacle(self, LogCore log) noexcept
-    cdef bint offer(self, LogCore log) except -1
+    cdef bint offer(self, LogCore log, bint is_alone) except -1
+    cdef bint has_waiters(self) except -1
     cdef Round take_round(self, list refused)
 
 
 @cython.final
 cdef class Round:
     cdef JournalCore journal
-    cdef readonly FileHandle handle
-    cdef int64_t position
+    cdef readonly JournalFileCore file
+    # Its place in the file, and the bytes that are written there: the round, and perhaps zeros that extend the file.
+    cdef readonly int64_t position
+    cdef readonly int64_t written_size
     cdef int64_t size
+    # The block that tells the file's new size, or None.
+    cdef bytes header
     cdef list entries
-    # A negative errno, of a write or of the sync.
-    cdef int64_t status
-    cdef bint is_written
+    # The items of `entries`, for the thread without the GIL.
+    cdef void *items
+    cdef Py_ssize_t count
+    # Log -> offset, for its void entries. Usually None.
+    cdef dict voids
+    # A negative errno.
+    cdef public int64_t status
 
-    cdef int write(self) except -1
+    cdef void write_entries(self) noexcept nogil
+    cdef void sync_file(self) noexcept nogil
     cdef list logs(self)
     cdef int complete(self) except -1

@@ -1,25 +1,51 @@
 from abc import abstractmethod
+from collections.abc import Callable
 from typing import final
 
 from kstore._native.storage.file import FileHandle
+from kstore.log.journal.journal_file import JournalFile
 from kstore.log.partition.log_state import LogState
 from kstore.log.storage.log_dir import LogDir
 
 BLOCK_BYTES: int
 MAX_ROUND_BYTES: int
+GROWTH_BYTES: int
 
 @final
 class Round:
+    status: int
     @property
-    def handle(self) -> FileHandle: ...
+    def file(self) -> JournalFile: ...
+    @property
+    def position(self) -> int: ...
+    @property
+    def written_size(self) -> int: ...
+    def write(self) -> None: ...
+    def sync(self) -> None: ...
+
+class JournalFileCore:
+    handle: FileHandle
+    salt: int
+    size: int
+    noted_size: int
+    position: int
+    writes_in_place: bool
+    @property
+    def first_offsets(self) -> dict[LogState, int]: ...
+
+    # The step that `JournalFile` in `log/journal/journal_file.py` adds:
+
+    @abstractmethod
+    def note_size(self, size: int) -> bytes:
+        """The header that names this size."""
 
 class JournalCore:
     log_dir: LogDir
-    _handle: FileHandle | None
-    _position: int
-    _size: int
-    _salt: int
-    _first_offsets: dict[LogState, int]
+    current: JournalFile | None
+    max_file_bytes: int
+    on_waiting: Callable[[], object]
+    @property
+    def voids(self) -> dict[LogState, int]: ...
     @property
     def round(self) -> Round | None: ...
     @property
@@ -36,5 +62,9 @@ class JournalCore:
         """The file may have no room for the next round."""
 
     @abstractmethod
-    def _on_error(self, number: int, *, is_sync: bool) -> None:
+    def _on_error(self, number: int) -> None:
         """A round has failed with this errno."""
+
+    @abstractmethod
+    def _on_voided(self, offsets: dict[LogState, int]) -> None:
+        """The void entries of these logs are durable."""

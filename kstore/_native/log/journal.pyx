@@ -7,17 +7,21 @@ thread writes it. A journal writes one round at a time.
 cimport cython
 from cpython.object cimport PyObject
 from cpython.sequence cimport PySequence_Fast_ITEMS
-from libc.errno cimport EIO
+from libc.errno cimport EINTR, EIO, ENOSPC, errno
 from libc.stdint cimport int32_t, int64_t, uint8_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
 from posix.stdlib cimport posix_memalign
+from posix.unistd cimport pwrite
 
-from kstore._native.libkstore cimport ks_crc32c, ks_file_append, ks_file_read, ks_file_sync, ks_store32, ks_store64
+from kstore._native.libkstore cimport ks_crc32c, ks_file_read, ks_file_sync, ks_store32, ks_store64
 from kstore._native.log.log cimport LogCore
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_records cimport FileRecords
+
+cdef extern from "Python.h" nogil:
+    const char *bytes_of "PyBytes_AS_STRING"(PyObject *content)
 
 cdef enum:
     BLOCK = 4096
@@ -28,6 +32,10 @@ cdef enum:
     # To write more new bytes of one log twice costs more than a flush of its own.
     MAX_ENTRY = 128 * 1024
     MAX_ROUND = 2 * 1024 * 1024
+    # A write that extends a file also has to commit its size, which takes several times as long. So a small round
+    # that does it adds this many zeros for the next rounds. For a large one, the zeros would cost more than they save.
+    GROWTH = 512 * 1024
+    SMALL_ROUND = 128 * 1024
 
 # The reasons for a direct flush.
 cdef enum:
@@ -37,7 +45,7 @@ cdef enum:
     ABORT = 2
     LARGE = 3
 
-BLOCK_BYTES, MAX_ROUND_BYTES = BLOCK, MAX_ROUND
+BLOCK_BYTES, MAX_ROUND_BYTES, GROWTH_BYTES = BLOCK, MAX_ROUND, GROWTH
 
 
 @cython.final
@@ -55,10 +63,14 @@ cdef class Entry:
     cdef int64_t at
 
 
+cdef class JournalFileCore:
+    def __cinit__(self):
+        self.first_offsets = {}
+
+
 cdef class JournalCore:
     def __cinit__(self):
-        self.waiting = []
-        self._first_offsets = {}
+        self.waiting, self.voids = [], {}
         if posix_memalign(<void **>&self.buffer, BLOCK, MAX_ROUND):  # A direct write needs aligned memory.
             raise MemoryError
 
@@ -72,53 +84,68 @@ cdef class JournalCore:
 
     cdef int obstacle(self, LogCore log) noexcept:
         """A direct flush has to come first in each segment. It syncs the name, and all earlier segments."""
-        if self._handle is None or log.journal_holds or log.log_dir.failure is not None:
+        if self.current is None or log.log_dir.failure is not None:
             return NO_ROOM
-        if log.durable_segment is not log._active or log.topic_id is None or not is_open(log._active):
+        if log.durable_segment is not log._active or not log.durable_position:
+            return NEW_SEGMENT
+        if log.topic_id is None or not is_open(log._active):
             return NEW_SEGMENT
         if log.aborted_end_offset > log.recovery_point:
             return ABORT
         return LARGE if log._active.size - log.durable_position > MAX_ENTRY else NO_OBSTACLE
 
-    cdef bint offer(self, LogCore log) except -1:
-        """Lets the log wait for the next round. False if it needs a direct flush."""
+    cdef bint offer(self, LogCore log, bint is_alone) except -1:
+        """Lets the log wait for the next round. False if it needs a direct flush.
+
+        `is_alone` is true if no other log is being flushed. Where a round costs as much as the sync of a segment, it
+        would then only add its checkpoint.
+        """
         cdef int obstacle = self.obstacle(log)
         if obstacle != NO_OBSTACLE:
             self.direct_flushes[obstacle] += 1
             return False
+        if is_alone and not self.current.writes_in_place:
+            return False
         self.waiting.append(log)
+        if len(self.waiting) == 1:
+            self.on_waiting()
         return True
+
+    cdef bint has_waiters(self) except -1:
+        return len(self.waiting) > 0 or (len(self.voids) > 0 and self.current is not None)
 
     cdef Round take_round(self, list refused):
         """The next round, or None. `refused` gets the waiting logs that no round can serve any more."""
-        if self.round is not None or not self.waiting:
+        if self.round is not None:
             return None
         cdef Round round = Round.__new__(Round)
+        cdef JournalFileCore file = self.current
         cdef LogCore log
-        cdef Entry entry
-        cdef int64_t room = min(self._size - self._position, <int64_t>MAX_ROUND)
+        cdef int64_t room = 0 if file is None else min(max(room_in(self, file), largest_entry()), <int64_t>MAX_ROUND)
         cdef list waiting = self.waiting
         self.waiting = []
-        round.entries, round.size = [], ROUND_HEADER
+        round.journal, round.file, round.entries, round.size = self, file, [], ROUND_HEADER
+        if self.voids and file is not None:
+            add_voids(round, room)
         for log in waiting:
             if self.obstacle(log) != NO_OBSTACLE or log.durable_end() >= log.log_end_offset:
                 refused.append(log)
             elif round.size + ENTRY_HEADER + log._active.size - log.durable_position > room:
                 self.waiting.append(log)
+            elif round.voids is not None and log in round.voids:
+                self.waiting.append(log)
             else:
-                entry = add_entry(self, log, round.size)
-                round.entries.append(entry)
-                round.size += ENTRY_HEADER + entry.size
-        if not round.entries:
+                add_entry(round, log)
+        if round.size == ROUND_HEADER:
             return None
         ks_store32(self.buffer + 4, MAGIC)
-        ks_store64(self.buffer + 8, self._salt)
+        ks_store64(self.buffer + 8, file.salt)
         ks_store64(self.buffer + 16, self.sequence)
         ks_store32(self.buffer + 24, <int32_t>round.size)
-        round.journal, round.handle, round.position = self, self._handle, self._position
+        round.items, round.count = PySequence_Fast_ITEMS(round.entries), len(round.entries)
+        place(round, file)
         self.round = round
-        self._position += padded(round.size)
-        if self._size - self._position < padded(ROUND_HEADER + ENTRY_HEADER + MAX_ENTRY):
+        if room_in(self, file) < largest_entry():
             self._on_full()
         return round
 
@@ -132,50 +159,110 @@ cdef inline int64_t padded(int64_t size) noexcept nogil:
     return (size + BLOCK - 1) // BLOCK * BLOCK
 
 
-cdef Entry add_entry(JournalCore journal, LogCore log, int64_t at):
-    """Writes the header of an entry with all records of the log that are not durable."""
-    cdef Entry entry = Entry.__new__(Entry)
-    cdef uint8_t *header = journal.buffer + at
-    cdef int64_t first_offset = log.durable_end()
+cdef inline int64_t largest_entry() noexcept:
+    """The size of a round with it. The current file always takes that much, even if its limit has just been lowered."""
+    return padded(ROUND_HEADER + ENTRY_HEADER + MAX_ENTRY)
+
+
+cdef inline int64_t room_in(JournalCore journal, JournalFileCore file) noexcept:
+    return journal.max_file_bytes - file.position
+
+
+cdef int place(Round round, JournalFileCore file) except -1:
+    """Gives the round its place, and lets the file grow if that lies beyond its end."""
+    round.position, round.written_size = file.position, padded(round.size)
+    file.position += round.written_size
+    if file.position <= file.size:
+        return 0
+    if file.writes_in_place and round.written_size <= SMALL_ROUND:
+        round.written_size += max(0, min(room_in(round.journal, file), <int64_t>GROWTH))
+    file.size = round.position + round.written_size
+    if file.size - file.noted_size >= GROWTH:
+        round.header = file.note_size(file.size)
+        assert len(round.header) == BLOCK
+    return 0
+
+
+cdef int add_header(
+    Round round, LogCore log, int64_t base_offset, int64_t first_offset, int64_t end_offset, int64_t position,
+    int64_t size,
+) except -1:
+    cdef uint8_t *header = round.journal.buffer + round.size
     cdef bytes topic_id = log.topic_id
-    entry.log, entry.segment, entry.at = log, log._active, at
+    memcpy(header, <const char *>topic_id, TOPIC_ID)
+    ks_store32(header + 16, log.topic_partition[1])
+    ks_store64(header + 20, base_offset)
+    ks_store64(header + 28, first_offset)
+    ks_store64(header + 36, end_offset)
+    ks_store32(header + 44, <int32_t>position)
+    ks_store32(header + 48, <int32_t>size)
+    round.size += ENTRY_HEADER + size
+    return 0
+
+
+cdef int add_entry(Round round, LogCore log) except -1:
+    """Adds an entry with all records of the log that are not durable."""
+    cdef Entry entry = Entry.__new__(Entry)
+    cdef int64_t first_offset = log.durable_end()
+    entry.log, entry.segment, entry.at = log, log._active, round.size
     entry.handle = (<FileRecords>log._active._records)._handle
     entry.position, entry.size = log.durable_position, log._active.size - log.durable_position
     entry.end_offset = log.log_end_offset
-    memcpy(header, <const char *>topic_id, TOPIC_ID)
-    ks_store32(header + 16, log.topic_partition[1])
-    ks_store64(header + 20, entry.segment.base_offset)
-    ks_store64(header + 28, first_offset)
-    ks_store64(header + 36, entry.end_offset)
-    ks_store32(header + 44, <int32_t>entry.position)
-    ks_store32(header + 48, <int32_t>entry.size)
+    add_header(round, log, entry.segment.base_offset, first_offset, entry.end_offset, entry.position, entry.size)
+    round.entries.append(entry)
     log.journal_start_offset = min(log.journal_start_offset, first_offset)
-    if log not in journal._first_offsets:
-        journal._first_offsets[log] = first_offset
-    return entry
+    log.journal_end_offset = entry.end_offset
+    if log not in round.file.first_offsets:
+        round.file.first_offsets[log] = first_offset
+    return 0
+
+
+cdef int add_voids(Round round, int64_t room) except -1:
+    """Adds void entries. From now on, the records that they name are durable only if their segment was synced."""
+    cdef LogCore log
+    cdef int64_t offset
+    round.voids = {}
+    for log, offset in round.journal.voids.items():
+        if round.size + ENTRY_HEADER > room:
+            break
+        add_header(round, log, 0, offset, offset, 0, 0)
+        round.voids[log] = offset
+        if log.durable_end() > max(offset, log.recovery_point):
+            log.synced_offset, log.durable_position = offset, 0
+    return 0
 
 
 @cython.final
 cdef class Round:
-    cdef int write(self) except -1:
-        """Copies the entries from the page cache into the journal, and syncs it. Any thread may call it."""
-        cdef uint8_t *buffer = self.journal.buffer
-        cdef int64_t status = 0
-        cdef Py_ssize_t number, count = len(self.entries)
-        cdef PyObject **entries = PySequence_Fast_ITEMS(self.entries)
+    """Any one thread may call its two steps, in their order. They leave their error in `status`."""
+
+    def write(self):
         with nogil:
-            for number in range(count):
-                if status >= 0:
-                    status = copy_records(<Entry>entries[number], buffer)
-            if status >= 0:
-                memset(buffer + self.size, 0, padded(self.size) - self.size)
-                ks_store32(buffer, <int32_t>ks_crc32c(0, buffer + 4, self.size - 4))
-                status = ks_file_append(self.handle.fd, buffer, padded(self.size), self.position)
-            if status >= 0:
-                self.is_written = True
-                status = ks_file_sync(self.handle.fd)
-        self.status = status
-        return 0
+            self.write_entries()
+
+    def sync(self):
+        with nogil:
+            self.sync_file()
+
+    cdef void write_entries(self) noexcept nogil:
+        """Copies the entries from the page cache into the journal."""
+        cdef uint8_t *buffer = self.journal.buffer
+        cdef Py_ssize_t number
+        for number in range(self.count):
+            if self.status >= 0:
+                self.status = copy_records(<Entry>(<PyObject **>self.items)[number], buffer)
+        if self.status >= 0:
+            memset(buffer + self.size, 0, self.written_size - self.size)
+            ks_store32(buffer, <int32_t>ks_crc32c(0, buffer + 4, self.size - 4))
+            self.status = write_blocks(self.file.handle.fd, buffer, self.written_size, self.position)
+
+    cdef void sync_file(self) noexcept nogil:
+        """The header names a new size only when that is durable, because a shorter file counts as damaged."""
+        if self.status >= 0:
+            self.status = ks_file_sync(self.file.handle.fd)
+        if self.status >= 0 and self.header is not None:
+            memcpy(self.journal.buffer, bytes_of(<PyObject *>self.header), BLOCK)
+            self.status = write_blocks(self.file.handle.fd, self.journal.buffer, BLOCK, 0)
 
     cdef list logs(self):
         return [(<Entry>entry).log for entry in self.entries]
@@ -186,17 +273,16 @@ cdef class Round:
         cdef Entry entry
         journal.round = None
         if self.status < 0:
-            journal._on_error(-self.status, is_sync=self.is_written)
+            journal._on_error(-self.status)
         if self.status < 0 or journal.log_dir.failure is not None:
             return 0
         journal.sequence += 1
         journal.rounds += 1
         journal.written_bytes += padded(self.size)
         for entry in self.entries:
-            # A flush in the background may have come further meanwhile.
-            if entry.log.durable_segment is entry.segment and entry.end_offset > entry.log.durable_end():
-                entry.log.journaled_offset = entry.end_offset
-                entry.log.durable_position = entry.position + entry.size
+            LogCore.mark_durable(entry.log, entry.end_offset, entry.segment, entry.position + entry.size)
+        if self.voids is not None:
+            journal._on_voided(self.voids)
         return 0
 
 
@@ -204,3 +290,16 @@ cdef int64_t copy_records(Entry entry, uint8_t *buffer) noexcept nogil:
     cdef uint8_t *target = buffer + entry.at + ENTRY_HEADER
     cdef int64_t copied = ks_file_read(entry.handle.fd, target, entry.size, entry.position, True)
     return -EIO if 0 <= copied < entry.size else copied
+
+
+cdef int64_t write_blocks(int fd, const uint8_t *data, int64_t size, int64_t position) noexcept nogil:
+    """Returns 0, or a negative errno. Unlike an append to a segment, a failed write does not cut the file."""
+    cdef int64_t written
+    while size > 0:
+        written = pwrite(fd, data, size, position)
+        if written < 0 and errno == EINTR:
+            continue
+        if written <= 0:
+            return -errno if written else -ENOSPC
+        data, size, position = data + written, size - written, position + written
+    return 0

@@ -49,11 +49,13 @@ class LogPosition:
     def set(self, offset: int, segment: SegmentCore | None, position: int) -> None: ...
 
 class LogCore:
-    journaled_offset: int
+    synced_offset: int
     journal_start_offset: int
-    journal_holds: int
+    journal_end_offset: int
     aborted_end_offset: int
     durable_segment: Segment | None
+    durable_position: int
+    def mark_durable(self, end_offset: int, segment: SegmentCore, position: int) -> None: ...
     @property
     def durable_offset(self) -> int: ...
     @property

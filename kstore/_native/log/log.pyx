@@ -219,11 +219,16 @@ cdef class LogCore:
 
     @property
     def durable_offset(self):
-        """End of the records that survive a power cut. Above the recovery point only the journal may have them."""
+        """End of the records that survive a power cut. Above the recovery point, the journal may have them."""
         return self.durable_end()
 
     cdef int64_t durable_end(self) noexcept:
-        return max(self.recovery_point, self.journaled_offset)
+        return max(self.recovery_point, self.synced_offset)
+
+    cpdef void mark_durable(self, int64_t end_offset, SegmentCore segment, int64_t position) noexcept:
+        """Notes that the records below this place are durable. Another flush may have come further meanwhile."""
+        if end_offset >= self.durable_end():
+            self.synced_offset, self.durable_segment, self.durable_position = end_offset, segment, position
 
     @property
     def settled_offset(self):

@@ -129,6 +129,11 @@ cdef class FetcherCore:
     cpdef int require(self, PartitionFetchState state, int need) except -1
     cdef int end_start_reports(self) except -1
     cdef PartitionCore find(self, PartitionFetchState state)
+    cdef int release(self, PartitionFetchState state, int need) except -1
+    cdef int hold_one(self, PartitionFetchState state) except -1
+    cpdef PartitionFetchState end_hold(self, PartitionCore partition)
+    cpdef dict take_unflushed(self)
+    cpdef int on_flushed(self, PartitionCore partition, object error, int64_t monotonic_ms) except -1
     cpdef bint has_other_work(self) except -1
     cpdef FollowerFetchRequest fetch_request(self, int64_t broker_epoch, int64_t monotonic_ms)
     cdef int add_to_request(

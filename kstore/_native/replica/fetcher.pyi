@@ -3,6 +3,7 @@ from collections.abc import Iterable
 from enum import IntFlag
 
 from kstore._native.codec.follower_fetch import FetchedPartition, FollowerFetchRequest, FollowerFetchResponse
+from kstore.errors import KafkaError
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
@@ -56,6 +57,9 @@ class FetcherCore:
     def waiting_for(self, need: Need, *, take: bool = False) -> list[PartitionFetchState]: ...
     def partitions_of(self, states: Iterable[PartitionFetchState]) -> list[Partition]: ...
     def take(self, need: Need) -> list[Partition]: ...
+    def take_unflushed(self) -> dict[Partition, int]: ...
+    def end_hold(self, partition: Partition) -> PartitionFetchState | None: ...
+    def on_flushed(self, partition: Partition, error: KafkaError | None, monotonic_ms: int) -> int: ...
     def take_disk_work(self, need: Need) -> list[Partition]: ...
     def hold(self, partitions: list[Partition]) -> list[Partition]: ...
     def has_other_work(self) -> bool: ...
@@ -86,6 +90,12 @@ class FetcherCore:
     @abstractmethod
     def count_for_throttle(self, partition: Partition, lag: int, size: int, monotonic_ms: int) -> None:
         """Counts fetched bytes for that quota."""
+
+    @abstractmethod
+    def on_flush_error(
+        self, partition: Partition, state: PartitionFetchState, error: KafkaError, monotonic_ms: int
+    ) -> None:
+        """The flush of a partition has failed."""
 
     @abstractmethod
     def on_fetch_error(self, error_code: int, monotonic_ms: int) -> None:

@@ -5,5 +5,6 @@ This package belongs to the layer of `kstore.server`.
 A type whose name ends with Core has the work of every request. Its subclass in `kstore/server` has the rare steps.
 
 In dependency order: context, traffic, quotas, grants, watchers, purgatory, fetch_session, effects, flusher,
-coordinator_append, markers, shard_runner, addition, dispatcher, fetch, early_checks, produce, fetch_task, list_offsets.
+round_writer, coordinator_append, markers, shard_runner, addition, dispatcher, fetch, early_checks, produce, fetch_task,
+list_offsets.
 """

@@ -1,9 +1,8 @@
 from abc import abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
 from kstore._native.durations import Durations
 from kstore.errors import KafkaError
-from kstore.log.journal.journal import Journal
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.replica.partition import Partition
 
@@ -11,15 +10,14 @@ class FlushRequest: ...
 
 class FlusherCore:
     durations: Durations
-    journals: list[Journal]
 
     def is_syncing(self, log: PartitionLog) -> bool: ...
     def flush_all(
         self,
-        end_offsets: Mapping[Partition, int],
+        end_offsets: dict[Partition, int],
         on_done: Callable[[dict[Partition, KafkaError]], object],
         *,
-        is_leader: bool = True,
+        on_each: Callable[[Partition, KafkaError | None], object] | None = None,
         is_direct: bool = False,
     ) -> None: ...
     def _continue(self, waiters: list[tuple[FlushRequest, Partition]], ended: list[FlushRequest]) -> int: ...

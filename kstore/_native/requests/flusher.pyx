@@ -1,15 +1,12 @@
 """The flushes that responses wait for. `server/waiting/flusher.py` explains the fields, and has the rare steps."""
 
 cimport cython
-from libc.errno cimport EINTR
 from libc.stdint cimport int64_t
 
-from kstore._native.durations cimport Durations
 from kstore._native.log.flush cimport FlushJobCore, Scope
-from kstore._native.log.journal cimport JournalCore, Round
+from kstore._native.log.journal cimport JournalCore
 from kstore._native.log.log cimport LogCore
 from kstore._native.replica.partition cimport PartitionCore
-from kstore._native.requests.effects cimport EffectsCore
 from kstore._native.system_clock cimport now_ns
 
 import time
@@ -27,14 +24,6 @@ cdef enum:
 @cython.final
 cdef class FlushRequest:
     """The partitions that one caller waits for."""
-
-    cdef object end_offsets
-    cdef object on_done
-    cdef bint is_leader
-    # True if the segments themselves have to be synced, and the journal is not enough.
-    cdef bint is_direct
-    cdef Py_ssize_t remaining
-    cdef dict errors
 
 
 @cython.final
@@ -60,79 +49,66 @@ cdef class FlushGroup:
         self.flusher.on_flushed(self.jobs, failure)
 
 
-@cython.final
-cdef class RoundWork:
-    """A round of a journal, as work for DiskThreads."""
-
-    cdef FlusherCore flusher
-    cdef Round round
-
-    def run(self):
-        cdef int64_t before = now_ns()
-        self.round.write()
-        self.flusher.durations.observe(now_ns() - before)
-
-    def on_done(self, failure):
-        self.flusher.on_round(self.round, failure)
-
-
 cdef class FlusherCore:
-    cdef public object _loop, _clock, _threads
-    cdef public EffectsCore _effects
-    cdef public Durations durations
-    cdef public dict _running, _held, _idle, _syncing
-    cdef public list journals
-    # Moving average of the time that a thread needs for one flush.
-    cdef public long long _flush_ns
-
     def __cinit__(self):
         self._flush_ns = GROUP_NS
-        self.journals = []
 
     def is_syncing(self, log):
         return log in self._syncing
 
-    def flush_all(self, end_offsets, on_done, *, bint is_leader=True, bint is_direct=False):
-        """Calls `on_done` when each log is durable below its offset, or has failed.
+    def flush_all(self, dict end_offsets not None, on_done, *, on_each=None, bint is_direct=False):
+        """Calls `on_done` when each log is durable below its offset, or has failed. Only followers pass `on_each`.
 
         The errors are KafkaStorageError, and NotLeaderOrFollowerError if a leader's log is deleted or truncated.
         """
+        self.start(end_offsets, on_done, on_each, is_direct)
+
+    cdef bint start(self, dict end_offsets, object on_done, object on_each, bint is_direct) except -1:
+        """True if it has begun a direct flush. The wait of a follower also ends when its records are truncated."""
         cdef FlushRequest request = FlushRequest.__new__(FlushRequest)
-        request.end_offsets = end_offsets
-        request.on_done = on_done
-        request.is_leader, request.is_direct = is_leader, is_direct
-        request.remaining = len(end_offsets)
-        request.errors = {}
+        request.end_offsets, request.on_done, request.on_each = end_offsets, on_done, on_each
+        request.is_direct, request.remaining, request.errors = is_direct, len(end_offsets), {}
         cdef list jobs = []
         for partition in end_offsets:
-            self.advance(request, partition, jobs)
+            self.advance(request, <PartitionCore?>partition, jobs)
         self.submit(jobs)
         if not request.remaining:
             self._loop.call_soon(self._continue, [], [request])
+        return len(jobs) > 0
 
     cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs) except -1:
         """Ends the wait for one partition, or lets it wait for a flush. A new flush is added to `jobs`."""
-        # Look up the log in each round, because the partition may move to another log meanwhile.
+        try:
+            if not self.is_durable(request, partition):
+                return self.wait(request, partition, jobs)
+            if partition.leader is not None and partition.leader.raise_high_watermark(partition.leader.own_end()):
+                self._effects.on_commit(partition)
+        except Exception as error:
+            return end_wait(request, partition, self._kafka_error(partition.log, error))
+        return end_wait(request, partition, None)
+
+    cdef bint is_durable(self, FlushRequest request, PartitionCore partition) except -1:
+        # Look up the log each time, because the partition may move to another log meanwhile.
         cdef LogCore log = partition.log
         cdef int64_t end_offset = request.end_offsets[partition]
         cdef int64_t durable_offset = log.recovery_point if request.is_direct else log.durable_end()
-        cdef JournalCore journal = None if request.is_direct else log.log_dir.journal
-        try:
-            if durable_offset >= (end_offset if request.is_leader else min(end_offset, log.log_end_offset)):
-                self._effects.deliver(partition.on_flush())
-                request.remaining -= 1
-                return 0
-            if request.is_leader and (partition.leader is None or log.log_end_offset < end_offset):
-                raise NotLeaderOrFollowerError(f"{partition.topic_partition} was lost before it was flushed")
-            waiters = self._held.get(log, self._running.get(log))
-            if waiters is None:
-                if journal is None or not journal.offer(log):
-                    jobs.append((log, <FlushJobCore?>log.begin_flush(Scope.RECORDS)))
-                waiters = self._running[log] = []
-            waiters.append((request, partition))
-        except Exception as error:
-            request.errors[partition] = self._kafka_error(log, error)
-            request.remaining -= 1
+        if request.on_each is not None:
+            return durable_offset >= min(end_offset, log.log_end_offset)
+        if durable_offset < end_offset and (partition.leader is None or log.log_end_offset < end_offset):
+            raise NotLeaderOrFollowerError(f"{partition.topic_partition} was lost before it was flushed")
+        return durable_offset >= end_offset
+
+    cdef int wait(self, FlushRequest request, PartitionCore partition, list jobs) except -1:
+        cdef LogCore log = partition.log
+        cdef JournalCore journal = None if request.is_direct else <JournalCore>log.log_dir.journal
+        cdef list waiters = self._held.get(log) if self._held else None
+        if waiters is None:
+            waiters = self._running.get(log)
+        if waiters is None:
+            if journal is None or not journal.offer(log, not self._running and len(request.end_offsets) == 1):
+                jobs.append((log, <FlushJobCore?>log.begin_flush(Scope.RECORDS)))
+            waiters = self._running[log] = []
+        waiters.append((request, partition))
         return 0
 
     cdef int submit(self, list jobs) except -1:
@@ -144,34 +120,14 @@ cdef class FlusherCore:
             group.jobs = jobs[first : first + size]
             self._threads.submit(group, is_urgent=True)
             first += size
-        for journal in self.journals:
-            self.start_round(<JournalCore?>journal)
         return 0
-
-    cdef int start_round(self, JournalCore journal) except -1:
-        cdef RoundWork work
-        cdef list refused = []
-        cdef Round round = journal.take_round(refused)
-        if round is not None:
-            work = RoundWork.__new__(RoundWork)
-            work.flusher, work.round = self, round
-            self._threads.submit(work, is_urgent=True)
-        if refused:
-            self._loop.call_soon(self._resume, refused)
-        return 0
-
-    cdef int on_round(self, Round round, object failure) except -1:
-        if failure is not None:
-            round.status = -EINTR  # The round was not written, through no fault of the disk.
-        round.complete()
-        return self._resume(round.logs())
 
     cpdef int _resume(self, list logs) except -1:
         """Ends the flushes of these logs, and continues their requests."""
         cdef list waiters = []
         for log in logs:
             waiters += self._running.pop(log)
-            if log in self._idle:
+            if self._idle and log in self._idle:
                 self._idle.pop(log).set()
         return self._continue(waiters, [])
 
@@ -186,13 +142,12 @@ cdef class FlusherCore:
                 job.complete(now_ms)
             except Exception as error:
                 for request, partition in self._running.pop(log):
-                    request.errors[partition] = self._kafka_error(log, error)
-                    request.remaining -= 1
+                    end_wait(request, partition, self._kafka_error(log, error))
                     if not request.remaining:
                         ended.append(request)
             else:
                 waiters += self._running.pop(log)
-            if log in self._idle:
+            if self._idle and log in self._idle:
                 self._idle.pop(log).set()
         return self._continue(waiters, ended)
 
@@ -212,3 +167,15 @@ cdef class FlusherCore:
                 log_failure(error, "responding after a flush")
         self._effects.end_turn()
         return 0
+
+
+cdef int end_wait(FlushRequest request, PartitionCore partition, object error) except -1:
+    request.remaining -= 1
+    if error is not None:
+        request.errors[partition] = error
+    if request.on_each is not None:
+        try:
+            request.on_each(partition, error)
+        except Exception as failure:
+            log_failure(failure, "%s: fetching after a flush", partition.topic_partition)
+    return 0

@@ -8,6 +8,7 @@ from kstore._native.network.connection cimport Handler, Request
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.early_checks cimport EarlyChecks
 from kstore._native.requests.effects cimport EffectsCore
+from kstore._native.requests.flusher cimport FlusherCore
 from kstore._native.requests.grants cimport Grants
 from kstore._native.requests.purgatory cimport OffsetWatch
 from kstore._native.requests.quotas cimport ByteQuotas
@@ -29,6 +30,9 @@ cdef class ProduceHandler(Handler):
     cdef object clock
     cdef object traffic
     cdef EffectsCore effects
+    cdef FlusherCore flusher
+    # The number of requests with acks=0 that wait for their flush.
+    cdef int unflushed_without_acks
     cdef ByteQuotas quotas
     cdef Grants may_write
     cdef Grants may_transact
@@ -68,6 +72,8 @@ cdef class ProduceCore(Waiter):
     cdef int32_t throttle_time_ms
     # Partition -> the offset below which the response waits for a flush. None if there is none.
     cdef readonly dict unflushed
+    # True if a request with acks=0 has muted its connection until that flush has ended.
+    cdef bint has_muted
     # The log directory for which the connection has to wait after this request.
     cdef readonly object congested_dir
     # The batches before this slot need no more waiting. The watch is on the partition of that slot.
@@ -96,6 +102,7 @@ cdef class ProduceCore(Waiter):
     cdef int finish(self, Append *append, Py_ssize_t slot, object buffer, int64_t now_ms) except -1
     cdef int count(self, int32_t topic, Append *append) except -1
 
+    cpdef object flush_first(self)
     cpdef object respond_or_wait(self)
     cdef bint watch_next(self) except -1
     cdef object commit_error(self, PartitionCore partition, ProducedBatch *batch)

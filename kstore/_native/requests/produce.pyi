@@ -46,6 +46,7 @@ class ProduceCore:
     unflushed: dict[Partition, int] | None
     @property
     def has_more_batches(self) -> bool: ...
+    def flush_first(self) -> object: ...
     def plan_early_checks(self) -> EarlyChecks: ...
     def start(self) -> object: ...
     def append_all(self, refusal: KafkaError | None = None) -> list[SlowAppend] | None: ...
@@ -103,8 +104,8 @@ class ProduceCore:
         """Makes the next request of the connection wait for `congested_dir`, if there is one."""
 
     @abstractmethod
-    def flush_first(self) -> object:
-        """Flushes the appended records, as `flush.messages` asks, and responds then."""
+    def fail_partitions(self, errors: dict[Partition, KafkaError]) -> None:
+        """Sets these errors for the batches that had none."""
 
     @abstractmethod
     def fail(self, error: Exception) -> None:

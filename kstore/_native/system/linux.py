@@ -4,7 +4,7 @@ import errno
 import os
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 
 from kstore._native.system.dirty_limit import background_dirty_bytes as background_dirty_bytes
@@ -116,10 +116,13 @@ def umask() -> int:
 
 def file_system_of(path: str) -> bytes:
     """The type of the file system, or nothing if it is unknown."""
-    device = os.stat(path).st_dev
-    with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
-        for line in mounts:
-            if line.split()[2] == b"%d:%d" % (os.major(device), os.minor(device)):
+    # The number of the device would not do, because each subvolume of btrfs has its own.
+    with suppress(OSError), ExitStack() as files:
+        files.callback(os.close, descriptor := os.open(path, os.O_PATH))
+        facts = files.enter_context(open(f"/proc/self/fdinfo/{descriptor}", "rb")).read()
+        mount_id = facts.partition(b"mnt_id:")[2].split()[:1]
+        for line in files.enter_context(open("/proc/self/mountinfo", "rb")):
+            if line.split()[:1] == mount_id:
                 return line.partition(b" - ")[2].split()[0]
     return b""
 

@@ -90,8 +90,8 @@ class Source:
         self.roots = roots
         for root in filter(has_segments, roots):
             raise BackupError(f"{root} is one partition: back up its log directory, {os.path.dirname(root)}")
-        for reason in filter(None, map(unreplayed, roots)):
-            raise BackupError(reason)
+        for shortfall in filter(None, map(unreplayed, roots)):
+            raise BackupError(shortfall.reason)
         owners = [read_meta_properties(root) for root in roots]
         self.owner = owners[0]
         if len({owner and (owner.cluster_id, owner.node_id) for owner in owners}) > 1 or (roots[1:] and not self.owner):

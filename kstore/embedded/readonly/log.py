@@ -45,7 +45,7 @@ from kstore.log.file_table import (
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
 )
-from kstore.log.journal.readers import unreplayed
+from kstore.log.journal.readers import unreplayed_partition
 from kstore.log.recoveries import losses_since
 from kstore.log.segment.end_verdict import EndState
 from kstore.log.segment.torn_writes import may_end_with_zeros
@@ -359,8 +359,8 @@ class ReadonlyLog(LogInFiles):
 
     def __init__(self, root: str, topic_partition: TopicPartition) -> None:
         """Raises KafkaStorageError if a power cut has left records of the log only in a journal. Raises OSError."""
-        if (reason := unreplayed(root, topic_partition)) is not None:
-            raise KafkaStorageError(reason)
+        if (shortfall := unreplayed_partition(os.path.join(root, partition_dir_name(topic_partition)))) is not None:
+            raise KafkaStorageError(shortfall.reason)
         super().__init__(root, topic_partition)
 
     def _rewrite_watch(self) -> Callable[[int], bool]:

@@ -1,6 +1,7 @@
 """Checks whole log directories of one broker: all partitions, and the files in the root directory."""
 
 import os
+from typing import TYPE_CHECKING
 
 from kstore.cluster.image import ClusterImage
 from kstore.embedded.verifying.files import OFFSETS, describe_file, directory_names, file_names
@@ -22,7 +23,7 @@ from kstore.log.file_table import (
     Location,
     names_in,
 )
-from kstore.log.journal.readers import unreplayed
+from kstore.log.journal.readers import unreplayed, unreplayed_partition
 from kstore.log.segment.end_verdict import Writer
 from kstore.log.storage.cached_file import stored_offset
 from kstore.log.storage.checkpoint_file import read_offsets
@@ -34,6 +35,9 @@ from kstore.log.storage.directory import (
 )
 from kstore.log.stored_end import writer_of
 from kstore.model import TopicPartition, uuid_to_text
+
+if TYPE_CHECKING:
+    from kstore.log.journal.waiting import Shortfall
 
 SIDE_DIRS = {
     DELETE_DIR_SUFFIX: "a partition that is being deleted",
@@ -69,7 +73,7 @@ class DirectoriesCheck:
         """Checks one log directory. Raises OSError."""
         self._findings.checked["directories"] += 1
         self._check_owner(path)
-        check_journal(path, None, self._findings)
+        report_journal(path, unreplayed(path), self._findings)
         writer = writer_of(path)
         is_live, is_clean = writer is Writer.LIVE, writer is Writer.CLOSED
         checks: dict[TopicPartition, PartitionCheck] = {}
@@ -226,9 +230,10 @@ class DirectoriesCheck:
             self._findings.note(os.path.join(path, name), "unknown", text)
 
 
-def check_journal(root: str, partition: TopicPartition | None, findings: Findings) -> None:
-    if (reason := unreplayed(root, partition)) is not None:
-        findings.damaged(os.path.join(root, JOURNAL_DIR), "journal", reason.removeprefix(f"{root}: "))
+def report_journal(root: str, shortfall: "Shortfall | None", findings: Findings) -> None:
+    if shortfall is not None:
+        report = findings.note if shortfall.is_harmless else findings.damaged
+        report(os.path.join(root, JOURNAL_DIR), "journal", shortfall.reason.removeprefix(f"{root}: "))
 
 
 def check_one_partition(path: str, findings: Findings, progress: Progress) -> None:
@@ -236,7 +241,7 @@ def check_one_partition(path: str, findings: Findings, progress: Progress) -> No
     root, name = os.path.split(os.path.realpath(path))
     partition = parse_partition_dir_name(name)
     assert partition is not None
-    check_journal(root, partition, findings)
+    report_journal(root, unreplayed_partition(path), findings)
     # Discard findings about the log directory itself, because only the partition was requested.
     above = DirectoriesCheck(Findings(), progress)
     above.read_metadata(root)

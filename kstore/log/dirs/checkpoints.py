@@ -62,7 +62,9 @@ class Checkpoints:
             if name == RECOVERY_POINT_CHECKPOINT:
                 offsets[log.topic_partition] = log.recovery_point
             elif name == HIGH_WATERMARK_CHECKPOINT:
-                offsets[log.topic_partition] = log.high_watermark
+                # A follower's may be above its durable records, and a start would take a shorter log for a loss.
+                limit = log.durable_offset if log.must_flush else log.high_watermark
+                offsets[log.topic_partition] = min(log.high_watermark, limit)
             elif name == CLEANER_OFFSET_CHECKPOINT:
                 if log.first_dirty_offset >= 0:
                     offsets[log.topic_partition] = log.first_dirty_offset

@@ -42,12 +42,24 @@ def rename_for_delete(log_dir: LogDir, directory: Directory, topic_partition: To
     return True
 
 
+def detach(log: PartitionLog) -> None:
+    """Ends the use of a log whose directory is renamed. If a read that still runs fails, no directory goes offline."""
+    if log.log_dir.journal is not None:
+        log.log_dir.journal.on_deleted(log)
+    log.log_dir = DetachedLogDir(log.log_dir.path)
+
+
 class DeletedDirectory(NamedTuple):
     """The directory of a deleted partition, to be removed after `delay`."""
 
     delay: Delay
     log_dir: LogDir
     directory: Directory
+
+    def is_due(self, now_ms: int, monotonic_ms: int) -> bool:
+        """Until their void entry, only this directory tells a replay that the log's entries are not lost records."""
+        journal = self.log_dir.journal
+        return self.delay.is_over(now_ms, monotonic_ms) and (journal is None or not journal.deleted)
 
 
 class DeletedPartitions:
@@ -61,19 +73,17 @@ class DeletedPartitions:
         self._waiting: list[DeletedDirectory] = []
 
     def add(self, log: PartitionLog, now_ms: int) -> None:
-        """Deletes the files of `log` later. If a read that still runs fails then, the log directory stays online."""
-        if log.log_dir.journal is not None and log.journaled_offset:
-            log.log_dir.journal.must_erase = True
+        """Deletes the files of `log` later."""
         self.add_directory(log.log_dir, log.directory, now_ms)
-        log.log_dir = DetachedLogDir(log.log_dir.path)
+        detach(log)
 
     def add_directory(self, log_dir: LogDir, directory: Directory, now_ms: int) -> None:
         self._waiting.append(DeletedDirectory(Delay(now_ms, self.delay_ms), log_dir, directory))
 
     def take_due(self, now_ms: int, monotonic_ms: int) -> "list[RemoveDirectoryWork]":
-        due = [deleted for deleted in self._waiting if deleted.delay.is_over(now_ms, monotonic_ms)]
+        due = [deleted for deleted in self._waiting if deleted.is_due(now_ms, monotonic_ms)]
         if due:
-            self._waiting = [deleted for deleted in self._waiting if not deleted.delay.is_over(now_ms, monotonic_ms)]
+            self._waiting = [deleted for deleted in self._waiting if not deleted.is_due(now_ms, monotonic_ms)]
         return [RemoveDirectoryWork(self, deleted) for deleted in due]
 
     def end_delays(self, log_dir: LogDir) -> None:

@@ -11,7 +11,7 @@ from kstore.log.storage.log_dir import LogDir
 THREADS = 8
 
 
-def replay_journals(log_dirs: Sequence[LogDir]) -> None:
+def replay_journals(log_dirs: Sequence[LogDir], *, has_other_replicas: bool = False) -> None:
     """The caller holds the locks. A directory whose replay fails goes offline, and keeps its journal."""
     for log_dir in [each for each in log_dirs if has_journal(each.path)]:
         load("kstore.log.journal.replay")
@@ -19,6 +19,11 @@ def replay_journals(log_dirs: Sequence[LogDir]) -> None:
 
         others = [each.path for each in log_dirs if each is not log_dir]
         try:
-            replay(log_dir, others, lambda calls: run_all(calls, THREADS, "replayed"))
+            replay(
+                log_dir,
+                others,
+                lambda calls: run_all(calls, THREADS, "replayed"),
+                has_other_replicas=has_other_replicas,
+            )
         except OSError as error:
             log_dir.fail("replaying the journal", error)

@@ -253,6 +253,8 @@ class LogDirLoader:
             note_recovery(found.directory.path, log.log_end_offset, log.latest_epoch, has_lost_flushed=has_lost_flushed)
         elif found.may_be_restored:  # Readers may have read further in the original.
             note_truncation(found.directory.path, log.log_end_offset)
+        elif log.is_as_closed:
+            log.mark_all_durable()
         if self._has_other_replicas and log.log_end_offset < (
             flushed := max(found.recovery_point, found.first_dirty_offset)
         ):

@@ -15,7 +15,7 @@ from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork, LogStartsWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
-from kstore.log.dirs.deleted_partitions import DeletedPartitions, rename_for_delete
+from kstore.log.dirs.deleted_partitions import DeletedPartitions, detach, rename_for_delete
 from kstore.log.dirs.journal_replays import replay_journals
 from kstore.log.dirs.load_dirs import LogDirLoader
 from kstore.log.dirs.log_dirs import LogDirs
@@ -24,7 +24,6 @@ from kstore.log.dirs.space_check import large_loans
 from kstore.log.dirs.strays import IsStray, Stray
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.segment.page_cache_warmup import DetachedLogDir
 from kstore.log.storage.directory import DiskDirectory, partition_dir_name
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import LogDir
@@ -49,6 +48,7 @@ class LogTable:
         recovery_threads: int,
         producer_id_expiration_ms: int,
         takes_locks: bool = True,
+        has_other_replicas: bool = False,
     ) -> None:
         """Creates and locks the directories, and replays their journals. Raises ConfigError (see LogDirs)."""
         self._log_dirs = LogDirs(log_dirs, cluster_id=cluster_id, node_id=node_id, takes_locks=takes_locks)
@@ -75,7 +75,7 @@ class LogTable:
         self._clean: dict[str, bool] = {}
         self.moves = LogMoves(self)
         try:
-            replay_journals(self.live_dirs)
+            replay_journals(self.live_dirs, has_other_replicas=has_other_replicas)
         except BaseException:
             self._log_dirs.unlock()
             raise
@@ -393,7 +393,7 @@ class LogTable:
         if has_files:
             self.delete_later(log, now_ms)
         else:
-            log.log_dir = DetachedLogDir(log.log_dir.path)
+            detach(log)
         return True
 
     def set_aside(self, topic_partition: TopicPartition, reason: str, *, now_ms: int) -> None:
@@ -402,7 +402,7 @@ class LogTable:
         log = self.logs[topic_partition]
         with self._removing(log), log.log_dir.space.loan():
             Stray(log.log_dir, log.directory, topic_partition, reason).set_aside()
-        log.log_dir = DetachedLogDir(log.log_dir.path)
+        detach(log)
 
     @contextmanager
     def _removing(self, log: PartitionLog) -> Iterator[None]:

@@ -134,6 +134,7 @@ class LogManager(LogTable):
         cleaner_config: "CleanerConfig | None" = None,
         takes_locks: bool = True,
         has_cleaner: bool = True,
+        has_other_replicas: bool = False,
     ) -> None:
         """Creates and locks the directories. Raises ConfigError (see LogDirs)."""
         super().__init__(
@@ -144,6 +145,7 @@ class LogManager(LogTable):
             recovery_threads=recovery_threads,
             producer_id_expiration_ms=producer_id_expiration_ms,
             takes_locks=takes_locks,
+            has_other_replicas=has_other_replicas,
         )
         self._cleaner_config = cleaner_config
         # While this is false, the attribute `cleaner` does not exist.

@@ -9,17 +9,17 @@ from array import array
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from io import FileIO
+from itertools import takewhile
 from struct import Struct
 from typing import NamedTuple
 
 from kstore._native.batches.batch import LOG_OVERHEAD
-from kstore._native.checksum import crc32c
-from kstore._native.log.journal import BLOCK_BYTES, MAX_ROUND_BYTES
+from kstore._native.log.journal import BLOCK_BYTES
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE
-from kstore.log.journal.layout import CRC_BYTES, ENTRY, HEADER, ROUND, ROUND_MAGIC, decode_header
-from kstore.log.journal.presence import file_paths
+from kstore.log.journal.layout import ENTRY, ROUND
+from kstore.log.journal.presence import file_paths, is_being_removed
+from kstore.log.journal.stored_file import CHUNK_BYTES, StoredFile, padded
 
-CHUNK_BYTES = 1024 * 1024
 # The base offset, the length and the last offset delta of a batch.
 BATCH_START = Struct(">qI11xI")
 
@@ -27,6 +27,11 @@ BATCH_START = Struct(">qI11xI")
 class LogId(NamedTuple):
     topic_id: bytes
     partition: int
+
+
+class BatchEnd(NamedTuple):
+    position: int
+    offset: int
 
 
 class Run:
@@ -46,6 +51,17 @@ class Run:
         self.end += size
         self.end_offset = end_offset
 
+    def cut(self, offset: int) -> None:
+        """Drops the batch with this offset, and all later ones. Raises OSError."""
+        pieces, self._pieces = iter(self._pieces), array("I")
+        self.end, self.end_offset = self.position, self.first_offset
+        for descriptor, at, size in zip(pieces, pieces, pieces, strict=True):
+            kept = list(takewhile(lambda end: end.offset <= offset, _batch_ends(os.pread(descriptor, size, at))))
+            if kept:
+                self.add(descriptor, at, kept[-1].position, kept[-1].offset)
+            if not kept or kept[-1].position < size:
+                return
+
     def chunks(self) -> Iterator[tuple[int, bytes]]:
         """Whole batches, each time with their position in the segment. Raises OSError."""
         numbers, position, chunk = iter(self._pieces), self.position, bytearray()
@@ -59,54 +75,6 @@ class Run:
             yield position, bytes(chunk)
 
 
-class StoredFile:
-    """One file of a journal. Its methods raise OSError."""
-
-    def __init__(self, file: FileIO) -> None:
-        self.path, self.descriptor = str(file.name), file.fileno()
-        self.size = os.fstat(self.descriptor).st_size
-        self.salt = decode_header(os.pread(self.descriptor, HEADER.size, 0))
-
-    def round_at(self, position: int) -> bytes | None:
-        head = os.pread(self.descriptor, ROUND.size, position)
-        if len(head) < ROUND.size:
-            return None
-        crc, magic, salt, _, size = ROUND.unpack(head)
-        if (magic, salt) != (ROUND_MAGIC, self.salt) or not ROUND.size <= size <= MAX_ROUND_BYTES:
-            return None
-        content = os.pread(self.descriptor, size, position)
-        return content if len(content) == size and crc32c(memoryview(content)[CRC_BYTES:]) == crc else None
-
-    def rounds(self) -> Iterator[tuple[int, bytes]]:
-        """The valid rounds with their positions, also those after invalid ones."""
-        if self.salt is None:
-            return
-        start, position = ROUND_MAGIC + self.salt.to_bytes(8, signed=True), BLOCK_BYTES
-        while position < self.size:
-            if (content := self.round_at(position)) is not None:
-                yield position, content
-                position += padded(len(content))
-                continue
-            position += BLOCK_BYTES
-            found = os.pread(self.descriptor, CHUNK_BYTES, position).find(start)
-            position += CHUNK_BYTES if found < 0 else found - found % BLOCK_BYTES
-
-    @property
-    def first_sequence(self) -> int:
-        first = self.round_at(BLOCK_BYTES) or next(self.rounds(), (0, None))[1]
-        return -1 if first is None else int(ROUND.unpack_from(first)[3])
-
-    @property
-    def has_lost_header(self) -> bool:
-        """A file gets its header before its first round."""
-        starts = range(BLOCK_BYTES + CRC_BYTES, self.size if self.salt is None else 0, BLOCK_BYTES)
-        return any(os.pread(self.descriptor, len(ROUND_MAGIC), start) == ROUND_MAGIC for start in starts)
-
-
-def padded(size: int) -> int:
-    return size + -size % BLOCK_BYTES
-
-
 class Contents(ExitStack):
     """The entries of the journal in a log directory. It keeps the files open. Raises OSError."""
 
@@ -116,65 +84,97 @@ class Contents(ExitStack):
         # Only software that ignores the journal leaves it beside the mark of a clean stop, such as an earlier release
         # or two passes of rsync. The logs may have changed in any way, and the journal may have been copied in use.
         self.is_outdated = os.path.exists(os.path.join(root, CLEAN_SHUTDOWN_FILE))
-        # The first sign that rounds are lost.
+        # The first sign that rounds are lost, and the error of the disk if that is the reason.
         self.damage: str | None = None
-        # For each file, the end of its last valid round.
+        self.read_error: OSError | None = None
+        # What is wrong with the files, although no acknowledged record need be lost.
+        self.doubts: list[str] = []
+        # For each file, oldest first, the end of its last valid round.
         self.used_bytes: dict[str, int] = {}
         self._sequence: int | None = None
         with ExitStack() as files:
             found = []
-            for path in file_paths(root):
-                with suppress(FileNotFoundError):  # A crash may interrupt the creation or the removal.
+            for path in [] if is_being_removed(root) else file_paths(root):
+                with suppress(FileNotFoundError):
                     found.append(StoredFile(files.enter_context(FileIO(path, opener=_without_links))))
+            # The files of a copy may be older or newer than the logs, and than each other, if the broker was running.
+            self.is_copy = any(file.is_copy for file in found)
+            # Only release 0.8 wrote a header, which has no size, before the other file existed.
+            if len(found) == 1 and (header := found[0].header) is not None and header.size:
+                (missing,) = set(file_paths(root)) - {found[0].path}
+                self._note_damage(f"{missing} is missing")
             for file in sorted(found, key=lambda each: each.first_sequence):
                 self._read(file)
             self.callback(files.pop_all().close)
 
     def _read(self, file: StoredFile) -> None:
         if file.has_lost_header:
-            self._note_damage(file, 0)
+            self._note_damage(f"{file.path} has lost its header")
+        elif file.header is None and file.has_salt:
+            self.doubts.append(f"the header of {file.path} is damaged, but its rounds are used")
+        if file.size < (expected := 0 if file.header is None else file.header.size):
+            self._note_damage(f"{file.path} has {file.size} bytes, but it had at least {expected}")
         end = BLOCK_BYTES
         for position, content in file.rounds():
             sequence = ROUND.unpack_from(content)[3]
             # A round that has failed may be in the file, and the next one then repeats its number.
-            if position != end or (self._sequence is not None and sequence > self._sequence + 1):
-                self._note_damage(file, end)
+            is_after_gap = self._sequence is not None and sequence > self._sequence + 1
+            if position != end or (is_after_gap and not self.is_copy):
+                self._note_damage(f"{file.path} is damaged at or before position {end}")
             self._sequence, end = sequence, position + padded(len(content))
             if not self._add_entries(file.descriptor, position, content):
-                self._note_damage(file, position)
+                self._note_damage(f"{file.path} is damaged at or before position {position}")
         self.used_bytes[file.path] = end
+        if file.begins_round(end):
+            self.doubts.append(
+                f"the last round in {file.path} is incomplete or damaged, position={end}. That is normal if a power cut"
+                " has interrupted it, and its records were then not acknowledged"
+            )
+        if errors := [error for position, error in file.unreadable.items() if position <= end]:
+            self.read_error = errors[0]
+            self._note_damage(f"{file.path} cannot be read: {errors[0].strerror}")
 
-    def _note_damage(self, file: StoredFile, position: int) -> None:
+    def _note_damage(self, damage: str) -> None:
         if self.damage is None and not self.is_outdated:
-            self.damage = f"{file.path} is damaged at or before position {position}"
+            self.damage = damage
 
     def _add_entries(self, descriptor: int, round_position: int, content: bytes) -> bool:
         """False if the entries do not fill the round, or contradict their batches."""
-        at, runs_of = ROUND.size, self.runs
+        at = ROUND.size
         while at + ENTRY.size <= len(content):
             topic_id, partition, base_offset, first_offset, end_offset, position, size = ENTRY.unpack_from(content, at)
             at += ENTRY.size
+            if not size and (base_offset, position) == (0, 0) and 0 <= first_offset == end_offset:
+                self._void(LogId(topic_id, partition), first_offset)
+                continue
             if at + size > len(content) or not 0 <= base_offset <= first_offset < end_offset:
                 return False
-            if _end_offset_of(content, at, at + size) != end_offset:
+            if [*_batch_ends(memoryview(content)[at : at + size])][-1:] != [(size, end_offset)]:
                 return False
-            runs = runs_of.setdefault(LogId(topic_id, partition), [])
+            runs = self.runs.setdefault(LogId(topic_id, partition), [])
             if not runs or runs[-1].end != position or runs[-1].base_offset != base_offset:
                 runs.append(Run(base_offset, first_offset, position))
             runs[-1].add(descriptor, round_position + at, size, end_offset)
             at += size
         return at == len(content)
 
+    def _void(self, log_id: LogId, offset: int) -> None:
+        runs = [run for run in self.runs.pop(log_id, ()) if run.first_offset < offset]
+        if runs and runs[-1].end_offset > offset:
+            runs[-1].cut(offset)
+        if runs := [run for run in runs if run.end > run.position]:
+            self.runs[log_id] = runs
 
-def _end_offset_of(content: bytes, at: int, end: int) -> int | None:
-    """None unless batches with increasing offsets fill this range. Their own CRCs do not cover the offsets."""
-    end_offset = 0
-    while at + BATCH_START.size <= end:
-        base_offset, length, last_offset_delta = BATCH_START.unpack_from(content, at)
+
+def _batch_ends(batches: bytes | memoryview) -> Iterator[BatchEnd]:
+    """It stops at a batch whose offset does not increase. The CRCs of the batches do not cover their offsets."""
+    at = end_offset = 0
+    while at + BATCH_START.size <= len(batches):
+        base_offset, length, last_offset_delta = BATCH_START.unpack_from(batches, at)
         if base_offset < end_offset:
-            return None
+            return
         at, end_offset = at + LOG_OVERHEAD + length, base_offset + last_offset_delta + 1
-    return end_offset if at == end else None
+        yield BatchEnd(at, end_offset)
 
 
 def _without_links(path: str, flags: int) -> int:

@@ -21,6 +21,7 @@ from kstore.log.storage.checkpoint_file import INT_MAX, read_file
 from kstore.log.storage.cleaner_notes import read_notes
 from kstore.log.storage.directory import (
     DIR_SUFFIXES,
+    FUTURE_DIR_SUFFIX,
     LOG_SUFFIX,
     OFFSET_INDEX_SUFFIX,
     DiskDirectory,
@@ -29,9 +30,10 @@ from kstore.log.storage.directory import (
     parse_partition_dir_name,
     parse_partition_metadata,
 )
-from kstore.model import LONG_MAX, TopicPartition
+from kstore.model import LONG_MAX, TopicPartition, uuid_to_text
 
 BASE_OFFSET, LENGTH = slice(0, 8), slice(8, 12)
+IN_A_COPY = "That is normal if the broker was running during the copy, and the logs then end where they were copied"
 
 
 class MisfitError(KstoreError):
@@ -85,34 +87,54 @@ class JournaledLog(NamedTuple):
         return noted
 
 
-def find_logs(contents: Contents, roots: Sequence[str]) -> list[JournaledLog]:
+class FoundLogs(NamedTuple):
+    logs: list[JournaledLog]
+    # A description of each log that has entries, but no directory.
+    missing: list[str]
+
+
+def find_logs(contents: Contents, roots: Sequence[str]) -> FoundLogs:
     """The logs with entries. The first of `roots` has the journal, and an operator may have moved a log to another.
 
-    The entries of a deleted topic match no log. Raises OSError.
+    A deleted log keeps its renamed directory until a void entry has cancelled its entries. Raises OSError.
     """
     unmatched, found, nameless = dict(contents.runs), [], []
 
     def search(root: str) -> None:
-        for name, directory in _partitions(root) if unmatched else ():
-            topic_id = parse_partition_metadata(read_file(os.path.join(directory, PARTITION_METADATA)) or b"")
-            if topic_id is None:
+        partitions = list(_partitions(root)) if unmatched else []
+        deleted = {log_id for _, directory, log_id in partitions if directory.endswith(DIR_SUFFIXES)}
+        for name, directory, log_id in partitions:
+            if directory.endswith(DIR_SUFFIXES):
+                continue
+            if log_id is None:
                 nameless.append(JournaledLog(name, directory, [], has_topic_id=False))
-            elif runs := unmatched.pop(LogId(topic_id, name.partition), None):
-                found.append(JournaledLog(name, directory, runs, has_topic_id=True))
+            # A new replica in the place of a deleted one gets its first record only after that void entry.
+            elif log_id in unmatched and (log_id not in deleted or _has_records(directory)):
+                found.append(JournaledLog(name, directory, unmatched.pop(log_id), has_topic_id=True))
+        for log_id in filter(None, deleted):
+            unmatched.pop(log_id, None)
 
     search(roots[0])
     for other in roots[1:]:
         with suppress(OSError):  # That directory goes offline when it is loaded, and this one must not.
             search(other)
     numbers = {each.partition for each in unmatched}
-    return found + [log for log in nameless if log.name.partition in numbers and _has_records(log.directory)]
+    nameless = [log for log in nameless if log.name.partition in numbers and _has_records(log.directory)]
+    missing = [
+        f"partition {log_id.partition} of the topic with the id {uuid_to_text(log_id.topic_id)} has no directory,"
+        f" and the journal has its offsets {runs[0].first_offset} to {runs[-1].end_offset - 1}"
+        for log_id, runs in unmatched.items()
+        if not contents.is_outdated and all(log.name.partition != log_id.partition for log in nameless)
+    ]
+    return FoundLogs(found + nameless, missing)
 
 
-def _partitions(root: str) -> Iterator[tuple[TopicPartition, str]]:
+def _partitions(root: str) -> Iterator[tuple[TopicPartition, str, LogId | None]]:
     for entry in sorted(os.listdir(root)):
         name, path = parse_partition_dir_name(entry), os.path.join(root, entry)
-        if name is not None and not entry.endswith(DIR_SUFFIXES) and os.path.isdir(path):
-            yield name, path
+        if name is not None and not entry.endswith(FUTURE_DIR_SUFFIX) and os.path.isdir(path):
+            topic_id = parse_partition_metadata(read_file(os.path.join(path, PARTITION_METADATA)) or b"")
+            yield name, path, None if topic_id is None else LogId(topic_id, name.partition)
 
 
 def _has_records(directory: str) -> bool:

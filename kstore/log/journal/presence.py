@@ -4,12 +4,15 @@ import errno
 import os
 import time
 from contextlib import suppress
+from functools import partial
 
 from kstore.log.file_table import JOURNAL_DIR
 from kstore.log.storage.checkpoint_file import fsync_directory
 
 # NFS and FUSE keep a deleted file under a hidden name until a moment after it is closed.
 PAUSES_BEFORE_RMDIR_S = (0, 0.01, 0.1, 1)
+# The name of the first file while the journal is being removed. No entry of either file counts then.
+REMOVED = "removed"
 
 
 def has_journal(root: str) -> bool:
@@ -23,12 +26,24 @@ def file_paths(root: str) -> list[str]:
     return [os.path.join(directory, name) for name in ("0", "1")]
 
 
+def is_being_removed(root: str) -> bool:
+    return os.path.lexists(os.path.join(root, JOURNAL_DIR, REMOVED))
+
+
 def remove_files(root: str) -> None:
-    """Makes the removal durable, because the logs may change afterwards. Raises OSError."""
-    for path in file_paths(root):
+    """Makes the removal durable, because the logs may change afterwards. Raises OSError.
+
+    One rename ends both files. Either one alone would look like damage, and could undo a truncation.
+    """
+    first, second = file_paths(root)
+    if not has_journal(root):
+        return
+    directory = os.path.dirname(first)
+    removed = os.path.join(directory, REMOVED)
+    for step in (partial(os.rename, first, removed), partial(os.unlink, second), partial(os.unlink, removed)):
         with suppress(FileNotFoundError):
-            os.unlink(path)
-    fsync_directory(os.path.join(root, JOURNAL_DIR) if has_journal(root) else root)
+            step()
+        fsync_directory(directory)
 
 
 def remove_journal(root: str) -> None:

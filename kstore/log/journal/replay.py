@@ -15,8 +15,10 @@ from kstore._native.storage.new_files import open_file
 from kstore._native.system import calls
 from kstore.log.file_table import JOURNAL_DIR
 from kstore.log.journal.contents import Contents, Run
-from kstore.log.journal.fit import JournaledLog, find_logs
+from kstore.log.journal.fit import IN_A_COPY, JournaledLog, find_logs
+from kstore.log.journal.layout import decode_header
 from kstore.log.journal.presence import remove_journal
+from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import DAMAGED_SUFFIX
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.log_dir import LogDir
@@ -27,42 +29,47 @@ logger = logging.getLogger(__name__)
 RunAll = Callable[[Sequence[Callable[[], None]]], None]
 
 
-def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll) -> None:
-    """The caller holds the locks of all directories. Raises OSError, and the journal then stays."""
+def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_other_replicas: bool) -> None:
+    """The caller holds the locks of all directories. Raises OSError, and the journal then stays.
+
+    With `has_other_replicas`, a journal that the disk cannot read only counts as damaged, and the records are fetched
+    again. Otherwise it may have their only copy, and the next read may succeed.
+    """
     root = log_dir.path
-    faults: list[str] = []
+    misfits: set[str] = set()
     restored: set[str] = set()
 
     def replay_log(log: JournaledLog) -> None:
         fit = log.fit()
         if fit.misfit is not None:
-            faults.append(f"{log.name}: {fit.misfit}")
+            misfits.add(f"{log.name}: {fit.misfit}")
         if not contents.is_outdated:
             for path, runs in groupby(fit.runs, log.segment_path):
                 _rewrite(path, list(runs))
+                log_dir.replayed_segments.add(path)
             if fit.is_lacking:
                 restored.add(log.directory)
         elif fit.is_lacking:
-            faults.append(f"{log.name}: another program has used the directory since the crash")
+            misfits.add(f"{log.name}: another program has used the directory since the crash")
 
     with Contents(root) as contents:
-        logs = find_logs(contents, [root, *other_roots])
+        if contents.read_error is not None and not has_other_replicas:
+            raise contents.read_error
+        logs, missing = find_logs(contents, [root, *other_roots])
         try:
             run_all([partial(replay_log, log) for log in logs])
         except OSError as error:
             if error.errno not in NO_SPACE or contents.damage is not None:
                 raise
             _cut_unused(contents)
-            faults.clear()
             with log_dir.space.loan(None):
                 run_all([partial(replay_log, log) for log in logs])
-    if contents.damage is not None:
-        faults.insert(0, contents.damage)
+    for doubt in contents.doubts:
+        logger.warning("%s: replaying the journal: %s", root, doubt)
     if restored:
         logger.info("%s: the journal has restored the last records of %d partitions", root, len(restored))
-    if faults:
-        log_dir.record_lost_batches()
-        _set_aside(log_dir, contents, faults)
+    if faults := [*filter(None, [contents.damage]), *missing, *sorted(misfits)]:
+        _report(log_dir, contents, faults)
     remove_journal(root)
 
 
@@ -78,27 +85,36 @@ def _rewrite(path: str, runs: Sequence[Run]) -> None:
 
 
 def _cut_unused(contents: Contents) -> None:
+    """Frees the space behind the last rounds. The headers come first, because a shorter file counts as damaged."""
     for path, size in contents.used_bytes.items():
-        os.truncate(path, size)
+        with open(path, "r+b", buffering=0, opener=open_file) as file:
+            if (header := decode_header(file.read(BLOCK_BYTES))) is not None and header.size > size:
+                os.pwrite(file.fileno(), header._replace(size=size).encode(), 0)
+                calls.sync_data(file.fileno())
+            file.truncate(size)
 
 
-def _set_aside(log_dir: LogDir, contents: Contents, faults: Sequence[str]) -> None:
-    """Keeps the files, because they may have the only copy of some records."""
+def _report(log_dir: LogDir, contents: Contents, faults: Sequence[str]) -> None:
+    root = log_dir.path
+    if contents.is_copy and contents.damage is None and not contents.is_outdated:
+        message = "%s: this is a copy, and its journal is kept as %s because it is newer than some logs: %s. %s"
+        logger.warning(message, root, _set_aside(root, contents), "; ".join(faults[:3]), IN_A_COPY)
+        return
+    log_dir.record_lost_batches()
+    for fault in faults:
+        logger.error("%s: the journal is not replayed in full, so acknowledged records may be lost: %s", root, fault)
+    logger.error("%s: the journal is kept as %s", root, _set_aside(root, contents))
+
+
+def _set_aside(root: str, contents: Contents) -> str:
+    """Keeps the files, because they may have the only copy of some records. Returns their names."""
     kept = []
-    if contents.damage is None:
-        _cut_unused(contents)
-    names = (os.path.join(log_dir.path, f"{JOURNAL_DIR}.{number}{DAMAGED_SUFFIX}") for number in count())
+    names = (os.path.join(root, f"{JOURNAL_DIR}.{number}{DAMAGED_SUFFIX}") for number in count())
     for path, size in contents.used_bytes.items():
         if size > BLOCK_BYTES or contents.damage is not None:
             kept.append(next(name for name in names if not os.path.lexists(name)))
             os.rename(path, kept[-1])
-    for fault in faults:
-        logger.error(
-            "%s: the journal is not replayed in full, so acknowledged records may be lost: %s", log_dir.path, fault
-        )
-    logger.error(
-        "%s: the journal is kept as %s. A copy of a directory in use looks like this too, and so does a directory that"
-        " an earlier release has opened after a power cut",
-        log_dir.path,
-        " and ".join(kept),
-    )
+            if contents.damage is None:
+                os.truncate(kept[-1], size)
+    fsync_directory(root)
+    return " and ".join(kept)

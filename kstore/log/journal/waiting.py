@@ -9,20 +9,27 @@ import os
 from collections.abc import Mapping
 from contextlib import suppress
 from functools import lru_cache
+from typing import NamedTuple
 
 from kstore.log.journal.contents import Contents
 from kstore.log.journal.fit import find_logs
 from kstore.log.journal.presence import file_paths
 from kstore.model import TopicPartition
 
-REMEDY = "Start kstore-server on this directory once, or open it with kstore.LogStore.open and close it"
+REMEDY = "Start kstore-server on this directory once, or run `kstore log repair --execute` on it or on a writable copy"
 # The key of a fault that concerns all partitions.
 ALL = None
 
 Stamp = tuple[tuple[int, int], ...]
 
 
-def why_incomplete(root: str, partition: TopicPartition | None) -> str | None:
+class Shortfall(NamedTuple):
+    reason: str
+    # True for a copy whose journal fits its logs. Nothing is damaged or lost then, but a reader would miss records.
+    is_harmless: bool = False
+
+
+def why_incomplete(root: str, partition: TopicPartition | None) -> Shortfall | None:
     """Raises OSError."""
     if (stamp := _stamp(root)) is None:
         return None
@@ -32,9 +39,10 @@ def why_incomplete(root: str, partition: TopicPartition | None) -> str | None:
         if _stamp(root) == stamp:
             raise
         return None
-    fault = faults.get(ALL) or (next(iter(faults.values()), None) if partition is None else faults.get(partition))
+    found = [fault for name, fault in faults.items() if partition is None or name in (ALL, partition)]
+    fault = min(found, key=lambda each: each.is_harmless, default=None)
     # A writer may have replayed the journal meanwhile, and changed the logs.
-    return f"{root}: {fault}. {REMEDY}" if fault and _stamp(root) == stamp else None
+    return fault._replace(reason=f"{root}: {fault.reason}. {REMEDY}") if fault and _stamp(root) == stamp else None
 
 
 def _stamp(root: str) -> Stamp | None:
@@ -52,15 +60,19 @@ def _stamp(root: str) -> Stamp | None:
 
 
 @lru_cache(maxsize=8)
-def _faults(root: str, _stamp: Stamp) -> Mapping[TopicPartition | None, str]:
+def _faults(root: str, _stamp: Stamp) -> Mapping[TopicPartition | None, Shortfall]:
     """Cached, because a reader may open thousands of partitions."""
-    faults: dict[TopicPartition | None, str] = {}
+    faults: dict[TopicPartition | None, Shortfall] = {}
     with Contents(root) as contents:
-        if contents.damage is not None:
-            faults[ALL] = f"acknowledged records may be missing, because {contents.damage}"
-        for log in find_logs(contents, [root]):
+        is_copy = contents.is_copy and not contents.is_outdated
+        logs, missing = find_logs(contents, [root])
+        if damage := contents.damage or (None if is_copy else next(iter(missing), None)):
+            faults[ALL] = Shortfall(f"acknowledged records may be missing, because {damage}")
+        for log in logs:
             if (fit := log.fit()).is_lacking:
-                faults[log.name] = f"after a power cut, records of {log.name} are only in the journal"
-            elif fit.misfit is not None:
-                faults[log.name] = f"the journal has records that {log.name} lacks, and does not fit it: {fit.misfit}"
+                cause = "in this copy" if is_copy else "after a power cut"
+                faults[log.name] = Shortfall(f"{cause}, records of {log.name} are only in the journal", is_copy)
+            elif fit.misfit is not None and not is_copy:
+                reason = f"the journal has records that {log.name} lacks, and does not fit it: {fit.misfit}"
+                faults[log.name] = Shortfall(reason)
     return faults

@@ -1,7 +1,9 @@
 """Selects the files of rare flush jobs (`_native/log/flush.pyx`), and runs jobs in the calling thread."""
 
+from typing import NoReturn
+
 from kstore._native.log.flush import Scope, begin_flush
-from kstore.errors import DiskWaitError
+from kstore.errors import DiskWaitError, KafkaStorageError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
@@ -86,7 +88,7 @@ def begin_partial_flush(log: LogState, scope: Scope) -> FlushJob | None:
 
 def _add_journaled_segment(log: LogState, job: FlushJob) -> bool:
     """False if a flush has synced the records of all entries."""
-    if (segment := log.durable_segment) is None or log.journaled_offset <= log.recovery_point:
+    if (segment := log.durable_segment) is None or log.journal_end_offset <= log.recovery_point:
         return False
     if segment.is_removed:
         job.changes = log._durability.changes  # A power cut must not bring it back without its end.
@@ -119,6 +121,13 @@ def wait_for_disk(log: LogState, wait: bool) -> None:
     flush(log, Scope.BLOCKING_FILES)
 
 
+def wait_for_void(log: LogState, wait: bool) -> NoReturn:
+    """Only the event loop can write a void entry, so a caller that would block it gets KafkaStorageError."""
+    if wait:
+        raise KafkaStorageError(f"{log.topic_partition} cannot change yet, because its journal would undo that")
+    raise DiskWaitError(f"{log.topic_partition} has to wait for the journal")
+
+
 def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bool = True) -> None:
     """Records the epoch of the next batch, and waits for the files that must be durable before its records.
 
@@ -127,6 +136,8 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     """
     epochs, durability = log.leader_epoch_cache, log._durability
     log._unsynced = True
+    if (journal := log.log_dir.journal) is not None and journal.awaits_void(log):
+        wait_for_void(log, wait)
     if leader_epoch >= 0:
         # An attempt that had to wait for the disk may have recorded the epochs of later batches.
         epochs.truncate_from_end(first_offset + 1)

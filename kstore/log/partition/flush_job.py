@@ -72,8 +72,15 @@ class FlushJob(FlushJobCore):
             log.leader_epoch_cache.complete_write(self.epochs)
         if self.truncated_segment is not None and self.truncations == log._truncations:
             self.durability.truncated_segment = None
+            if self.truncated_segment is self.segment and self._had_direct_flush:
+                log.mark_durable(self.offset, self.segment, self.position)
             with suppress(OSError):  # A mark that stays costs the next start one fsync.
                 self.directory.delete(TRUNCATION_MARK)
+
+    @property
+    def _had_direct_flush(self) -> bool:
+        """True if the name of the active segment and all earlier segments are durable, so a round may come next."""
+        return self.log.durable_segment is self.segment or self.log.recovery_point > self.segment.base_offset
 
     # --- in any thread ---
 

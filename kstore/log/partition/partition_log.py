@@ -49,7 +49,7 @@ from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import DeletedFiles, LogDir
 from kstore.log.storage.reader_files import find_readers, sync_readers
 from kstore.log.storage.tiered_note import TieredNote
-from kstore.model import LONG_MAX, NO_LEADER, TopicPartition, uuid_to_text
+from kstore.model import NO_LEADER, TopicPartition, uuid_to_text
 
 logger = logging.getLogger(__name__)
 
@@ -165,11 +165,22 @@ class PartitionLog(LogState):
         if log_dir.space.was_refused:
             # The next flush writes the index entries for which recovery found no space.
             log._durability.sealed = [each for each in log.segments if each.is_writable and each is not log._active]
+        if f"{directory.path}/{log._active.file_names()[0]}" in log_dir.replayed_segments and not clean_shutdown:
+            log.mark_all_durable()
         if loaded.recovered_from_crash and log.must_flush:
             # The records may be in the page cache only, and `flush.messages` hides them until they are on the disk.
             with suppress(KafkaStorageError):  # logged by the log directory; a background flush tries it again
                 log.flush(now_ms=now_ms)
         return log
+
+    def mark_all_durable(self) -> None:
+        """Notes that all segments of a loaded log are on the disk, so its first flush need not be direct."""
+        self.mark_durable(self.log_end_offset, self._active, self._active.size)
+
+    @property
+    def is_as_closed(self) -> bool:
+        """True if no file has changed since a clean shutdown."""
+        return self._durability.end_offset == self.log_end_offset
 
     # --- identity and leader epochs ---
 
@@ -679,7 +690,7 @@ class PartitionLog(LogState):
         self.log_dir.check()
         log_start_offset = offset if log_start_offset is None else log_start_offset
         self.mark_partial(now_ms)
-        self._prepare_truncation(offset, log_start_offset, wait)
+        self._prepare_truncation(offset, log_start_offset, wait, is_full=True)
         logger.info("%s: deleting all records and starting at offset %d", self.topic_partition, offset)
         with self.log_dir.space.loan():
             self._start_at(offset, log_start_offset, now_ms)
@@ -701,14 +712,13 @@ class PartitionLog(LogState):
         self.sync_before_append(Change.NAMES)
         self._after_truncation(offset, log_start_offset, now_ms)
 
-    def _prepare_truncation(self, end_offset: int, log_start_offset: int, wait: bool) -> None:
-        """Lowers all checkpoints to the truncation point before anything is removed.
+    def _prepare_truncation(self, end_offset: int, log_start_offset: int, wait: bool, *, is_full: bool = False) -> None:
+        """Lowers all checkpoints to the truncation point, and voids the journal's entries, before anything is removed.
 
         Otherwise, if the machine crashes before the next checkpoint, records that are appended after the truncation
-        would count as flushed, committed, deleted or compacted.
+        would count as flushed, committed, deleted or compacted. And a replay would bring the removed ones back.
         """
-        if self.journal_start_offset < LONG_MAX and end_offset < self.log_end_offset:
-            raise KafkaStorageError(f"{self.topic_partition} is not truncated, because its journal would undo that")
+        void_offset = 0 if is_full else end_offset
         try:
             # Check for free file descriptors first, because without them the truncation would stop half-way.
             self.directory.check_descriptors(TRUNCATION_DESCRIPTORS)
@@ -726,11 +736,17 @@ class PartitionLog(LogState):
             # The new active segment counts as dirty (LogCleanerManager.maybeTruncateCheckpoint).
             CLEANER_OFFSET_CHECKPOINT: end_offset if last is None else last.base_offset,
         }
+        if self.journal_end_offset > void_offset:  # After the void entry, a power cut may end the log there.
+            limits[HIGH_WATERMARK_CHECKPOINT] = min(
+                limits[HIGH_WATERMARK_CHECKPOINT], max(void_offset, self.recovery_point)
+            )
         checkpoints = self.log_dir.checkpoints
         lowered = [checkpoints[name].begin_lowering(self.topic_partition, limit) for name, limit in limits.items()]
         self._durability.checkpoints = [replacement for replacement in lowered if replacement is not None]
         if self._durability.checkpoints or self._durability.is_blocking:
             wait_for_disk(self, wait)
+        if self.log_dir.journal is not None and self.log_dir.journal.request_void(self, void_offset):
+            flush.wait_for_void(self, wait)
 
     def _after_truncation(self, end_offset: int, log_start_offset: int, now_ms: int) -> None:
         self.note_change()
@@ -740,7 +756,7 @@ class PartitionLog(LogState):
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)
-        self.journaled_offset, self.durable_segment = min(self.journaled_offset, end_offset), None
+        self.synced_offset, self.durable_position = min(self.synced_offset, end_offset), 0
         if self.first_dirty_offset >= 0:
             with suppress(OSError, ValueError):  # A cut offset would hide the lower ones that follow from cursors.
                 if int(self.directory.read_file(REMOVED_TOMBSTONE_FILE) or b"") >= end_offset:
@@ -788,7 +804,7 @@ class PartitionLog(LogState):
     def _is_durable(self) -> bool:
         """True if a clean shutdown has nothing to flush, because no file has changed since the last one."""
         return (
-            self._durability.end_offset == self.log_end_offset
+            self.is_as_closed
             and not self._active.has_rebuilt_indexes
             and not self.producer_state.snapshots.unsynced
             and not self.leader_epoch_cache.has_changed_below(self.log_end_offset)

@@ -8,12 +8,13 @@ I/O, and the broker checks it regularly.
 import errno
 import logging
 import os
+from collections.abc import Callable, Sized
 from itertools import islice
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from kstore._native.log.fields import LogDirCore
 from kstore._native.system import calls
-from kstore.errors import KafkaStorageError
+from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
@@ -91,10 +92,14 @@ class DeletedFiles(NamedTuple):
 
 
 class DirectoryJournal(Protocol):
-    """What the logs of a directory need of its `journal.Journal`."""
+    """What the logs of a directory need of its `journal.Journal`, which explains it."""
 
-    must_erase: bool
-
+    @property
+    def deleted(self) -> Sized: ...
+    def request_void(self, log: Any, offset: int) -> bool: ...
+    def awaits_void(self, log: Any) -> bool: ...
+    def when_voided(self, log: Any, on_done: Callable[[KafkaError | None], object]) -> None: ...
+    def on_deleted(self, log: Any) -> None: ...
     def drop_files(self) -> None: ...
 
 
@@ -129,6 +134,7 @@ class LogDir(LogDirCore):
         "partition_dirs_created",
         "partition_dirs_synced",
         "path",
+        "replayed_segments",
         "to_check",
         "unflushed_partitions",
     )
@@ -169,6 +175,8 @@ class LogDir(LogDirCore):
         self.measured_round = 0
         self.writeback: Writeback | None = None
         self.journal: DirectoryJournal | None = None
+        # The paths of the segments that a replay of the journal has synced at this start.
+        self.replayed_segments: set[str] = set()
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}

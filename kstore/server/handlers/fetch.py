@@ -169,9 +169,9 @@ class FetchHandler(FetchHandlerCore):
         log = partition.log
         if wanted.fetch_offset != BEYOND_LOG_END or not may_be_from_broker(self.context, request):
             return log.high_watermark
-        if log.recovery_point < wanted.log_start_offset <= log.high_watermark:
+        if log.durable_offset < wanted.log_start_offset <= log.high_watermark:
             log.log_dir.unflushed_partitions.append(log.topic_partition)
-        return min(log.high_watermark, log.recovery_point)
+        return min(log.high_watermark, log.durable_offset)
 
     # --- quotas of clients ---
 

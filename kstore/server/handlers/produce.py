@@ -291,24 +291,6 @@ class ProduceOperation(ProduceCore):
 
     # --- responding ---
 
-    def flush_first(self) -> object:
-        """Flushes the appended records, as `flush.messages` asks. Returns PENDING, or None for acks=0."""
-        assert self.unflushed is not None
-        self.handler.context.flusher.flush_all(self.unflushed, self._on_flushed)
-        return self.respond_or_wait() if self.payload.acks == 0 else PENDING
-
-    def _on_flushed(self, errors: dict[Partition, KafkaError]) -> None:
-        try:
-            if self.payload.acks == 0:
-                if errors:
-                    self.request.connection.close("a produce with acks=0 was not flushed")
-                return
-            if errors:
-                self._fail_partitions(errors)
-            self._complete(self.respond_or_wait())
-        except Exception as error:
-            self.fail(error)
-
     def _complete(self, response: object) -> None:
         if response is not PENDING:
             self.request.complete(response)
@@ -322,8 +304,7 @@ class ProduceOperation(ProduceCore):
         self.payload.fail(slot, result)
         return result
 
-    def _fail_partitions(self, errors: dict[Partition, KafkaError]) -> None:
-        """Sets these errors for the batches that had none."""
+    def fail_partitions(self, errors: dict[Partition, KafkaError]) -> None:
         by_key: dict[tuple[str, int], KafkaError] = {each.topic_partition: error for each, error in errors.items()}
         for slot, (topic, index, _, _) in enumerate(self.payload):
             if (topic, index) in by_key and slot not in (self.payload.failures or ()):

@@ -9,7 +9,7 @@ from functools import partial
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.checks.batch_check import Stretch
-from kstore.errors import CorruptRecordError
+from kstore.errors import CorruptRecordError, KafkaStorageError
 from kstore.log.checks.epochs import agrees
 from kstore.log.cleaner.steps import SyncFailedError
 from kstore.log.file_table import RECOVERY_POINT_CHECKPOINT
@@ -44,10 +44,11 @@ async def seal(context: Context, log: PartitionLog, segment: Segment) -> None:
     if log.recovery_point < end_offset:
         log.log_dir.unflushed_partitions.append(log.topic_partition)
     await wait_until(lambda: log.recovery_point >= min(end_offset, log.log_end_offset), "the log is not flushed")
-    if log.journal_start_offset < end_offset and (keeper := context.journals.keepers.get(log.log_dir)) is not None:
-        await keeper.tend(retires_all=True)
     if log.journal_start_offset < end_offset:
-        raise NotNowError("the journal still has records of the segment")
+        try:
+            await context.flusher.void_entries(log)
+        except KafkaStorageError as error:
+            raise NotNowError(str(error)) from None
     work = context.replicas.logs.begin_checkpoint(log.log_dir, RECOVERY_POINT_CHECKPOINT)
     await context.disk_threads.run_in_order(work, context.clock)
 

@@ -63,13 +63,9 @@ class ReplicaMove:
 
         Raises KafkaError.
         """
-        if (pair := self._pair()) is None:
-            return
         try:
-            # Otherwise the journal's entries could meet another layout of the segments after a move back.
-            async with self._context.journals.without(pair[0]):
-                while not self._pace.stopping and (pair := self._pair()) is not None and await self._step(*pair):
-                    await self._give_way(pair[0])
+            while not self._pace.stopping and (pair := self._pair()) is not None and await self._step(*pair):
+                await self._give_way(pair[0])
         finally:
             if self._flush is not None:
                 await asyncio.gather(self._flush, return_exceptions=True)
@@ -224,8 +220,9 @@ class ReplicaMove:
             return False
         if behind:
             await self._pace.allowance()
-        # Hold back flushes of the replica during the switch. Its producers wait for at most one flush of the copy.
-        async with self._context.flusher.held(source):
+        # Hold back flushes of the replica during the switch. Its producers wait for at most one flush of the copy. The
+        # copy may have another layout of its segments, so no entry of the journal may outlive the replica.
+        async with self._context.flusher.without_entries(source):
             is_busy = self._is_busy(source)
             if not is_busy and await self._take_place(source, copy):
                 return True

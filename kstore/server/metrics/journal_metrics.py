@@ -1,4 +1,4 @@
-"""Metrics of the journals of a broker with `--durable`. Other brokers have no samples of them."""
+"""Metrics of the journals of a broker. One with `--no-durable` has no samples of them."""
 
 from collections.abc import Iterator
 
@@ -14,15 +14,15 @@ def journal_metrics(context: Context) -> Iterator[Metric]:
     )
     written = CounterMetricFamily("kstore_journal_written_bytes", "The size of these rounds", labels=labels)
     size = GaugeMetricFamily(
-        "kstore_journal_size_bytes", "The size of the journal, or 0 while the disk has no space for it", labels=labels
+        "kstore_journal_size_bytes", "The size of the journal, or 0 while the directory has none", labels=labels
     )
     fill = GaugeMetricFamily(
         "kstore_journal_fill_ratio", "The part of the journal that waits for a checkpoint", labels=labels
     )
     fallbacks = CounterMetricFamily(
         "kstore_journal_fallbacks",
-        "Flushes of single partitions in place of a round: the journal was absent, full or held back (no_room), the"
-        " flush was the first in its segment or since the start (new_segment), it had an abort marker (abort), or"
+        "Flushes of single partitions in place of a round: the journal was absent or full (no_room), the"
+        " flush was the first in its segment (new_segment), it had an abort marker (abort), or"
         " it had over 128 KiB (large)",
         labels=[*labels, "reason"],
     )

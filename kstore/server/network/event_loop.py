@@ -54,23 +54,37 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         self._name_threads = LazyThreads("host-name", NAME_THREADS)
         self._handlers: dict[int, object] = {}
         self._completions: deque[Callable[[], object]] = deque()
+        self._polled_readers: dict[int, Callable[[], object]] = {}
         super().__init__(self._waits)
         self._waits.callbacks = Callbacks(self, self._ready)
         self.call_soon = self._waits.callbacks.call_soon  # type: ignore[method-assign, assignment]
-        self.add_reader(self._ssock, self._handle_wakeups)
+        self.remove_reader(self._ssock)
+        self.add_polled_reader(self._ssock.fileno(), self._handle_wakeups)
 
     def sleep_in(self, poller: Poller | None) -> None:
         """None ends that, before the poller is closed."""
+        readers = dict(self._polled_readers)
+        for descriptor in readers:
+            self.remove_polled_reader(descriptor)
         if poller is not None:
             poller.take_over(self._waits.fileno())
-            # The poller also watches the socket for wake-ups, which saves asyncio's selector a round for each one.
-            self._waits.unregister(self._ssock)
-            poller.add_reader(self._ssock.fileno(), partial(poller.call_in_turn, self._handle_wakeups))
         elif self._waits.poller is not None:
             self._waits.poller.return_within(0)
-            self._waits.poller.remove_reader(self._ssock.fileno())
-            self.add_reader(self._ssock, self._handle_wakeups)
         self._waits.poller = poller
+        for descriptor, callback in readers.items():
+            self.add_polled_reader(descriptor, callback)
+
+    def add_polled_reader(self, descriptor: int, callback: Callable[[], object]) -> None:
+        """Like `add_reader`, but the poller itself calls `callback`, as it calls the handler of a request."""
+        self._polled_readers[descriptor] = callback
+        if (poller := self._waits.poller) is None:
+            self.add_reader(descriptor, callback)
+        else:
+            poller.add_reader(descriptor, partial(poller.call_in_turn, callback))
+
+    def remove_polled_reader(self, descriptor: int) -> None:
+        del self._polled_readers[descriptor]
+        (self._waits.poller or self).remove_reader(descriptor)
 
     def complete_threadsafe(self, completion: Callable[[], object]) -> None:
         """Like `call_soon_threadsafe`, but the poller calls `completion` itself, as it calls the handler of a request.

@@ -2,13 +2,13 @@
 
 A partition has one flush at work at a time; what is appended meanwhile shares the next one. A producer is
 answered, and consumers see its records, only when they are on the disk, where Kafka would hold up its request thread
-(UnifiedLog.append). With a journal, one round of it serves as the flush of many partitions. A callback is never
+(UnifiedLog.append). With a journal, one round of it serves as the flush of many partitions. Only `on_each` may be
 called before the method that takes it has returned.
 """
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from functools import partial
 
@@ -25,8 +25,6 @@ from kstore.replica.partition import Partition
 from kstore.server.waiting.disk_threads import DiskThreads, DiskWork, resolve
 from kstore.server.waiting.effects import Effects
 
-# Gets the error of each partition that was not flushed.
-OnFlushed = Callable[[dict[Partition, KafkaError]], object]
 OnWritable = Callable[[KafkaError | None], object]
 
 Waiters = list[tuple[FlushRequest, Partition]]
@@ -46,6 +44,7 @@ class Flusher(FlusherCore):
         self._running: dict[PartitionLog, Waiters] = {}
         self._held: dict[PartitionLog, Waiters] = {}
         self._idle: dict[PartitionLog, asyncio.Event] = {}
+        self._released = asyncio.Event()
         # Logs with a sync at work, each with its callbacks in the order of their arrival.
         self._syncing: dict[PartitionLog, list[OnWritable]] = {}
 
@@ -55,10 +54,6 @@ class Flusher(FlusherCore):
         return bool(self._running or self._syncing or any(self._held.copy().values()))
 
     # --- flushes ---
-
-    def flush_followers(self, partitions: Iterable[Partition], on_done: OnFlushed) -> None:
-        """Calls `on_done` when the current records of the followers' logs are durable or truncated."""
-        self.flush_all({each: each.log.log_end_offset for each in partitions}, on_done, is_leader=False)
 
     async def flush(self, partition: Partition, end_offset: int) -> None:
         """Syncs the files of one partition, even if the journal has its records. Raises the error of `flush_all`."""
@@ -79,20 +74,46 @@ class Flusher(FlusherCore):
 
         Under constant writes with flush.messages one would always be running.
         """
-        assert log not in self._held
+        while log in self._held:
+            await self._released.wait()
         self._held[log] = []
         try:
             if log in self._running:
                 await self._idle.setdefault(log, asyncio.Event()).wait()
             yield
         finally:
-            self._continue(self._held.pop(log), [])
+            waiters = self._held.pop(log)
+            self._released.set()
+            self._released.clear()
+            self._continue(waiters, [])
+
+    @asynccontextmanager
+    async def without_entries(self, log: PartitionLog) -> AsyncIterator[None]:
+        """As `held`, and the log has no live entries in the journal, so its records may change (rule entries-first).
+
+        Raises KafkaStorageError.
+        """
+        async with self.held(log):
+            while log.journal_end_offset > log.recovery_point and (job := log.begin_flush(Scope.RECORDS)) is not None:
+                await self._threads.run(partial(self.run_measured, job))
+                job.complete(self._clock.now_ms())
+            if (journal := log.log_dir.journal) is not None and journal.request_void(log, 0):
+                done: asyncio.Future[KafkaError | None] = self._loop.create_future()
+                journal.when_voided(log, partial(resolve, done))
+                if (error := await done) is not None:
+                    raise error
+            yield
+
+    async def void_entries(self, log: PartitionLog) -> None:
+        """Afterwards the journal has no entries of the log's sealed segments. Raises KafkaStorageError."""
+        async with self.without_entries(log):
+            return
 
     # --- syncs before an append or a truncation ---
 
     def when_writable(self, partition: Partition, on_done: OnWritable | None) -> None:
-        """Runs the fsyncs that a DiskWaitError of this partition has asked for, and then calls `on_done` with their
-        error. The next attempt may raise DiskWaitError again, because a truncation has several steps."""
+        """Waits for the fsyncs and the void entry that a DiskWaitError of this partition has asked for, and then calls
+        `on_done` with their error. The next attempt may raise DiskWaitError again: a truncation has several steps."""
         log = partition.log
         if log not in self._syncing:
             self._syncing[log] = []
@@ -124,6 +145,12 @@ class Flusher(FlusherCore):
                 job.complete(self._clock.now_ms())
         except Exception as error:
             result = self._kafka_error(log, error)
+        if result is None and (journal := log.log_dir.journal) is not None and journal.awaits_void(log):
+            journal.when_voided(log, partial(self._on_writable, log))
+        else:
+            self._on_writable(log, result)
+
+    def _on_writable(self, log: PartitionLog, result: KafkaError | None) -> None:
         for on_done in self._syncing.pop(log):
             with isolated("%s: appending after a sync", log.topic_partition):
                 on_done(result)

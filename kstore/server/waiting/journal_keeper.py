@@ -2,42 +2,48 @@
 
 A checkpoint syncs the segments that a sealed file names, and only then renews the file (rule sync-before-retire). It
 runs when a file is full or has reached its age, so that deleted records soon leave the journal too.
+
+No record depends on the journal alone while the broker runs. So if the journal cannot be created or written, it is
+given back, and the logs are flushed directly until a later attempt succeeds.
 """
 
 import asyncio
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
+from typing import TYPE_CHECKING
 
 from kstore._native.log.flush import Scope, begin_flush
-from kstore._native.log.journal import BLOCK_BYTES
-from kstore.clock import Clock
+from kstore._native.system import calls
 from kstore.errors import KafkaStorageError
-from kstore.log.journal.journal import Journal, JournalFile, create_files, file_bytes_for
+from kstore.log.journal import journal_file
+from kstore.log.journal.journal import Journal
+from kstore.log.journal.journal_file import JournalFile, create_files
 from kstore.log.journal.presence import remove_files, remove_journal
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
-from kstore.log.storage.disk_space import NO_SPACE, FileSystemSize
+from kstore.log.storage.checkpoint_file import fsync_directory
+from kstore.log.storage.disk_space import MIB, FileSystemSize
 from kstore.log.storage.log_dir import LogDir
-from kstore.server.waiting.disk_threads import DiskThreads
+from kstore.server.waiting.round_writer import RoundWriter
+
+if TYPE_CHECKING:
+    from kstore.server.core_context import CoreContext
 
 log = logging.getLogger(__name__)
 
 # A file is retired after this time, even if it is not full. Old rounds are overwritten within three times as long.
 MAX_AGE_MS = 15_000
-# The free space that a journal needs for its creation, and below which it is given back, in sizes of one file.
-FILES_TO_CREATE, FILES_TO_KEEP = 6, 2
-RETRY_MS = 10_000
-# A quota does not show in the free space, and each attempt fills it for a moment.
-RETRY_AFTER_REFUSAL_MS = 600_000
+# One file of each journal may take these parts of the file system, and of its free space.
+FILE_SYSTEM_PART, FREE_SPACE_PART = 32, 8
+# The pause before a journal is created again. It doubles while the attempts fail.
+RETRY_MS, LONGEST_RETRY_MS = 10_000, 600_000
 # A checkpoint syncs so many logs at a time. More would make the rounds wait for the disk.
 LANES = 2
 LOGS_PER_STEP = 4
 ROUND_POLL_S = 0.01
-
-StartTask = Callable[[Coroutine[object, None, None]], object]
 
 
 class JournalKeeper:
@@ -45,124 +51,175 @@ class JournalKeeper:
 
     CHECK_MS = 500
 
-    def __init__(self, log_dir: LogDir, threads: DiskThreads, clock: Clock, start_task: StartTask) -> None:
-        self.journal = log_dir.journal = Journal(log_dir, lambda: start_task(self.tend()))
-        if log_dir.writeback is not None:
-            log_dir.writeback.has_short_steps = True
+    def __init__(self, log_dir: LogDir, context: "CoreContext") -> None:
+        self.journal = log_dir.journal = Journal(log_dir, self._tend_soon)
+        self._writer = RoundWriter(self.journal, context.flusher, context.loop)
         self._log_dir = log_dir
-        self._threads = threads
-        self._clock = clock
+        self._context = context
         self._turn = asyncio.Lock()
-        self._is_stopping = False
-        # The earliest time of the next creation, and the time at which the current file is to be sealed.
-        self._create_ms = self._seal_ms = 0
-        self._has_said_no_space = False
+        self._is_due = self._is_stopping = False
+        self._file_system: bytes | None = None
+        # The earliest times of the next creation and the next erasure, and the time for sealing the current file.
+        self._create_ms = self._erase_ms = self._seal_ms = 0
+        self._retry_ms = RETRY_MS
+        self._last_warning = ""
 
     def stop(self) -> None:
-        """Ends the upkeep soon. Rounds go on, and a clean stop removes the journal."""
+        """Ends the upkeep soon. Rounds continue, and a clean stop removes the journal."""
         self._is_stopping = True
+        self.journal.fail_waiters("the broker is stopping")
+
+    async def close(self) -> None:
+        """Waits for the last round, because a file must not be closed during its fsync."""
+        self.journal.close()
+        while self.journal.round is not None:
+            await sleep(ROUND_POLL_S)
+        self._writer.stop()
+
+    def _tend_soon(self) -> None:
+        if not self._is_due:
+            self._is_due = True
+            self._context.start_task(self.tend())
 
     async def tend(self, *, retires_all: bool = False) -> None:
         """Does the steps that are due. With `retires_all`, no current entry is live afterwards."""
         async with self._turn:
+            self._is_due = False
             try:
-                if self._log_dir.failure is not None:
-                    self.journal.unlock_files()
-                elif not self._is_stopping:
+                if self._log_dir.failure is None and not self._is_stopping:
                     await self._tend(retires_all)
-            except OSError as error:
-                self._log_dir.io_error("renewing the journal", error)
+            except OSError as error:  # Its live entries would undo a truncation, so it cannot just be left there.
+                self._log_dir.io_error("removing the journal", error)
+            if self._log_dir.failure is not None:
+                self.journal.unlock_files()
+                self.journal.fail_waiters(self._log_dir.failure)
 
     async def _tend(self, retires_all: bool) -> None:
         journal = self.journal
         if not journal.files:
-            if self._clock.monotonic_ms() >= self._create_ms:
+            if self._now_ms >= self._create_ms and self._file_system not in journal_file.IN_MEMORY:
                 await self._create()
             return
         if not journal.is_closing and any(file.is_removed for file in journal.files):
             log.warning("%s: somebody has removed the journal, so it is created again", self._log_dir.path)
-            journal.is_closing = True
+            journal.close()
+        await self._void_deleted_logs()
         await self._retire_sealed(erases=False)
-        must_erase, journal.must_erase = journal.must_erase, False
-        has_records = journal.has_current_entries or any(file.has_records for file in journal.files)
-        is_old = self._clock.monotonic_ms() >= self._seal_ms
-        if journal.is_closing or ((has_records or is_old) and await self._is_short()):
+        is_old, must_erase = self._now_ms >= self._seal_ms, journal.must_erase and self._now_ms >= self._erase_ms
+        if not journal.is_closing and (is_old or journal.has_current_entries or self._log_dir.space.is_short):
+            await self._fit_to_disk()
+        has_records = any(file.has_records for file in journal.files)
+        if journal.is_closing:
             await self._give_back()
-        elif has_records and (must_erase or is_old or retires_all):
-            for _ in range(2 if must_erase else 1):
+        elif has_records and (must_erase or (is_old and not journal.has_current_entries)):
+            journal.must_erase, self._erase_ms = False, self._now_ms + MAX_AGE_MS
+            for _ in range(2):
                 journal.seal()
-                await self._retire_sealed(erases=must_erase or is_old)
+                await self._retire_sealed(erases=True)
+        elif journal.has_current_entries and (is_old or retires_all):
+            journal.seal()
+            await self._retire_sealed(erases=False)
         elif is_old:
-            self._seal_ms = self._clock.monotonic_ms() + MAX_AGE_MS
+            self._seal_ms = self._now_ms + MAX_AGE_MS
+        if is_old and journal.current is not None:
+            self._retry_ms, self._last_warning = RETRY_MS, ""
 
-    async def _measure(self) -> FileSystemSize:
-        return await asyncio.get_running_loop().run_in_executor(None, FileSystemSize, self._log_dir.path)
+    @property
+    def _now_ms(self) -> int:
+        return self._context.clock.monotonic_ms()
 
-    async def _is_short(self) -> bool:
+    # --- its space ---
+
+    async def _find_max_file_bytes(self) -> int:
+        """The size that the disk allows for each file. The journals of all directories may be on one disk."""
         if self._log_dir.space.is_short:
-            return True
-        disk = await self._measure()
-        return disk.available < FILES_TO_KEEP * file_bytes_for(disk)
+            return 0
+        # Not one of the disk threads, because the watchdog would take the check for a waiting client.
+        disk = await self._context.loop.run_in_executor(None, FileSystemSize, self._log_dir.path)
+        free_bytes = disk.available + sum(file.size for file in self.journal.files)
+        allowed = min(disk.total // FILE_SYSTEM_PART, free_bytes // FREE_SPACE_PART)
+        allowed //= len(self._context.journals.keepers)
+        return min(journal_file.MAX_FILE_BYTES, allowed - allowed % (MIB // 4))
+
+    async def _fit_to_disk(self) -> None:
+        """A journal is kept with half of the space that its creation needs, so that it does not come and go."""
+        allowed = await self._find_max_file_bytes()
+        self.journal.max_file_bytes = max(allowed, journal_file.MIN_FILE_BYTES)
+        if allowed < journal_file.MIN_FILE_BYTES // 2:
+            self._warn("the disk has too little free space")
+            self.journal.close()
 
     async def _create(self) -> None:
-        path, disk = self._log_dir.path, await self._measure()
-        size, files = file_bytes_for(disk), list[JournalFile]()
-        self._create_ms = self._clock.monotonic_ms() + RETRY_MS
-        if self._log_dir.space.is_short or disk.available < FILES_TO_CREATE * size:
-            self._say_no_space(FILES_TO_CREATE * size)
+        path, journal, files = self._log_dir.path, self.journal, list[JournalFile]()
+        if self._file_system is None:
+            self._file_system = await self._context.loop.run_in_executor(None, calls.file_system_of, path)
+        if (file_system := self._file_system) in journal_file.IN_MEMORY:
+            return
+        journal.max_file_bytes = await self._find_max_file_bytes()
+        if journal.max_file_bytes < journal_file.MIN_FILE_BYTES:
+            self._create_ms = self._now_ms + RETRY_MS
+            self._warn("the disk has too little free space")
             return
         try:
-            await self._in_thread(lambda: files.extend(create_files(path, size, lambda: self._is_stopping)))
-        except OSError as error:
-            if error.errno not in NO_SPACE:
-                raise
-            self._create_ms += RETRY_AFTER_REFUSAL_MS
-            self._say_no_space(FILES_TO_CREATE * size)
+            self._writer.start()
+            await self._in_thread(lambda: files.extend(create_files(path, file_system)))
+        except (OSError, RuntimeError) as error:
+            self._warn(f"it cannot be created: {error}")
+            self._postpone_creation()
             return
-        self.journal.is_closing = self._has_said_no_space = False
-        self._seal_ms = self._clock.monotonic_ms() + MAX_AGE_MS
+        journal.is_closing, journal.error = False, None
+        self._seal_ms = self._now_ms + MAX_AGE_MS
         for file in files:
-            self.journal.add(file)
-        if files:
-            log.info("%s: the journal is ready, bytes=%d", path, len(files) * size)
-
-    def _say_no_space(self, needed_bytes: int) -> None:
-        if not self._has_said_no_space:
-            self._has_said_no_space = True
-            message = "%s: the journal needs %d MiB of free space. Each partition is flushed alone, which is slower"
-            log.warning(message, self._log_dir.path, needed_bytes >> 20)
+            journal.add(file)
+        if self._log_dir.writeback is not None:
+            self._log_dir.writeback.has_short_steps = True
+        log.info("%s: the journal is ready", path)
 
     async def _give_back(self) -> None:
         journal = self.journal
-        journal.is_closing = True
-        journal.seal()
+        if journal.error is not None:
+            self._warn(f"it cannot be written: {journal.error}")
         if not all([await self._sync_logs(file) for file in journal.sealed]):
             return
         await self._in_thread(partial(remove_files, self._log_dir.path))
         journal.on_removed()
-        self._create_ms = 0
+        if self._last_warning:
+            self._postpone_creation()
         await self._in_thread(partial(remove_journal, self._log_dir.path))
+
+    def _postpone_creation(self) -> None:
+        self._create_ms = self._now_ms + self._retry_ms
+        self._retry_ms = min(2 * self._retry_ms, LONGEST_RETRY_MS)
+
+    def _warn(self, reason: str) -> None:
+        if reason != self._last_warning:
+            self._last_warning = reason
+            message = "%s: there is no journal, because %s. Each partition is flushed alone: as safe, but slower"
+            log.warning(message, self._log_dir.path, reason)
+
+    # --- checkpoints ---
 
     async def _retire_sealed(self, *, erases: bool) -> None:
         """Retires the files that are sealed now. Later ones have asked for a turn of their own."""
         journal = self.journal
-        for file in [] if journal.is_closing else list(journal.sealed):
-            self._seal_ms = self._clock.monotonic_ms() + MAX_AGE_MS
-            if not await self._sync_logs(file):
+        for file in list(journal.sealed):
+            self._seal_ms = self._now_ms + MAX_AGE_MS
+            if journal.is_closing or not await self._sync_logs(file) or journal.is_closing:
                 return
-            await self._in_thread(file.renew)
-            journal.on_renewed(file)
-            # The next use overwrites most rounds, but it may end before those of an earlier use.
-            if file.written_end > (start := BLOCK_BYTES if erases else file.rounds_end):
-                await self._in_thread(partial(file.erase, start, lambda: self._is_stopping or journal.current is None))
+            try:
+                await self._in_thread(partial(file.renew, erases=erases))
+            except OSError as error:
+                journal.close(error)
+                return
             journal.on_retired(file)
 
     async def _sync_logs(self, file: JournalFile) -> bool:
         """False if the entries of the file have to stay."""
-        while (writing := self.journal.round) is not None and writing.handle is file.handle:
+        while (writing := self.journal.round) is not None and writing.file is file:
             await sleep(ROUND_POLL_S)
         logs = iter(list(file.first_offsets))
-        return all(await asyncio.gather(*(self._sync_some(logs) for _ in range(LANES))))
+        is_synced = all(await asyncio.gather(*(self._sync_some(logs) for _ in range(LANES))))
+        return is_synced and await self._void_deleted_logs()
 
     async def _sync_some(self, logs: Iterator[LogState]) -> bool:
         try:
@@ -171,15 +228,28 @@ class JournalKeeper:
                 if any(jobs):
                     await self._in_thread(partial(_run_evenly, filter(None, jobs)))
                 for job in filter(None, jobs):
-                    job.complete(self._clock.now_ms())
+                    job.complete(self._now_ms)
                 if self._is_stopping:
                     return False
         except KafkaStorageError:  # logged by the log directory
             return False
         return self._log_dir.failure is None
 
+    async def _void_deleted_logs(self) -> bool:
+        """Their new names come first, or a power cut could bring a log back without its end. False if that fails."""
+        journal = self.journal
+        if deleted := [each for each in journal.deleted.values() if journal.voids.get(each) != 0]:
+            try:
+                await self._in_thread(partial(fsync_directory, self._log_dir.path))
+            except OSError as error:
+                self._log_dir.sync_error("syncing the names of deleted partitions", error)
+                return False
+            for each in deleted:
+                journal.request_void(each, 0)
+        return True
+
     async def _in_thread(self, function: Callable[[], object]) -> None:
-        await self._threads.run(function, is_urgent=False, is_paced=False)
+        await self._context.disk_threads.run(function, is_urgent=False, is_paced=False)
 
 
 def _run_evenly(jobs: Iterable[FlushJob]) -> None:

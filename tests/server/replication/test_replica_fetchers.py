@@ -1,6 +1,7 @@
 """Tests of the table that assigns followed partitions to fetchers, by leader."""
 
 import asyncio
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -44,7 +45,8 @@ def test_partitions_that_a_fetcher_gave_up_can_be_removed() -> None:
         start_task=start,
         clock=None,
         effects=None,
-        loop=SimpleNamespace(call_soon=lambda call, key: call(key)),
+        loop=SimpleNamespace(call_soon=lambda call, key: call(key), time=time.monotonic),
+        flusher=None,
     )
     member: Any = SimpleNamespace()
     fetchers = ReplicaFetchers(context, member)
@@ -92,7 +94,8 @@ def test_other_fetchers_take_over_when_their_number_changes(monkeypatch: pytest.
         start_task=start,
         clock=None,
         effects=None,
-        loop=SimpleNamespace(call_soon=lambda call, key: call(key)),
+        loop=SimpleNamespace(call_soon=lambda call, key: call(key), time=time.monotonic),
+        flusher=None,
     )
     member: Any = SimpleNamespace()
     fetchers = ReplicaFetchers(context, member)
@@ -127,6 +130,8 @@ class Fetching(FetchTask):
                 follower_replication_throttled_rate=10,
             ),
             effects=None,
+            flusher=None,
+            loop=SimpleNamespace(time=time.monotonic),
             node_id=1,
             replicas=SimpleNamespace(partitions={partition.topic_partition: partition}, quotas=ReplicationQuotas(1)),
             start_task=lambda work: work.close(),

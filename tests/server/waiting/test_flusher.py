@@ -16,7 +16,7 @@ from tests.fix_broker import StartBroker, batch, produce_request
 
 async def flush_follower(app: App, partition: Partition) -> None:
     done: asyncio.Future[object] = asyncio.Future()
-    app.context.flusher.flush_followers([partition], done.set_result)
+    app.context.flusher.flush_all({partition: partition.log.log_end_offset}, done.set_result, on_each=lambda *_: None)
     assert await done == {}
 
 
@@ -39,7 +39,7 @@ def test_a_request_that_arrives_as_a_flush_ends_gets_a_new_flush(
 
         def complete_and_let_another_in(job: FlushJob, now_ms: int) -> None:
             complete(job, now_ms)
-            if job.offset and len(others) < 5:
+            if job.records and len(others) < 5:
                 others.append(asyncio.ensure_future(app.context.flusher.flush(partition, append())))
 
         monkeypatch.setattr(FlushJob, "complete", complete_and_let_another_in)

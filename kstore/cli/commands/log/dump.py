@@ -41,10 +41,10 @@ from kstore.embedded.verifying.files import (
 )
 from kstore.errors import KafkaError, KstoreError
 from kstore.log.checks.entries import OFFSET_ENTRY, index_entries
-from kstore.log.journal.readers import unreplayed
+from kstore.log.journal.readers import unreplayed, unreplayed_partition
 from kstore.log.segment.batch_walk import ZEROS, Damage, OldMessage, walk
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
-from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of, parse_partition_dir_name
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
 from kstore.log.stored_end import End, find_end, has_log_dir_files, hide_unused_bytes, loss_of_all_segments, writer_of
 from kstore.model import LONG_MAX, METADATA_TOPIC, JsonObject
 
@@ -92,10 +92,9 @@ class Dump:
 
     def report_journal(self, path: str) -> None:
         """Reports records that a power cut has left only in the journal. Raises OSError."""
-        directory = os.path.realpath(path if os.path.isdir(path) else os.path.dirname(path))
-        partition = parse_partition_dir_name(os.path.basename(directory)) if is_partition_dir(directory) else None
-        if reason := unreplayed(directory if partition is None else os.path.dirname(directory), partition):
-            self._damage(describe_file(path, path), None, Damage(0, reason, True))
+        directory = path if os.path.isdir(path) else os.path.dirname(path) or os.curdir
+        if found := unreplayed_partition(directory) or unreplayed(directory):
+            self._damage(describe_file(path, path), None, Damage(0, found.reason, True))
 
     def report_emptied_partitions(self, path: str) -> None:
         """A partition that has lost all its segments has no file that could show the loss. Raises OSError."""

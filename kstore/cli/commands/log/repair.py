@@ -43,8 +43,8 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
             replay_journals([log_dir])
             if log_dir.failure is not None:
                 raise UsageError(f"{root}: {log_dir.failure}")
-        elif (reason := unreplayed(root)) is not None:
-            raise UsageError(reason)
+        elif (shortfall := unreplayed(root)) is not None:
+            raise UsageError(shortfall.reason)
         logs, backups = stored_logs(path, is_alone=is_alone), {} if backup_path is None else stored_logs(backup_path)
         plans = _plan(path, logs, backups, resources, may_give_up)
         for plan in plans if backup_path is not None else ():

@@ -1,0 +1,36 @@
+cimport cython
+
+from kstore._native.durations cimport Durations
+from kstore._native.replica.partition cimport PartitionCore
+from kstore._native.requests.effects cimport EffectsCore
+
+
+@cython.final
+cdef class FlushRequest:
+    # Partition -> the offset below which it has to be durable.
+    cdef dict end_offsets
+    cdef object on_done
+    # For followers, it gets each partition with its error or None, as soon as that is known. It is None for leaders.
+    cdef object on_each
+    # True if the segments themselves have to be synced, and the journal is not enough.
+    cdef bint is_direct
+    cdef Py_ssize_t remaining
+    cdef dict errors
+
+
+cdef class FlusherCore:
+    cdef public object _loop, _clock, _threads
+    cdef public EffectsCore _effects
+    cdef public Durations durations
+    cdef public dict _running, _held, _idle, _syncing
+    # Moving average of the time that a thread needs for one flush.
+    cdef public long long _flush_ns
+
+    cdef bint start(self, dict end_offsets, object on_done, object on_each, bint is_direct) except -1
+    cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs) except -1
+    cdef bint is_durable(self, FlushRequest request, PartitionCore partition) except -1
+    cdef int wait(self, FlushRequest request, PartitionCore partition, list jobs) except -1
+    cdef int submit(self, list jobs) except -1
+    cpdef int _resume(self, list logs) except -1
+    cdef int on_flushed(self, list jobs, object failure) except -1
+    cpdef int _continue(self, list waiters, list ended) except -1

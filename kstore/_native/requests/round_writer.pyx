@@ -1,0 +1,98 @@
+"""Passes the rounds of one journal to a thread and back. That thread never takes the GIL.
+
+A byte in one pipe wakes the thread, and a byte in another one wakes the event loop. `server/waiting/round_writer.py`
+starts and stops the thread.
+"""
+
+from cpython.object cimport PyObject
+from libc.errno cimport EINTR, errno
+from libc.stdint cimport int64_t
+from posix.unistd cimport read, write
+
+from kstore._native.log.journal cimport JournalCore, Round
+from kstore._native.requests.flusher cimport FlusherCore
+from kstore._native.system_clock cimport now_ns
+
+cdef enum:
+    STOP = 0
+    WRITE = 1
+
+
+cdef class RoundWriterCore:
+    cdef readonly JournalCore journal
+    cdef FlusherCore flusher
+    cdef object call_soon
+    cdef bint is_scheduled
+    # The round of the thread, borrowed from `journal.round`, and the time that it took.
+    cdef PyObject *round
+    cdef int64_t duration_ns
+    # The ends of the two pipes: the thread reads orders and writes reports.
+    cdef public int _order_reader, _order_writer, _report_reader, _report_writer
+
+    def __init__(self, JournalCore journal not None, FlusherCore flusher not None, call_soon):
+        self.journal, self.flusher, self.call_soon = journal, flusher, call_soon
+        journal.on_waiting = self.schedule
+
+    def schedule(self):
+        """Starts the next round after the current turn of the event loop, so that all its requests share the round."""
+        if not self.is_scheduled and self.journal.round is None:
+            self.is_scheduled = True
+            self.call_soon(self.start_round)
+
+    def start_round(self):
+        cdef list refused = []
+        self.is_scheduled = False
+        cdef Round round = self.journal.take_round(refused)
+        if round is not None:
+            self._hand_over(round)
+        if refused:
+            self.flusher._resume(refused)
+
+    cpdef int _hand_over(self, Round round) except -1:
+        """The simulator replaces this method, and calls `finish_round` afterwards."""
+        self.round = <PyObject *>round
+        return send(self._order_writer, WRITE)
+
+    def on_report(self):
+        cdef char report
+        if read(self._report_reader, &report, 1) == 1:
+            self.finish_round()
+
+    cpdef int finish_round(self) except -1:
+        cdef Round round = self.journal.round
+        self.flusher.durations.observe(self.duration_ns)
+        try:
+            round.complete()
+        finally:
+            self.flusher._resume(round.logs())
+        if self.journal.has_waiters():
+            self.schedule()
+        return 0
+
+    def _stop_thread(self):
+        send(self._order_writer, STOP)
+
+    def _write_rounds(self):
+        """Runs in the thread until `_stop_thread`."""
+        cdef int64_t began_ns
+        with nogil:
+            while receive(self._order_reader) == WRITE:
+                began_ns = now_ns()
+                (<Round>self.round).write_entries()
+                (<Round>self.round).sync_file()
+                self.duration_ns = now_ns() - began_ns
+                send(self._report_writer, WRITE)
+
+
+cdef int send(int fd, char message) noexcept nogil:
+    """It cannot fail, because a pipe has at most two bytes, and its other end is open."""
+    while write(fd, &message, 1) < 0 and errno == EINTR:
+        pass
+    return 0
+
+
+cdef char receive(int fd) noexcept nogil:
+    cdef char message = STOP
+    while read(fd, &message, 1) < 0 and errno == EINTR:
+        pass
+    return message
