@@ -2,7 +2,7 @@
 
 Java clients write keyed records of 500 bytes with acks=all and linger.ms=5 to 120 partitions with three replicas, and
 one consumer reads them. `low` has 1,000 records a second, and `steady` 25,000. `burst` has 250,000 records without a
-limit, and `sustained` has no limit for 10 s. `wide` has 10,000 a second in 1,000 partitions. `transactions` and
+limit, and `sustained` has no limit for 10 s. `wide` has 1,000 a second in 1,000 partitions. `transactions` and
 `commits` have 16 workers that never pause. In `catch-up` a new replica copies 250,000 records, beside a small producer.
 `leader-1` and `leader-1000` time a change of leader with a truncation, in so many partitions.
 
@@ -20,7 +20,7 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from benchmarks.cloud_volume.leader_change import leader_change_seconds
+from benchmarks.cloud_volume.leader_change import change_leader
 from benchmarks.cloud_volume.sides import (
     DURABLE,
     KAFKA,
@@ -158,7 +158,7 @@ class Side:
                 fill(SUSTAINED_S, BURST_RECORDS)
                 self._sync()
                 small_run, began = threads.submit(run_small, BESIDE_CATCH_UP_S), time.monotonic()
-                cluster.reassign(topic, assignment)
+                cluster.reassign(topic, dict(enumerate(assignment)))
                 cluster.wait_for_isr(topic)
                 return {"time": 1000 * (time.monotonic() - began), "p99": sample_of(small_run.result())["p99"]}
 
@@ -172,7 +172,10 @@ class Side:
     def leader_change(self, partitions: int) -> Iterator[Measure]:
         def measure() -> Sample:
             self._sync()
-            return {"time": 1000 * leader_change_seconds(self.cluster, topic)}
+            change = change_leader(self.cluster, topic)
+            if change.truncations < partitions:
+                raise RuntimeError(f"the follower has truncated only {change.truncations} of {partitions} logs")
+            return {"time": 1000 * change.seconds}
 
         controller = self.cluster.controller()
         replicas = sorted(IDS, key=lambda each: each == controller)
@@ -208,7 +211,7 @@ LOADS = {
     "transactions": Load(partial(Side.steps, step="transactions", steps_of_each=20), compared("cpu", "p99", "rate")),
     "commits": Load(partial(Side.steps, step="commits", steps_of_each=300), compared("cpu", "p99", "rate")),
     "catch-up": Load(Side.catch_up, compared("time", "p99")),
-    "wide": Load(partial(Side.wide, rate=10_000, seconds=4), compared("cpu", "p50", "p99")),
+    "wide": Load(partial(Side.wide, rate=1000, seconds=4), compared("cpu", "p50", "p99")),
     "leader-1": Load(partial(Side.leader_change, partitions=1), LEADER_GOALS),
     "leader-1000": Load(partial(Side.leader_change, partitions=MANY_PARTITIONS), LEADER_GOALS),
 }

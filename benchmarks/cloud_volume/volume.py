@@ -132,14 +132,32 @@ def cloud_volume(gigabytes: int, file_system: str = "ext4") -> Iterator[Volume]:
         stack.enter_context(server)
         stack.callback(run, "umount", "--lazy", file)
         wait_until(lambda: file.stat().st_size > 0, timeout=30, what="the model of the volume is mounted")
-        device = run("losetup", "--find", "--show", "--direct-io=on", file)
+        block = stack.enter_context(mounted(file, mount_point, file_system, QUEUE, "--direct-io=on"))
+        stack.callback(configure, block / "bdi", NO_DIRTY_LIMITS)
+        configure(block / "bdi", DIRTY_LIMITS)
+        yield Volume(mount_point, block, server.pid)
+
+
+@contextmanager
+def loop_volume(gigabytes: int, file_system: str) -> Iterator[Volume]:
+    """A plain loop device in place of the model, on which XFS needs seconds to recover. It cannot hang."""
+    with tempfile.TemporaryDirectory() as top:
+        file, mount_point = Path(top, "file"), Path(top, "disk")
+        run("truncate", "--size", f"{gigabytes}G", file)
+        with mounted(file, mount_point, file_system, {}) as block:
+            yield Volume(mount_point, block, None)
+
+
+@contextmanager
+def mounted(file: Path, mount_point: Path, file_system: str, queue: dict[str, str], *options: str) -> Iterator[Path]:
+    """Makes a file system in the file, and yields the directory of its loop device in /sys."""
+    with ExitStack() as stack:
+        device = run("losetup", "--find", "--show", *options, file)
         stack.callback(run, "losetup", "--detach", device)
         block = Path("/sys/block", Path(device).name)
-        configure(block / "queue", QUEUE)
+        configure(block / "queue", queue)
         run(*FILE_SYSTEMS[file_system], device)
         mount_point.mkdir()
         run("mount", "-o", "noatime", device, mount_point)
         stack.callback(run, "umount", mount_point)
-        stack.callback(configure, block / "bdi", NO_DIRTY_LIMITS)
-        configure(block / "bdi", DIRTY_LIMITS)
-        yield Volume(mount_point, block, server.pid)
+        yield block

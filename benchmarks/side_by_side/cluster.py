@@ -1,9 +1,8 @@
 """Three brokers of one kind on a ZooKeeper or a KRaft controller of their own, as their users run them."""
 
 import shutil
-import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -44,7 +43,6 @@ class Cluster:
         self.zookeeper = ZooKeeper(directory / "zookeeper")
         self.quorum = Quorum("4.3.0", directory / "controllers") if version.endswith(KRAFT) else None
         self.brokers: dict[int, Broker] = {number: self._make(number) for number in IDS}
-        self._suspended: Broker | None = None
 
     def _make(self, number: int) -> Broker:
         directory = self.directory / f"broker-{number}"
@@ -90,23 +88,11 @@ class Cluster:
         (self.quorum or self.zookeeper).kill()
         shutil.rmtree(self.directory, ignore_errors=True)
 
-    @contextmanager
-    def suspended(self, broker_id: int) -> Iterator[None]:
-        """The broker's process is stopped within this context."""
-        broker = self._suspended = self.brokers[broker_id]
-        broker.signal(signal.SIGSTOP)
-        try:
-            yield
-        finally:
-            broker.signal(signal.SIGCONT)
-            self._suspended = None
-
     # --- what it says of itself ---
 
     def ask(self) -> ClusterClient:
         """The brokers that run."""
-        running = [each for each in self.brokers.values() if each.is_running and each is not self._suspended]
-        return ClusterClient(",".join(each.bootstrap for each in running), PATIENCE_S)
+        return ClusterClient(",".join(each.bootstrap for each in self.brokers.values() if each.is_running), PATIENCE_S)
 
     def partitions(self, topic: str) -> dict[int, Any]:
         with self.ask() as client:
@@ -144,11 +130,11 @@ class Cluster:
 
         wait_until(preferred, timeout=PATIENCE_S, what=f"the preferred replicas of {topic} lead", interval=0.1)
 
-    def reassign(self, topic: str, assignment: list[list[int]]) -> None:
-        """Only begins the reassignment."""
+    def reassign(self, topic: str, assignment: Mapping[int, list[int]]) -> None:
+        """Only begins the reassignment. The keys are partitions."""
         partitions = [
             Reassignment.ReassignablePartition(partition_index=index, replicas=replicas)
-            for index, replicas in enumerate(assignment)
+            for index, replicas in assignment.items()
         ]
         request = Reassignment(topics=[Reassignment.ReassignableTopic(name=topic, partitions=partitions)])
         with self.ask() as client:
