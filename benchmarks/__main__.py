@@ -51,7 +51,7 @@ BENCHMARKS = {
     ),
     "volume-cluster": Benchmark("cloud_volume.cluster", "three brokers on cloud volumes, and a catch-up"),
     "durable": Benchmark("cloud_volume.durable", "the price of flushes for one broker on a cloud volume (4 minutes)"),
-    "durable-cluster": Benchmark("cloud_volume.durable_cluster", "the same for three brokers, and Kafka (15 minutes)"),
+    "durable-cluster": Benchmark("cloud_volume.durable_cluster", "the same for three brokers, and Kafka (20 minutes)"),
     "compaction": Benchmark("cloud_volume.compaction", "compaction on a cloud volume"),
     "repair": Benchmark("cloud_volume.repair", "the scrub and a repair on cloud volumes (5 minutes)"),
     "hung-disk": Benchmark(
