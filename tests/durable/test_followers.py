@@ -1,5 +1,6 @@
 """A follower's log changes while the journal has entries of it. These tests play the fetcher on a broker's own log."""
 
+import asyncio
 import os
 import shutil
 from functools import partial
@@ -12,7 +13,7 @@ from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT
 from kstore.log.storage.log_dir import LogDir
 from kstore.testing import EphemeralCluster
 from tests.durable.crashed import FIRST, VALUES, copy_as_original, durable_broker, journal_of, produce, values
-from tests.fix_broker import batch
+from tests.fix_broker import Client, batch
 from tests.judge.java import wait_until
 from tests.judge.records import write
 
@@ -79,12 +80,52 @@ def test_power_cut_between_the_void_entry_and_the_truncation_keeps_the_earlier_r
 
 
 def test_records_are_flushed_again_if_no_truncation_follows_their_void_entry(broker):
+    def request_void():
+        journal_of(broker).request_void(log, 3)
+        return log.durable_offset, log.must_flush
+
     log = partition_of(broker).log
-    broker._host.call_locked(partial(journal_of(broker).request_void, log, 3))
-    wait_until(lambda: log.journal_end_offset == 3, timeout=30, what="the void entry")
-    assert log.durable_offset == max(3, log.recovery_point)
+    assert broker._host.call_locked(request_void) == (3, True)
     assert produce(broker, b"next") == 0
     assert log.recovery_point == len(VALUES) + 1
+
+
+def test_failed_directory_ends_the_wait_for_a_void_entry_and_gets_no_round(broker):
+    async def truncate_on_a_failed_disk():
+        with pytest.raises(DiskWaitError):
+            log.truncate_to(3, now_ms=0, wait=False)
+        done = asyncio.get_running_loop().create_future()
+        journal.when_voided(log, done.set_result)
+        log.log_dir.fail("testing", OSError("broken"))
+        return await done
+
+    log, journal = partition_of(broker).log, journal_of(broker)
+    position = journal.current.position
+    assert "broken" in str(broker._host.run(truncate_on_a_failed_disk()))
+    assert journal.current.position == position
+
+
+def test_truncation_continues_when_the_journal_is_given_back_before_its_void_entry(broker, tmp_path):
+    log = partition_of(broker).log
+    broker._host.call_locked(partial(journal_of(broker).close, OSError("it is refused")))
+    change(broker, partial(log.truncate_to, 3))
+    assert (log.log_end_offset, journal_of(broker).files) == (3, [])
+
+
+def test_first_flush_after_a_truncation_into_a_batch_is_direct(broker):
+    log = partition_of(broker).log
+    with Client(broker.port) as client:
+        assert client.produce("t", batch(b"a", b"b", b"c", timestamp=broker.clock.now_ms())).error_code == 0
+    change(broker, partial(log.truncate_to, len(VALUES) + 1))
+    assert produce(broker, b"new") == 0
+    assert log.recovery_point == log.log_end_offset
+
+
+def test_log_that_was_taken_offline_gets_a_void_entry_when_it_is_deleted(broker):
+    log, logs = partition_of(broker).log, broker._host.logs
+    broker._host.call_locked(partial(logs.take_offline, log.topic_partition, "its settings are refused"))
+    broker._host.call_locked(partial(logs.delete, log.topic_partition, now_ms=0))
+    wait_until(lambda: not log.journal_end_offset, timeout=30, what="the void entry")
 
 
 def test_first_flush_after_a_truncation_is_a_round(broker):

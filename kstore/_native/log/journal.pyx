@@ -15,6 +15,7 @@ from posix.stdlib cimport posix_memalign
 from posix.unistd cimport pwrite
 
 from kstore._native.libkstore cimport ks_crc32c, ks_file_read, ks_file_sync, ks_store32, ks_store64
+from kstore._native.log.fields cimport LogDirCore
 from kstore._native.log.log cimport LogCore
 from kstore._native.log.segment cimport SegmentCore
 from kstore._native.storage.file cimport FileHandle
@@ -83,7 +84,7 @@ cdef class JournalCore:
         return dict(zip(("no_room", "new_segment", "abort", "large"), self.direct_flushes))
 
     cdef int obstacle(self, LogCore log) noexcept:
-        """A direct flush has to come first in each segment. It syncs the name, and all earlier segments."""
+        """A direct flush has to come first in each segment (rule direct-first)."""
         if self.current is None or log.log_dir.failure is not None:
             return NO_ROOM
         if log.durable_segment is not log._active or not log.durable_position:
@@ -112,7 +113,7 @@ cdef class JournalCore:
         return True
 
     cdef bint has_waiters(self) except -1:
-        return len(self.waiting) > 0 or (len(self.voids) > 0 and self.current is not None)
+        return len(self.waiting) > 0 or can_void(self)
 
     cdef Round take_round(self, list refused):
         """The next round, or None. `refused` gets the waiting logs that no round can serve any more."""
@@ -125,7 +126,7 @@ cdef class JournalCore:
         cdef list waiting = self.waiting
         self.waiting = []
         round.journal, round.file, round.entries, round.size = self, file, [], ROUND_HEADER
-        if self.voids and file is not None:
+        if can_void(self):
             add_voids(round, room)
         for log in waiting:
             if self.obstacle(log) != NO_OBSTACLE or log.durable_end() >= log.log_end_offset:
@@ -148,6 +149,10 @@ cdef class JournalCore:
         if room_in(self, file) < largest_entry():
             self._on_full()
         return round
+
+
+cdef inline bint can_void(JournalCore journal) noexcept:
+    return len(journal.voids) > 0 and journal.current is not None and (<LogDirCore>journal.log_dir).failure is None
 
 
 cdef inline bint is_open(SegmentCore segment) noexcept:
@@ -218,7 +223,6 @@ cdef int add_entry(Round round, LogCore log) except -1:
 
 
 cdef int add_voids(Round round, int64_t room) except -1:
-    """Adds void entries. From now on, the records that they name are durable only if their segment was synced."""
     cdef LogCore log
     cdef int64_t offset
     round.voids = {}
@@ -227,8 +231,6 @@ cdef int add_voids(Round round, int64_t room) except -1:
             break
         add_header(round, log, 0, offset, offset, 0, 0)
         round.voids[log] = offset
-        if log.durable_end() > max(offset, log.recovery_point):
-            log.synced_offset, log.durable_position = offset, 0
     return 0
 
 
@@ -280,7 +282,9 @@ cdef class Round:
         journal.rounds += 1
         journal.written_bytes += padded(self.size)
         for entry in self.entries:
-            LogCore.mark_durable(entry.log, entry.end_offset, entry.segment, entry.position + entry.size)
+            # A void entry that was requested meanwhile is about to cancel this one.
+            if not journal.voids or entry.end_offset <= journal.voids.get(entry.log, entry.end_offset):
+                LogCore.mark_durable(entry.log, entry.end_offset, entry.segment, entry.position + entry.size)
         if self.voids is not None:
             journal._on_voided(self.voids)
         return 0

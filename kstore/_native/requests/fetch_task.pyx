@@ -90,8 +90,8 @@ cdef class FetchTaskCore(Requester):
         if not end_offsets:
             return False
         self.awaited = dict(end_offsets)
-        cdef bint is_direct = self.flusher.start(end_offsets, self.on_flush_end, self.on_flushed, False)
-        self.wait_end_s = self.time.now() + (DIRECT_FLUSH_WAIT_MS if is_direct else ROUND_WAIT_MS) / 1000.0
+        cdef bint has_direct = self.flusher.start(end_offsets, self.on_flush_end, self.on_flushed, is_direct=False)
+        self.wait_end_s = self.time.now() + (DIRECT_FLUSH_WAIT_MS if has_direct else ROUND_WAIT_MS) / 1000.0
         if self.timer is not None and self.timer_due_s > self.wait_end_s:
             self.timer.cancel()
             self.timer = None

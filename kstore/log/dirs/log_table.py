@@ -61,6 +61,8 @@ class LogTable:
         self.offline: dict[TopicPartition, str] = {}
         # The places of the offline partitions that are not offline because of their log directory.
         self.not_loaded: dict[TopicPartition, tuple[LogDir, Directory]] = {}
+        # The logs of those that were in use. The journal may still have entries of them.
+        self._taken_offline: dict[TopicPartition, PartitionLog] = {}
         # Those of them that a full disk has refused to load.
         self.without_space: set[TopicPartition] = set()
         # Results of `load` (see LogDirLoader).
@@ -363,6 +365,7 @@ class LogTable:
         self._counts = None
         self.offline[topic_partition] = reason
         self.not_loaded[topic_partition] = log.log_dir, log.directory
+        self._taken_offline[topic_partition] = log
         self._checkpoints.not_loaded.setdefault(log.log_dir.path, set()).add(topic_partition)
         self._clean[log.log_dir.path] = False
         for segment in log.segments:
@@ -384,6 +387,8 @@ class LogTable:
             log_dir.changed_partitions[topic_partition] = None  # The checkpoints still have its entries.
             if rename_for_delete(log_dir, directory, topic_partition):
                 self._deleted.add_directory(log_dir, directory, now_ms)
+            if (offline := self._taken_offline.pop(topic_partition, None)) is not None:
+                detach(offline)
             return True
         log = self.logs.get(topic_partition)
         if log is None:

@@ -126,10 +126,13 @@ class Journal(JournalCore):
     def request_void(self, log: LogState, offset: int) -> bool:
         """Asks for a void entry that cancels the log's live entries from `offset` on. False if there are none.
 
-        A power cut may then take their records, unless the segment was synced.
+        Their records no longer count as durable, unless the segment was synced. If the log keeps them after all, as
+        under a new leader, it flushes them again.
         """
         if log.journal_end_offset <= offset:
             return False
+        if log.durable_offset > max(offset, log.recovery_point):
+            log.lower_durable_offset(offset)
         self.voids[log] = min(offset, self.voids.get(log, offset))
         self.on_waiting()
         return True
@@ -148,6 +151,7 @@ class Journal(JournalCore):
     def when_voided(self, log: LogState, on_done: OnVoided) -> None:
         """For a log that `awaits_void`. `on_done` gets None, or an error if the journal is not tended any more."""
         self._void_waiters.append((log, on_done))
+        self._on_work()
 
     def fail_waiters(self, reason: str) -> None:
         waiters, self._void_waiters = self._void_waiters, []

@@ -69,6 +69,8 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
     if restored:
         logger.info("%s: the journal has restored the last records of %d partitions", root, len(restored))
     if faults := [*filter(None, [contents.damage]), *missing, *sorted(misfits)]:
+        if has_other_replicas:  # Some file systems change their inode numbers, so an original may look like a copy.
+            log_dir.record_lost_batches()
         _report(log_dir, contents, faults)
     remove_journal(root)
 

@@ -1,9 +1,7 @@
 """Selects the files of rare flush jobs (`_native/log/flush.pyx`), and runs jobs in the calling thread."""
 
-from typing import NoReturn
-
 from kstore._native.log.flush import Scope, begin_flush
-from kstore.errors import DiskWaitError, KafkaStorageError
+from kstore.errors import DiskWaitError, KafkaStorageError, KstoreError
 from kstore.log.partition.flush_job import FlushJob
 from kstore.log.partition.log_state import LogState
 from kstore.log.producers.producer_replay import needs_snapshot
@@ -121,11 +119,11 @@ def wait_for_disk(log: LogState, wait: bool) -> None:
     flush(log, Scope.BLOCKING_FILES)
 
 
-def wait_for_void(log: LogState, wait: bool) -> NoReturn:
+def void_pending_error(log: LogState, wait: bool) -> KstoreError:
     """Only the event loop can write a void entry, so a caller that would block it gets KafkaStorageError."""
     if wait:
-        raise KafkaStorageError(f"{log.topic_partition} cannot change yet, because its journal would undo that")
-    raise DiskWaitError(f"{log.topic_partition} has to wait for the journal")
+        return KafkaStorageError(f"{log.topic_partition} cannot change yet, because its journal would undo that")
+    return DiskWaitError(f"{log.topic_partition} has to wait for the journal")
 
 
 def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bool = True) -> None:
@@ -137,7 +135,7 @@ def prepare_append(log: LogState, leader_epoch: int, first_offset: int, wait: bo
     epochs, durability = log.leader_epoch_cache, log._durability
     log._unsynced = True
     if (journal := log.log_dir.journal) is not None and journal.awaits_void(log):
-        wait_for_void(log, wait)
+        raise void_pending_error(log, wait)
     if leader_epoch >= 0:
         # An attempt that had to wait for the disk may have recorded the epochs of later batches.
         epochs.truncate_from_end(first_offset + 1)

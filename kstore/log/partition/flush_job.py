@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from kstore._native.log.flush import FlushJobCore, Scope
-from kstore.errors import KafkaStorageError
+from kstore.errors import KafkaError, KafkaStorageError
 from kstore.log.file_table import COPY_FILE, LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, TIERED_FILE, TRUNCATION_MARK
 from kstore.log.storage.directory import LOG_SUFFIX, SWAP_SUFFIX
 from kstore.log.storage.disk_space import BLOCK_BYTES, SMALL_LOAN_BYTES
@@ -72,15 +72,23 @@ class FlushJob(FlushJobCore):
             log.leader_epoch_cache.complete_write(self.epochs)
         if self.truncated_segment is not None and self.truncations == log._truncations:
             self.durability.truncated_segment = None
-            if self.truncated_segment is self.segment and self._had_direct_flush:
+            if self.truncated_segment is self.segment and self._can_round_follow():
                 log.mark_durable(self.offset, self.segment, self.position)
             with suppress(OSError):  # A mark that stays costs the next start one fsync.
                 self.directory.delete(TRUNCATION_MARK)
 
-    @property
-    def _had_direct_flush(self) -> bool:
-        """True if the name of the active segment and all earlier segments are durable, so a round may come next."""
-        return self.log.durable_segment is self.segment or self.log.recovery_point > self.segment.base_offset
+    def _can_round_follow(self) -> bool:
+        """True if the sync of a truncation serves as the first flush of its segment (rule direct-first).
+
+        The last batch must end at the log end, which a replay checks. After a truncation into a gap it ends earlier.
+        """
+        log, segment = self.log, self.segment
+        has_durable_name = log.durable_segment is segment or log.recovery_point > segment.base_offset
+        if log.log_dir.journal is None or not has_durable_name:
+            return False
+        with suppress(OSError, KafkaError):
+            return segment.read_end() == (self.offset, self.position)
+        return False
 
     # --- in any thread ---
 

@@ -166,6 +166,10 @@ class LogState(LogCore):
 
     # --- offsets ---
 
+    def lower_durable_offset(self, offset: int) -> None:
+        """The position of that offset is unknown, so the next flush is direct."""
+        self.synced_offset, self.durable_position = min(self.synced_offset, offset), 0
+
     def find_cold_ends(self, is_for_abort: bool = False) -> ColdEnds | None:
         return find_cold_ends(self._active, is_for_abort=is_for_abort)
 

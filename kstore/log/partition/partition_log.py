@@ -690,7 +690,7 @@ class PartitionLog(LogState):
         self.log_dir.check()
         log_start_offset = offset if log_start_offset is None else log_start_offset
         self.mark_partial(now_ms)
-        self._prepare_truncation(offset, log_start_offset, wait, is_full=True)
+        self._prepare_truncation(offset, log_start_offset, wait, removes_all=True)
         logger.info("%s: deleting all records and starting at offset %d", self.topic_partition, offset)
         with self.log_dir.space.loan():
             self._start_at(offset, log_start_offset, now_ms)
@@ -712,13 +712,15 @@ class PartitionLog(LogState):
         self.sync_before_append(Change.NAMES)
         self._after_truncation(offset, log_start_offset, now_ms)
 
-    def _prepare_truncation(self, end_offset: int, log_start_offset: int, wait: bool, *, is_full: bool = False) -> None:
+    def _prepare_truncation(
+        self, end_offset: int, log_start_offset: int, wait: bool, *, removes_all: bool = False
+    ) -> None:
         """Lowers all checkpoints to the truncation point, and voids the journal's entries, before anything is removed.
 
         Otherwise, if the machine crashes before the next checkpoint, records that are appended after the truncation
         would count as flushed, committed, deleted or compacted. And a replay would bring the removed ones back.
         """
-        void_offset = 0 if is_full else end_offset
+        void_offset = 0 if removes_all else end_offset
         try:
             # Check for free file descriptors first, because without them the truncation would stop half-way.
             self.directory.check_descriptors(TRUNCATION_DESCRIPTORS)
@@ -746,7 +748,7 @@ class PartitionLog(LogState):
         if self._durability.checkpoints or self._durability.is_blocking:
             wait_for_disk(self, wait)
         if self.log_dir.journal is not None and self.log_dir.journal.request_void(self, void_offset):
-            flush.wait_for_void(self, wait)
+            raise flush.void_pending_error(self, wait)
 
     def _after_truncation(self, end_offset: int, log_start_offset: int, now_ms: int) -> None:
         self.note_change()
@@ -756,7 +758,8 @@ class PartitionLog(LogState):
         self.log_end_offset = end_offset
         self.log_start_offset = log_start_offset
         self.recovery_point = min(self.recovery_point, end_offset)
-        self.synced_offset, self.durable_position = min(self.synced_offset, end_offset), 0
+        self.lower_durable_offset(end_offset)
+        self.aborted_end_offset = min(self.aborted_end_offset, end_offset)
         if self.first_dirty_offset >= 0:
             with suppress(OSError, ValueError):  # A cut offset would hide the lower ones that follow from cursors.
                 if int(self.directory.read_file(REMOVED_TOMBSTONE_FILE) or b"") >= end_offset:

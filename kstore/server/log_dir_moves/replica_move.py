@@ -95,7 +95,8 @@ class ReplicaMove:
                 pass
             except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
                 raise source.on_failed_read(copy.log_end_offset, error) from None
-        await self._sync(copy)
+        if not await self._sync(copy):
+            await sleep(RETRY_S)  # The copy waits for the void entry of an earlier replica in its directory.
         return True
 
     async def _sync(self, copy: PartitionLog) -> bool:

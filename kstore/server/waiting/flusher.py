@@ -70,7 +70,7 @@ class Flusher(FlusherCore):
 
     @asynccontextmanager
     async def held(self, log: PartitionLog) -> AsyncIterator[None]:
-        """Waits for the running flush of `log`, and holds back the flushes of producers within this context.
+        """Waits for the running flush of `log`, and holds back those of producers and followers in this context.
 
         Under constant writes with flush.messages one would always be running.
         """

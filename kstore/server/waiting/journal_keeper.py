@@ -67,7 +67,7 @@ class JournalKeeper:
     def stop(self) -> None:
         """Ends the upkeep soon. Rounds continue, and a clean stop removes the journal."""
         self._is_stopping = True
-        self.journal.fail_waiters("the broker is stopping")
+        self._tend_soon()
 
     async def close(self) -> None:
         """Waits for the last round, because a file must not be closed during its fsync."""
@@ -92,7 +92,8 @@ class JournalKeeper:
                 self._log_dir.io_error("removing the journal", error)
             if self._log_dir.failure is not None:
                 self.journal.unlock_files()
-                self.journal.fail_waiters(self._log_dir.failure)
+            if self._log_dir.failure is not None or self._is_stopping:
+                self.journal.fail_waiters(self._log_dir.failure or "the broker is stopping")
 
     async def _tend(self, retires_all: bool) -> None:
         journal = self.journal
@@ -112,10 +113,7 @@ class JournalKeeper:
         if journal.is_closing:
             await self._give_back()
         elif has_records and (must_erase or (is_old and not journal.has_current_entries)):
-            journal.must_erase, self._erase_ms = False, self._now_ms + MAX_AGE_MS
-            for _ in range(2):
-                journal.seal()
-                await self._retire_sealed(erases=True)
+            await self._erase()
         elif journal.has_current_entries and (is_old or retires_all):
             journal.seal()
             await self._retire_sealed(erases=False)
@@ -198,6 +196,13 @@ class JournalKeeper:
             log.warning(message, self._log_dir.path, reason)
 
     # --- checkpoints ---
+
+    async def _erase(self) -> None:
+        """Retires both files, one after the other, and overwrites all their rounds."""
+        self.journal.must_erase, self._erase_ms = False, self._now_ms + MAX_AGE_MS
+        for _ in self.journal.files:
+            self.journal.seal()
+            await self._retire_sealed(erases=True)
 
     async def _retire_sealed(self, *, erases: bool) -> None:
         """Retires the files that are sealed now. Later ones have asked for a turn of their own."""
