@@ -2,7 +2,7 @@
 
 A power loss takes all, some or none of the unsynced end of a segment or transaction index. A file that was replaced
 without a sync may get its old content back. A disk that has failed refuses every write and sync with EIO. A full
-disk refuses records.
+disk refuses records. A file of the journal keeps any mix of its synced and its later sectors.
 """
 
 import errno
@@ -10,11 +10,15 @@ import os
 import random
 import shutil
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
+from kstore._native.log.journal import BLOCK_BYTES
 from kstore._native.storage.file_records import FileRecords
+from kstore.log.file_table import JOURNAL_DIR
 from kstore.log.storage.directory import LOG_SUFFIX, TXN_INDEX_SUFFIX, DiskDirectory
 from kstore.log.storage.disk_space import DiskSpace
+from tests.durable.disk import mixed
 
 EPOCHS = "leader-epoch-checkpoint"
 
@@ -28,6 +32,8 @@ class Disks:
         self.synced: dict[str, int] = {}
         # Path -> content of the file before it was replaced without a sync.
         self.replaced: dict[str, bytes | None] = {}
+        # Path -> content of a journal's file at its last sync.
+        self.journals: dict[str, bytearray] = {}
         self.failed: set[str] = set()
         self.full: set[str] = set()
 
@@ -36,9 +42,27 @@ class Disks:
 
     def check(self, path: str) -> None:
         """Raises OSError if the disk has failed."""
-        for failed in self.failed:
-            if path.startswith(failed):
-                raise OSError(errno.EIO, "injected: the disk has failed", path)
+        if self.has_failed(path):
+            raise OSError(errno.EIO, "injected: the disk has failed", path)
+
+    def has_failed(self, path: str) -> bool:
+        return any(path.startswith(failed) for failed in self.failed)
+
+    def on_synced(self, path: str) -> None:
+        """A file of the journal, or a segment in a replay, is synced. Raises OSError if the disk has failed."""
+        self.check(path)
+        if path.endswith(LOG_SUFFIX):
+            self.synced[path] = os.stat(path).st_size
+        else:
+            self.journals[path] = bytearray(Path(path).read_bytes())
+
+    def on_round_synced(self, path: str, position: int, size: int) -> None:
+        """As `on_synced`, for a file of which only the header and these bytes can have changed."""
+        synced = self.journals[path]
+        with open(path, "rb", buffering=0) as file:
+            synced[:BLOCK_BYTES] = file.read(BLOCK_BYTES)
+            file.seek(position)
+            synced[position : position + size] = file.read(size)
 
     def is_full(self, path: str) -> bool:
         return any(path.startswith(full) for full in self.full)
@@ -60,6 +84,10 @@ class Disks:
                         lost += size - kept
                     if file.endswith(TXN_INDEX_SUFFIX):
                         self.synced[path] = size
+                elif directory.endswith(JOURNAL_DIR):
+                    latest = Path(path).read_bytes()
+                    Path(path).write_bytes(mixed(bytes(self.journals.get(path, b"")), latest, share, choose))
+                    self.journals[path] = bytearray(Path(path).read_bytes())
                 elif path in self.replaced and choose.random() < 0.5:
                     old = self.replaced[path]
                     if old is not None:

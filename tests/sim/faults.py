@@ -38,6 +38,7 @@ class Faults:
             "kill": self._kill,
             "power": self._power,
             "wipe": self._wipe,
+            "blackout": self._blackout,
             "pause": self._pause,
             "stop": self._stop,
             "cut": self._cut,
@@ -135,11 +136,12 @@ class Faults:
 
     def _power(self, event: Event, who: SimBroker) -> str | None:
         world = self._world
-        if not who.is_alive or not self._may_lose(who):
+        if not who.is_alive or not (world.flushes or self._may_lose(who)):
             return None
-        world.judge.in_debt.add(who.name)
         lost = who.lose_power()
-        world.judge.forget_ends(who.name)
+        if not world.flushes:
+            world.judge.in_debt.add(who.name)
+            world.judge.forget_ends(who.name)
         self._for(event.for_s, who.start)
         return f"{who.name} loses its power and {lost} bytes, for {event.for_s} s"
 
@@ -154,6 +156,12 @@ class Faults:
         world.judge.forget_ends(who.name)
         self._for(event.for_s, who.start)
         return f"{who.name} is lost with its disks, and comes back empty, after {event.for_s} s"
+
+    def _blackout(self, event: Event, who: SimBroker) -> str | None:
+        """All brokers lose their power at once. With an `amount`, `who` also loses its disks."""
+        wiped = self._wipe(event, who) if event.amount else None
+        cut = [self._power(event, each) for each in self._world.brokers]
+        return "a blackout: " + "; ".join(filter(None, [wiped, *cut])) if wiped or any(cut) else None
 
     def _may_lose(self, who: SimBroker) -> bool:
         """Whether this broker may lose data. At most min.insync.replicas - 1 brokers may lack data at a time, and none

@@ -1,9 +1,10 @@
-"""The two kinds of runs. A seed has a plan of each kind."""
+"""The kinds of runs. A seed has a plan of each kind."""
 
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.sim.flushing import FlushingWorld, flushing_plan_of
 from tests.sim.plan import Plan, plan_of
 from tests.sim.tiered.mixed import any_plan_of, world_of
 from tests.sim.world import Outcome, World
@@ -23,4 +24,5 @@ class Kind(NamedTuple):
 
 
 ORDINARY = Kind(plan_of, World, Path("build/sim/state.json"))
+FLUSHING = Kind(flushing_plan_of, FlushingWorld, Path("build/sim/flushing/state.json"))
 TIERED = Kind(any_plan_of, world_of, Path("build/sim/tiered/state.json"))

@@ -18,6 +18,9 @@ from kstore.server.hangs.probe import probe
 
 PROCESS: "ContextVar[Process | None]" = ContextVar("PROCESS", default=None)
 
+# More callbacks without a timer in between are a busy loop, in which the virtual time would stand still.
+MAX_CALLBACKS_AT_ONCE = 100_000
+
 
 class Process:
     """Something that can be killed or paused as one: a broker, a client."""
@@ -223,7 +226,10 @@ class SimLoop(asyncio.AbstractEventLoop):
     def _run_until(self, deadline: float, is_done: Callable[[], bool] | None) -> bool:
         ready, timers = self.ready, self.timers
         while True:
+            handled_before = self.handled
             while ready:
+                if self.handled - handled_before > MAX_CALLBACKS_AT_ONCE:
+                    raise AssertionError(f"a process spins without waiting for anything, in {ready[0].callback!r}")
                 handle = ready.popleft()
                 process = handle.process
                 if handle.is_cancelled:

@@ -26,6 +26,7 @@ from kstore.replica.partition import Partition
 from kstore.server.waiting.disk_threads import DiskThreads, ThreadWork
 from tests.sim import disk, kazoo_client, listeners
 from tests.sim.broker import Complaints
+from tests.sim.journals import simulated_journals
 from tests.sim.loop import SimLoop
 from tests.sim.slow_disk import slow_disks
 from tests.sim.watchdog import SimWatchdogThread
@@ -87,6 +88,7 @@ def simulated(
         enter(patch.object(kstore.server.hangs.watchdog, "WatchdogThread", SimWatchdogThread))
         enter(patch.object(DiskThreads, "_hand_over", hand_over))
         enter(slow_disks(seed))
+        enter(simulated_journals(disks, seed))
         enter(patch.object(DiskSpace, "measure", disk.measure))
         # Inode numbers differ from run to run.
         enter(patch.object(DirLock, "id_in", lambda lock, boot_id: f"{boot_id} {lock.path.removeprefix(disks.root)}"))

@@ -50,6 +50,8 @@ class Outcome(NamedTuple):
 
 class World:
     consumer_type = Consumer
+    # True if the brokers flush, so that a power cut takes no record that they have reported.
+    flushes = False
 
     def __init__(self, plan: Plan, *, overrides: Mapping[str, str] | None = None) -> None:
         seed = plan.seed

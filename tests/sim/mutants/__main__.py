@@ -9,8 +9,9 @@ from concurrent.futures.process import BrokenProcessPool
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.sim.kinds import ORDINARY, TIERED
+from tests.sim.kinds import FLUSHING, ORDINARY, TIERED
 from tests.sim.mutants.checks import failing_test, violation_of
+from tests.sim.mutants.journal_rules import JOURNAL_MUTANTS
 from tests.sim.mutants.mutant import Mutant, StartProcesses
 from tests.sim.mutants.rules import MUTANTS
 from tests.sim.mutants.tiered_rules import TIERED_MUTANTS
@@ -28,7 +29,8 @@ class Found(NamedTuple):
 
 
 def search(mutant: Mutant, start: StartProcesses, *, most: int, jobs: int) -> Found:
-    began, kind = time.monotonic(), TIERED if mutant in TIERED_MUTANTS else ORDINARY
+    began = time.monotonic()
+    kind = TIERED if mutant in TIERED_MUTANTS else FLUSHING if mutant in JOURNAL_MUTANTS else ORDINARY
     with start(jobs) as processes:
         runs = [processes.submit(violation_of, FIRST_SEED + number, kind) for number in range(most)]
         for number, run in enumerate(runs):

@@ -1,5 +1,6 @@
 """Mutants of the code that enforces the rules in docs/internals/replication.md. Each starts with its rule's name."""
 
+from tests.sim.mutants.journal_rules import JOURNAL_MUTANTS
 from tests.sim.mutants.mutant import Mutant
 from tests.sim.mutants.tiered_rules import TIERED_MUTANTS
 
@@ -964,5 +965,6 @@ MUTANTS = (
         "",
         HANG_TESTS,
     ),
+    *JOURNAL_MUTANTS,
     *TIERED_MUTANTS,
 )
