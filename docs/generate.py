@@ -54,6 +54,8 @@ def broker_keys() -> Iterator[ConfigKey]:
 
 
 def shown_default(key: ConfigKey) -> str:
+    if key.name in ("flush.messages", "log.flush.interval.messages"):
+        return "`1`"  # kstore.durable sets it
     if key.default is None:
         return "none"
     return f"`{key.default}`" if key.default else "empty"
@@ -78,6 +80,8 @@ def notes_on(key: ConfigKey) -> str:
         notes.append(STORE_NOTE)
     if key.name == "group.coordinator.rebalance.protocols":
         notes.append("without ZooKeeper the default is `classic,consumer`")
+    if key.name == "log.flush.interval.messages":
+        notes.append(f"with `kstore.durable=false` the default is Kafka's, `{default}`")
     if key.name == "log.message.timestamp.after.max.ms":
         notes.append("the default is Kafka 3.9's; in Kafka 4 it is one hour")
     if key.name in DEFAULTS_OF_KAFKA_4:

@@ -39,6 +39,8 @@ SETTINGS = {
     "socket.listen.backlog.size": "4096",
     "max.incremental.fetch.session.cache.slots": "10000",
 }
+# Kafka flushes nothing before it acknowledges, so kstore is compared with it in the same way.
+UNFLUSHED = {"kstore.durable": "false"}
 # The fixtures of the tests shorten these; a broker under measurement heartbeats as seldom as it does by default.
 KAFKA_SETTINGS = {"broker.session.timeout.ms": "9000", "broker.heartbeat.interval.ms": "2000"}
 
@@ -63,7 +65,7 @@ def make_broker(name: str, directory: Path, overrides: Mapping[str, str] | None 
     """`kstore`, `kafka-VERSION`, or `checkout:DIRECTORY` for the kstore of another clone, built there."""
     settings = SETTINGS | dict(overrides or {})
     if not name.startswith("kafka-"):
-        server = KstoreServer(directory, overrides=settings, environment=environment_of(name))
+        server = KstoreServer(directory, overrides=UNFLUSHED | settings, environment=environment_of(name))
         server.name = name.removeprefix(CHECKOUT)
         return server
     version = name.removeprefix("kafka-")

@@ -10,7 +10,7 @@ from typing import Any
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from benchmarks.side_by_side.brokers import CHECKOUT, KAFKA_FLAGS, SETTINGS, Broker, environment_of
+from benchmarks.side_by_side.brokers import CHECKOUT, KAFKA_FLAGS, SETTINGS, UNFLUSHED, Broker, environment_of
 from kstore.cli.admin.elections import ELECT_VERSION, error_codes
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.terminal.errors import CommandError
@@ -51,7 +51,7 @@ class Cluster:
             if self.quorum is not None:
                 identity = self.quorum.broker_settings(number)
             environment = environment_of(self.version)
-            return KstoreServer(directory, overrides=CLUSTER_SETTINGS | identity, environment=environment)
+            return KstoreServer(directory, overrides=UNFLUSHED | CLUSTER_SETTINGS | identity, environment=environment)
         flags = [flag for flag in KAFKA_FLAGS if not flag.startswith("-Xms")]
         options: dict[str, Any] = {
             "heap": KAFKA_HEAP,

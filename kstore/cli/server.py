@@ -11,7 +11,6 @@ NOT_EPHEMERAL = {
     "metrics_port": "--metrics-port",
     "from_environment": "--from-environment",
     "check": "--check",
-    "durable": "--durable",
     "scrub_rate": "--scrub-rate",
     "scrub_interval": "--scrub-interval",
 }

@@ -27,7 +27,7 @@ from kstore.errors import ConfigError
 from kstore.protocol.schema import Message
 from kstore.replica.partition import Partition
 from kstore.server.app import App
-from kstore.server.config.config_keys import DURABLE
+from kstore.server.config.config_keys import durable_override
 from kstore.times import Time
 
 if TYPE_CHECKING:
@@ -52,21 +52,25 @@ class Broker(Closable):
         port: int = 0,
         config: Mapping[str, str] | None = None,
         clock: Clock | None = None,
-        durable: bool = False,
+        durable: bool | None = None,
     ) -> None:
         """Starts a broker that listens on `host` and `port`, and keeps its data in `directory`.
 
         With `port=0`, the system chooses a free port. With `directory=None`, the data is kept in memory until the
         broker is closed. `config` contains Kafka's broker keys and their values. `clock` provides the time for
-        timestamps and retention. With `durable=True`, the broker acknowledges nothing before it is on the disk, like
-        `kstore-server --durable`.
+        timestamps and retention.
+
+        A broker with a directory acknowledges nothing before it is on the disk. With `durable=False` it flushes in the
+        background, like `kstore-server --no-durable`, and a power cut can lose acknowledged records.
 
         Raises DirectoryInUseError if another writer is using the directory, and ConfigError for an invalid
         configuration. It can also raise OSError.
         """
-        overrides = [f"{key}={value}" for key, value in (config or {}).items()]
-        if durable:
-            overrides.append(f"{DURABLE.name}=true")
+        overrides = [
+            *durable_override(False if directory is None else None),  # A flush protects nothing in memory.
+            *(f"{key}={value}" for key, value in (config or {}).items()),
+            *durable_override(durable),
+        ]
         self._logs = OpenLogs()
         self.path: str
         """The directory that contains the broker's data."""

@@ -26,9 +26,12 @@ KEEP_MORE_IF_HIGHER = (
 
 
 def own_config(directory: str) -> ServerConfig:
-    """The configuration before the metadata log is read. Raises ConfigError."""
+    """The configuration before the metadata log is read. Raises ConfigError.
+
+    Unlike a broker, a store flushes each append only if its topic or a stored default asks for that.
+    """
     policy = ["log.cleanup.policy="] if has_keep_mark(directory) else []
-    return config_of(directory, ["log.retention.ms=-1", *policy])
+    return config_of(directory, ["kstore.durable=false", "log.retention.ms=-1", *policy])
 
 
 def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -> ServerConfig:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from kstore import __version__
 from kstore.errors import ConfigError, KstoreError
-from kstore.server.config.config_keys import DURABLE, without_secrets
+from kstore.server.config.config_keys import durable_override, without_secrets
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.healing.settings import DEFAULT_SCRUB, ScrubSettings
 
@@ -52,8 +52,9 @@ def new_parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--durable",
-        action="store_true",
-        help="acknowledge nothing before it is on the disk, so that a power cut loses no acknowledged record",
+        action=argparse.BooleanOptionalAction,
+        help="acknowledge nothing before it is on the disk (the default); with --no-durable the broker flushes in the"
+        " background as Kafka does, which is faster, but a power cut can lose acknowledged records",
     )
     parser.add_argument(
         "--metrics-port",
@@ -146,8 +147,13 @@ def topic_with_size(text: str) -> "tuple[str, TopicSize]":
     return name, TopicSize(*map(int, counts))
 
 
+def overrides_of(options: argparse.Namespace) -> list[str]:
+    """The `key=value` settings of the command line. `--durable` and `--no-durable` win over `--override`."""
+    return [*options.override, *durable_override(options.durable)]
+
+
 def load_config(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> ServerConfig:
-    overrides = [*options.override, f"{DURABLE.name}=true"] if options.durable else options.override
+    overrides = overrides_of(options)
     if options.from_environment:
         from kstore.server.config.environment.loading import config_from_environment
 

@@ -103,8 +103,7 @@ class Chaos:
         kind = KraftCluster if self.options.kraft else ZooKeeperCluster
         overrides = WITH_ZOOKEEPER if self.has_share_groups and not self.options.kraft else {}
         if rng.random() < 0.3:
-            # Requests then wait for fsyncs that hang.
-            overrides = {**overrides, "log.flush.interval.messages": "1"}
+            overrides = {**overrides, "kstore.durable": "false"}
         if self.options.tiered:
             overrides = {**overrides, **tiered.broker_settings(directory)}
         with kind(

@@ -70,14 +70,15 @@ def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
             "num.partitions": "2",
         }
         assert expected.items() <= javaproperties.loads(text).items()
+        assert not {"kstore.durable", "log.flush.interval.messages"} & javaproperties.loads(text).keys()
 
 
 @pytest.mark.extended
 def test_brokers_get_the_address_of_the_store_and_the_durable_setting(playbooks: Path) -> None:
-    text = render(playbooks, kstore_remote_url="file:///mnt/archive", kstore_durable=True)[0]
+    text = render(playbooks, kstore_remote_url="file:///mnt/archive", kstore_durable=False)[0]
     (playbooks / "server.properties").write_bytes(text)
     config = ServerConfig.from_file(str(playbooks / "server.properties"))
-    assert (config.is_durable, config.default_log_config.flush_messages) == (True, 1)
+    assert not config.is_durable
     assert (config.remote_store.address, config.warnings, config.notes) == ("file:///mnt/archive", [], [])
 
 

@@ -349,7 +349,7 @@ def test_metrics_show_rounds_fill_and_fallbacks(broker):
 
 
 def test_other_brokers_have_no_journal_even_if_they_flush(tmp_path):
-    with kstore.Broker(tmp_path, config={"log.flush.interval.messages": "1"}) as broker:
+    with kstore.Broker(tmp_path, config={"log.flush.interval.messages": "1"}, durable=False) as broker:
         fill(broker)
         broker.tend()
         assert (leftovers(tmp_path), logs_of(broker)["t", 0].recovery_point) == ([], 3)
@@ -372,7 +372,7 @@ def test_option_and_setting_make_every_append_wait_for_the_disk(arguments, envir
 def test_own_flush_interval_wins_with_a_warning():
     config = ServerConfig.from_arguments("data", 0, ["kstore.durable=true", "log.flush.interval.messages=5"])
     assert config.default_log_config.flush_messages == 5
-    assert any("overrides --durable" in each for each in config.warnings)
+    assert any("=5 lets a power cut lose" in each for each in config.warnings)
 
 
 def test_topic_with_its_own_flush_interval_gets_a_warning_at_its_creation_and_at_each_start(tmp_path, caplog):
@@ -381,7 +381,7 @@ def test_topic_with_its_own_flush_interval_gets_a_warning_at_its_creation_and_at
         with kstore.Broker(tmp_path, durable=True) as broker:
             broker.create("fast", exist_ok=True, flush_messages=100)
             broker.create("safe", exist_ok=True)
-        assert {each.split(" overrides")[0] for each in caplog.messages} == {"topic fast: flush.messages=100"}
+        assert {each.split(" lets")[0] for each in caplog.messages} == {"topic fast: flush.messages=100"}
 
 
 def test_stored_flush_interval_gets_its_warning_at_the_start(tmp_path, caplog):
@@ -389,7 +389,7 @@ def test_stored_flush_interval_gets_its_warning_at_the_start(tmp_path, caplog):
         interval = {"log.flush.interval.messages": 100}
         assert configure(client, "", interval, resource_type=clients.BROKER_RESOURCE) == "NONE"
     kstore.Broker(tmp_path, durable=True).close()
-    assert "log.flush.interval.messages=100 overrides --durable" in caplog.text
+    assert "log.flush.interval.messages=100 lets a power cut lose" in caplog.text
 
 
 @pytest.mark.fuse

@@ -38,7 +38,7 @@ def test_store_replays_the_journal(directory):
     assert not list(directory.glob("kstore_journal*"))
 
 
-@pytest.mark.parametrize("options", [[], ["--durable"]])
+@pytest.mark.parametrize("options", [[], ["--no-durable"]])
 def test_broker_serves_the_records_and_the_commit(directory, options):
     with KstoreServer(directory, overrides=FOR_EVER, options=options) as server:
         for partition in range(PARTITIONS):

@@ -38,6 +38,7 @@ PROPERTIES = {
     "replica.socket.timeout.ms": "6000",
     "replica.high.watermark.checkpoint.interval.ms": "3000",
     "log.flush.offset.checkpoint.interval.ms": "20000",
+    "kstore.durable": "false",
     "log.segment.bytes": "4096",
     "log.retention.ms": "-1",
     "log.cleaner.enable": "false",

@@ -32,7 +32,7 @@ OWN_DEFAULTS = {
 STORE_PREFIX = "rsm.config."
 
 # The only key of kstore's own. Kafka ignores it.
-DURABLE = ConfigKey("kstore.durable", "boolean", "false")
+DURABLE = ConfigKey("kstore.durable", "boolean", "true")
 
 # Keys that no ConfigDef of Kafka's lists but that Kafka's own plugins, tools or tiers read.
 AUTHORIZER_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
@@ -94,6 +94,11 @@ def broker_key(name: str) -> ConfigKey | None:
         default = OWN_DEFAULTS[name]
     shown_default = None if default == "-" else "" if default == "''" else default
     return ConfigKey(name, kind, shown_default, valid, mode, section, "i" in marks)
+
+
+def durable_override(is_durable: bool | None) -> list[str]:
+    """The `key=value` override for a choice of the user. None leaves the choice to the configuration."""
+    return [] if is_durable is None else [f"{DURABLE.name}={DURABLE.format(bool(is_durable))}"]
 
 
 def is_only_of_kafka_3(name: str) -> bool:

@@ -225,7 +225,7 @@ class ServerConfig:
         self.broker = dict(broker or {})
         if faults := faults_in(properties):
             raise ConfigError("\n".join(faults))
-        self.is_durable = bool(DURABLE.parse(self.static.get(DURABLE.name)))
+        self.is_durable = bool(DURABLE.parse(self.static.get(DURABLE.name, DURABLE.default)))
         if self.is_durable:
             self.defaults[FLUSH_MESSAGES] = "1"
         for attribute in ServerConfig.__annotations__:
@@ -500,7 +500,8 @@ class ServerConfig:
         self.default_log_config = LogConfig.from_values(self.topic_defaults)
         if self.is_durable and (count := self.default_log_config.flush_messages) > 1:
             self.warnings.append(
-                f"{FLUSH_MESSAGES}={count} overrides --durable, so a power cut can lose acknowledged records"
+                f"{FLUSH_MESSAGES}={count} lets a power cut lose acknowledged records. Remove the key to prevent that,"
+                f" or set {DURABLE.name}=false to accept it"
             )
         for name, least in DURATIONS:
             milliseconds = self.topic_defaults[name]

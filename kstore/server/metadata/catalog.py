@@ -60,7 +60,7 @@ def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
 
 def warn_if_not_durable(topic: str, applied: LogConfig, config: ServerConfig) -> None:
     if config.is_durable and applied.flush_messages > config.default_log_config.flush_messages:
-        message = "topic %s: flush.messages=%d overrides --durable, so a power cut can lose acknowledged records"
+        message = "topic %s: flush.messages=%d lets a power cut lose acknowledged records"
         log.warning(message, topic, applied.flush_messages)
 
 

@@ -7,7 +7,7 @@ from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.move import NO_MOVE, Move
 from kstore.replica.one_source import take_standing
-from kstore.server.metadata.catalog import log_config
+from kstore.server.metadata.catalog import log_config, warn_if_not_durable
 from kstore.server.metadata.lost_logs import may_be_elected
 from kstore.server.metadata.tiered_refusals import refusal
 
@@ -29,6 +29,8 @@ def take_role(
     """Begins the leader epoch of `state`. `image` has the configuration. An error takes the replica offline."""
     replicas, now_ms = context.replicas, context.clock.now_ms()
     config = log_config(context.config, image.topic_config(key.topic))
+    if key.partition == 0 and key not in replicas.partitions:
+        warn_if_not_durable(key.topic, config, context.config)
     if (reason := refusal(context.config, image, key.topic)) is not None:
         effects = replicas.refuse(key, reason)
     elif state.leader == context.node_id:

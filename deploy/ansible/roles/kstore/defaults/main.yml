@@ -3,7 +3,7 @@ kstore_bundles: "{{ playbook_dir }}/../../dist"
 kstore_version: ""
 kstore_log_dirs: [/data/kafka-logs]
 kstore_properties: {}
-kstore_durable: false
+kstore_durable: true
 kstore_memory_max: 90%
 kstore_wait_s: 3600
 kstore_accept_data_loss: false

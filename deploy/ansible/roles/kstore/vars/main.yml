@@ -42,7 +42,7 @@ kstore_all_properties: >-
      | combine(kstore_default_properties, kstore_backend.always,
                store_switch, {'rsm.config.url': cluster_store} if cluster_store else {},
                kstore_secured_properties | combine(kstore_backend.secured) if cluster_is_secured | bool else {},
-               {'kstore.durable': 'true'} if kstore_durable | bool else {},
+               {} if kstore_durable | bool else {'kstore.durable': 'false'},
                kstore_properties, kstore_fixed_properties) }}
 
 kstore_secured_properties:
