@@ -5,6 +5,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from kstore._native.signals import uninterrupted
 
@@ -14,7 +15,7 @@ REPORT_SECONDS = 5
 
 
 def run_all(calls: Sequence[Callable[[], None]], threads: int, what: str) -> None:
-    """Runs all calls in `threads` threads, including this one. Raises the first error when all have ended.
+    """Runs all calls in up to `threads` threads, including this one. Raises the first error when all have ended.
 
     `what` is the word for the log: "loaded 10 of 20 partitions".
     """
@@ -52,8 +53,10 @@ def run_all(calls: Sequence[Callable[[], None]], threads: int, what: str) -> Non
 
 
 def _start(threads: list[threading.Thread]) -> None:
-    for thread in threads:
-        thread.start()
+    """Stops at the first thread that the system refuses (`ulimit -u`), because the caller can do all the work."""
+    with suppress(RuntimeError):
+        for thread in threads:
+            thread.start()
 
 
 def _join(threads: list[threading.Thread]) -> None:

@@ -26,6 +26,7 @@ from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.exposition import choose_encoder, gzip_accepted, make_wsgi_app
 
+from kstore.log.dirs.parallel import run_all
 from kstore.server.metrics.page import Encoder, write_page
 from kstore.server.network.binding import listening_sockets
 from kstore.server.time_slices import in_slices
@@ -160,10 +161,8 @@ class MetricsServer:
     def close(self) -> None:
         """Stops the server within half a second; a page that is being sent is broken off at the end of the process."""
         # Stop the servers in parallel, because each takes up to half a second to notice.
-        stops = [threading.Thread(target=server.shutdown) for server in self._servers]
-        for stop in stops:
-            stop.start()
-        for thread in (*stops, *self._threads):
+        run_all([server.shutdown for server in self._servers], len(self._servers), "stopped")
+        for thread in self._threads:
             thread.join()
         for server in self._servers:
             server.server_close()

@@ -10,9 +10,10 @@ import signal
 import socket
 from collections import deque
 from collections.abc import Callable
+from concurrent.futures import Executor
 from contextvars import Context
 from functools import partial
-from typing import Any, TypeVarTuple
+from typing import Any, TypeVar, TypeVarTuple
 
 from kstore._native.network.callbacks import Callbacks
 from kstore._native.network.poller import Poller
@@ -20,10 +21,13 @@ from kstore._native.system_clock import monotonic_s
 from kstore.server.lazy_threads import LazyThreads
 
 Arguments = TypeVarTuple("Arguments")
+Result = TypeVar("Result")
 
 # An upper limit for one sleep, which has to fit the system call.
 MAX_WAIT_S = 3600.0
 NAME_THREADS = 4
+# The most threads that asyncio gives a loop by default.
+WORK_THREADS = 32
 
 
 class PollerSelector(selectors.DefaultSelector):
@@ -52,6 +56,8 @@ class BrokerLoop(asyncio.SelectorEventLoop):
         self._waits = PollerSelector()
         # A slow name server and a hung disk must not take each other's threads.
         self._name_threads = LazyThreads("host-name", NAME_THREADS)
+        # asyncio's own executor fails if the system refuses a thread.
+        self._work_threads = LazyThreads("work", WORK_THREADS)
         self._handlers: dict[int, object] = {}
         self._completions: deque[Callable[[], object]] = deque()
         self._polled_readers: dict[int, Callable[[], object]] = {}
@@ -143,12 +149,18 @@ class BrokerLoop(asyncio.SelectorEventLoop):
             signal.set_wakeup_fd(-1)
         return True
 
+    def run_in_executor(
+        self, executor: Executor | None, func: Callable[[*Arguments], Result], *args: *Arguments
+    ) -> "asyncio.Future[Result]":
+        return super().run_in_executor(executor or self._work_threads, func, *args)
+
     async def getaddrinfo(self, host: bytes | str | None, port: bytes | str | int | None, **options: int) -> Any:
         return await self.run_in_executor(self._name_threads, partial(socket.getaddrinfo, host, port, **options))
 
     def close(self) -> None:
         for number in list(self._handlers):
             self.remove_signal_handler(number)
+        self._work_threads.shutdown()
         super().close()
         self._waits.callbacks.is_closed = True
         self._name_threads.close()
