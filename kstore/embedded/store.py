@@ -76,7 +76,9 @@ class StoreHost(LocalHost):
         self.config = with_broker_defaults(self.config, image, logs.node_id)
         logs.reconfigure(log_config(self.config, {}), producer_id_expiration_ms=self.config.producer_id_expiration_ms)
         elsewhere = leave_other_directories(logs, image)
-        logs.load_all(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
+        logs.load(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
+        logs.delete_strays(self.metadata.deleted_topic_ids, now_ms=now_ms)
+        logs.set_aside_strays()
         log_lost(lost_logs(logs, image.topics.values()))
         self.replicas = ReplicaManager(logs, broker_id=logs.node_id)
         self._effects = Effects(

@@ -161,6 +161,8 @@ class MetadataLog:
         self._unsnapshotted = unsnapshotted
         self._next_snapshot_ms = 0
         self.image = replay.image()
+        # The topics that were deleted between the last snapshot and this start.
+        self.deleted_topic_ids = replay.deleted_topic_ids(self.image)
         # This node's leader epoch, which is above every epoch in the log and in quorum-state.
         self.epoch = max(replay.epoch, log.latest_epoch, quorum.leader_epoch if quorum else 0) + 1
 

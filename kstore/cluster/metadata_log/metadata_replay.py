@@ -4,6 +4,8 @@ The control records with KRaft's version and voters are kept, because each snaps
 on its own refuses a log with other voters.
 """
 
+from collections import deque
+
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
 from kstore.cluster.image import ClusterImage
@@ -11,7 +13,7 @@ from kstore.cluster.records import NEWEST_METADATA_VERSION, ImageBuilder
 from kstore.errors import ConfigError, CorruptRecordError, KafkaError
 from kstore.model import TopicPartition
 from kstore.protocol.messages.control_records import KRaftVersionRecord, VotersRecord, decode_control_record
-from kstore.protocol.messages.metadata_records import decode_record
+from kstore.protocol.messages.metadata_records import RemoveTopicRecord, decode_record
 from kstore.steps import Steps, finish
 
 # Control record types (ControlRecordType.java).
@@ -20,6 +22,8 @@ KRAFT_VOTERS = 6
 
 # Kafka writes no larger batch (KafkaRaftClient.MAX_BATCH_SIZE_BYTES). A batch is read in one piece.
 MAX_BATCH_BYTES = 8 * 1024 * 1024
+# A broker under KRaft controllers follows the log for as long as it runs, so it remembers only the latest deletions.
+MAX_DELETED_TOPICS = 10_000
 
 
 class MetadataReplay:
@@ -34,6 +38,7 @@ class MetadataReplay:
         self.timestamp = 0
         # Control record type -> its original key and value.
         self.control: dict[int, tuple[bytes, bytes]] = {}
+        self._removed_ids: deque[bytes] = deque(maxlen=MAX_DELETED_TOPICS)
 
     @property
     def in_transaction(self) -> bool:
@@ -41,6 +46,10 @@ class MetadataReplay:
 
     def image(self) -> ClusterImage:
         return self._builder.build(offset=self.offset, epoch=self.epoch)
+
+    def deleted_topic_ids(self, image: ClusterImage) -> set[bytes]:
+        """The topics whose deletion was read. `image` still has those of an aborted or open transaction."""
+        return {topic_id for topic_id in self._removed_ids if topic_id not in image.topic_names}
 
     def take_image(self) -> tuple[ClusterImage, set[TopicPartition]]:
         """An image that later batches leave unchanged, and the partitions that differ from the last such image."""
@@ -79,6 +88,8 @@ class MetadataReplay:
             self._builder.apply(message, record.value)
         except KafkaError as error:
             raise type(error)(f"{self.source}: offset {record.offset}: {error}") from error
+        if isinstance(message, RemoveTopicRecord):
+            self._removed_ids.append(message.topic_id)
         level = self._builder.metadata_version
         if level > NEWEST_METADATA_VERSION:
             raise ConfigError(

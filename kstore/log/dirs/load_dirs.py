@@ -21,7 +21,7 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.checkpoints import Checkpoints
 from kstore.log.dirs.clean_shutdown import may_be_copy
 from kstore.log.dirs.parallel import run_all
-from kstore.log.dirs.strays import IsStray, Stray, read_topic_id
+from kstore.log.dirs.strays import NEW_LOG, IsStray, Stray, read_topic_id
 from kstore.log.file_table import (
     CLEAN_SHUTDOWN_FILE,
     CLEANER_OFFSET_CHECKPOINT,
@@ -37,8 +37,10 @@ from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
     DELETE_DIR_SUFFIX,
     FUTURE_DIR_SUFFIX,
+    LOG_SUFFIX,
     STRAY_DIR_SUFFIX,
     DiskDirectory,
+    file_name,
     parse_partition_dir_name,
 )
 from kstore.log.storage.disk_space import NO_SPACE
@@ -67,6 +69,13 @@ class PartitionDir(NamedTuple):
     # True after a crash if the checkpoint of the log starts has a valid checksum. The log may then end below its start.
     trusts_start: bool = False
     may_be_restored: bool = False
+
+    def is_new(self) -> bool:
+        """True after a crash if neither the files nor the checkpoints show that it has had records. Raises OSError."""
+        if self.clean_shutdown or self.recovery_point or self.high_watermark or self.log_start_offset:
+            return False
+        segments = (name for name in self.directory.names() if name.endswith(LOG_SUFFIX))
+        return all(name == file_name(0, LOG_SUFFIX) and not self.directory.size_of(name) for name in segments)
 
 
 class LogDirLoader:
@@ -264,13 +273,22 @@ class LogDirLoader:
             wait_for_disk(log, wait=True)  # before the checkpoints forget the loss
         return log
 
+    def _refuse_stray(self, found: PartitionDir) -> bool:
+        """True if the log is not to be loaded. Raises OSError."""
+        if self._is_stray is None:
+            return False
+        key, topic_id = found.topic_partition, read_topic_id(found.directory)
+        if not self._is_stray(key, NEW_LOG if topic_id is None and found.is_new() else topic_id):
+            return False
+        reason = "it has no topic id" if topic_id is None else "it belongs to no topic of this broker"
+        self.strays.append(Stray(found.log_dir, found.directory, key, reason, topic_id))
+        self.refused.append((key, topic_id))
+        return True
+
     def _load(self, found: PartitionDir) -> None:
         log_dir, directory, key = found.log_dir, found.directory, found.topic_partition
         try:
-            if self._is_stray is not None and self._is_stray(key, topic_id := read_topic_id(directory)):
-                reason = "it has no topic id" if topic_id is None else "it belongs to no topic of this broker"
-                self.strays.append(Stray(log_dir, directory, key, reason))
-                self.refused.append((key, topic_id))
+            if self._refuse_stray(found):
                 return
             log = self._open_and_check(found)
         except KafkaError as error:

@@ -8,7 +8,7 @@ import logging
 import os
 import time
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from kstore.errors import KafkaStorageError
@@ -16,6 +16,7 @@ from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork, LogStartsWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, detach, rename_for_delete
+from kstore.log.dirs.directory_sync import DirectorySyncWork
 from kstore.log.dirs.journal_replays import replay_journals
 from kstore.log.dirs.load_dirs import LogDirLoader
 from kstore.log.dirs.log_dirs import LogDirs
@@ -73,6 +74,8 @@ class LogTable:
         self.recovery_threads = recovery_threads or os.cpu_count() or 1
         self._deleted = DeletedPartitions(default_config.file_delete_delay_ms)
         self._checkpoints = Checkpoints(self.logs)
+        # The directories in which a partition was created or deleted since the last `begin_directory_syncs`.
+        self._unsynced_dirs: set[LogDir] = set()
         self._reported: set[str] = set()
         self._clean: dict[str, bool] = {}
         self.moves = LogMoves(self)
@@ -161,6 +164,22 @@ class LogTable:
         """`load` and `set_aside_strays`, for an owner that registers nowhere."""
         self.load(now_ms, config_for, is_stray)
         self.set_aside_strays()
+
+    def delete_strays(self, deleted_topic_ids: Container[bytes], *, now_ms: int) -> None:
+        """Finishes the deletions of topics that a crash has interrupted. To be called before `set_aside_strays`.
+
+        After a clean shutdown such a log is only set aside, because an administrator may have put it there.
+        """
+        unclean = self.unclean_dirs
+        strays, self._strays = self._strays, []
+        for stray in strays:
+            if stray.topic_id is None or stray.topic_id not in deleted_topic_ids or stray.log_dir not in unclean:
+                self._strays.append(stray)
+                continue
+            logger.info("%s: deleting the log, because its topic was deleted", stray.topic_partition)
+            with suppress(KafkaStorageError):  # logged by the log directory
+                if rename_for_delete(stray.log_dir, stray.directory, stray.topic_partition):
+                    self._deleted.add_directory(stray.log_dir, stray.directory, now_ms)
 
     def set_aside_strays(self) -> None:
         """Renames the directories that `load` has not used. To be called before a partition is created."""
@@ -270,6 +289,7 @@ class LogTable:
                 log_dir.io_error(f"creating the log of {topic_partition}", error)
                 continue
             self.logs[topic_partition] = log
+            self._unsynced_dirs.add(log_dir)
             if self._counts is not None:
                 self._counts[log_dir.path] += 1
             return log
@@ -385,6 +405,7 @@ class LogTable:
         if (place := self.not_loaded.pop(topic_partition, None)) is not None:
             log_dir, directory = place
             log_dir.changed_partitions[topic_partition] = None  # The checkpoints still have its entries.
+            self._unsynced_dirs.add(log_dir)
             if rename_for_delete(log_dir, directory, topic_partition):
                 self._deleted.add_directory(log_dir, directory, now_ms)
             if (offline := self._taken_offline.pop(topic_partition, None)) is not None:
@@ -413,6 +434,7 @@ class LogTable:
     def _removing(self, log: PartitionLog) -> Iterator[None]:
         """Takes a log out of the table, and closes its files after the block has renamed its directory."""
         del self.logs[log.topic_partition]
+        self._unsynced_dirs.add(log.log_dir)
         log.note_change()
         if self._counts is not None:
             self._counts[log.log_dir.path] -= 1
@@ -423,6 +445,11 @@ class LogTable:
                 if log.log_dir.writeback is not None:
                     log.log_dir.writeback.forget(segment._records)
                 segment.drop_handles()
+
+    def begin_directory_syncs(self) -> list[DirectorySyncWork]:
+        """Work that makes the partitions durable that were created or deleted since the last call."""
+        unsynced, self._unsynced_dirs = self._unsynced_dirs, set()
+        return [DirectorySyncWork(log_dir) for log_dir in self.live_dirs if log_dir in unsynced]
 
     def delete_later(self, log: PartitionLog, now_ms: int) -> None:
         """Removes the directory of a log that is no longer used, after `file.delete.delay.ms`."""

@@ -18,6 +18,9 @@ logger = logging.getLogger(__name__)
 
 # True if the partition, with this topic id or with none, is no replica of this broker.
 IsStray = Callable[[TopicPartition, bytes | None], bool]
+# What `IsStray` gets in place of a topic id if a crash has left a new log without its id and without records. Such a
+# log fits any topic of its name (rule durable-topics).
+NEW_LOG = b""
 
 
 class Stray(NamedTuple):
@@ -25,6 +28,7 @@ class Stray(NamedTuple):
     directory: Directory
     topic_partition: TopicPartition
     reason: str
+    topic_id: bytes | None = None
 
     def set_aside(self) -> None:
         """If the rename fails, the log directory goes offline."""

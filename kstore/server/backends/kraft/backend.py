@@ -49,6 +49,7 @@ from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.quotas.client_quotas import ClientQuotas
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
 from kstore.server.replication.full_disks import FullDisks
+from kstore.server.replication.replica_directories import sync_replica_directories
 from kstore.server.replication.replica_fetchers import ReplicaFetchers
 
 log = logging.getLogger(__name__)
@@ -133,6 +134,8 @@ class KraftBackend(ClusterBackend):
         await member.register(logs, self._incarnation)
         async with member.applying:
             check_strays(logs.refused, member.image, logs.node_id)
+            deleted_ids = member.observer.follower.replay.deleted_topic_ids(member.image)
+            logs.delete_strays(deleted_ids, now_ms=self._context.clock.now_ms())
             logs.set_aside_strays()
             await self._apply(None)
             member.apply = self._apply
@@ -164,6 +167,7 @@ class KraftBackend(ClusterBackend):
             self._report_offline()
         keys = set(all_partitions(context, image)) if changed is None else changed
         await apply_partitions(context, before, image, keys, self._directories.check)
+        await sync_replica_directories(context)
         if image.topic_names is not before.topic_names:
             self._apply_deletions(before, image)
         self._applied = image

@@ -12,6 +12,7 @@ from kstore.cluster.registrations import UNASSIGNED
 from kstore.errors import ConfigError
 from kstore.isolation import isolated
 from kstore.log.dirs.manager import IsStray
+from kstore.log.dirs.strays import NEW_LOG
 from kstore.model import TopicPartition
 from kstore.server.context import Context
 from kstore.server.metadata.lost_logs import may_be_elected
@@ -26,7 +27,9 @@ def stray_check(image: ClusterImage, node_id: int) -> IsStray:
 
     def is_stray(key: TopicPartition, topic_id: bytes | None) -> bool:
         state = image.partition(key)
-        return state is None or node_id not in state.replicas or topic_id not in (None, image.topics[key.topic].id)
+        if state is None or node_id not in state.replicas:
+            return True
+        return topic_id not in (None, NEW_LOG, image.topics[key.topic].id)
 
     return is_stray
 

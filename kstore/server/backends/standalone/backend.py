@@ -106,6 +106,7 @@ class StandaloneBackend(MetadataBackend):
         """Becomes the leader of all partitions. A partition that may have lost its tail gets a new leader epoch."""
         logs = self._context.replicas.logs
         log_lost(lost_logs(logs, self.metadata.image.topics.values()))
+        logs.delete_strays(self.metadata.deleted_topic_ids, now_ms=self._context.clock.now_ms())
         logs.set_aside_strays()
         await self._topics.start(self._topics.first_records)
         for log_dir in logs.live_dirs:

@@ -20,6 +20,7 @@ from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
+from kstore.log.dirs.strays import NEW_LOG
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import LOG_SUFFIX, parse_partition_dir_name
 from kstore.log.storage.log_dir import LogDir
@@ -127,7 +128,7 @@ def stray_check(image: ClusterImage) -> IsStray:
         topic = image.topics.get(topic_partition.topic)
         if topic is None or topic_partition.partition not in topic.partitions:
             return True
-        return topic_id is not None and topic_id != topic.id
+        return topic_id not in (None, NEW_LOG, topic.id)
 
     return is_stray
 

@@ -264,6 +264,15 @@ class Topics(Catalog):
         if deleted := [name for name in changed_keys(before.topics, after.topics) if name not in after.topics]:
             self._topics_deleted(deleted)
         self._effects.end_turn()
+        if self._config().is_durable:
+            await self._sync_directories()
+
+    async def _sync_directories(self) -> None:
+        """Makes the new and the deleted partitions durable before the change is confirmed (rule durable-topics)."""
+        loop, syncs = asyncio.get_running_loop(), self._replicas.logs.begin_directory_syncs()
+        await asyncio.gather(*(loop.run_in_executor(None, work.run) for work in syncs))
+        for work in syncs:
+            work.complete(self._clock.now_ms())
 
     def _steps(self, before: ClusterImage, after: ClusterImage, *, starting: bool) -> Iterator[None]:
         """Deletes removed partitions, and leads each partition that is new or has a new epoch. Yields after each one.

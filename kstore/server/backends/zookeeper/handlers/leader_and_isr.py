@@ -13,6 +13,7 @@ from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
 from kstore.server.backends.zookeeper.leftover_logs import make_way
 from kstore.server.context import Context
+from kstore.server.replication.replica_directories import sync_replica_directories
 from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices
 
@@ -62,6 +63,7 @@ async def answer(context: Context, asked: LeaderAndIsrRequest) -> LeaderAndIsrRe
         topics.append(LeaderAndIsrResponse.LeaderAndIsrTopicError(topic_id=topic.topic_id, partition_errors=errors))
     handler.confirm_registration(asked)
     context.effects.end_turn()
+    await sync_replica_directories(context)
     return LeaderAndIsrResponse(topics=topics)
 
 

@@ -18,6 +18,7 @@ from kstore.protocol.messages.stop_replica import StopReplicaRequest, StopReplic
 from kstore.server.backends.zookeeper.backend import member_of
 from kstore.server.backends.zookeeper.handlers.addressee import is_addressee, refuse
 from kstore.server.context import Context
+from kstore.server.replication.replica_directories import sync_replica_directories
 from kstore.server.responses.respond import respond_later
 from kstore.server.time_slices import TimeSlices
 
@@ -52,6 +53,7 @@ async def answer(context: Context, asked: StopReplicaRequest) -> StopReplicaResp
     except (StaleControllerEpochError, StaleBrokerEpochError) as error:
         return StopReplicaResponse(error_code=error.code)
     context.effects.end_turn()
+    await sync_replica_directories(context)
     return StopReplicaResponse(partition_errors=errors)
 
 
