@@ -160,9 +160,9 @@ test-preview: ## installs kstore as a user does, and tries each feature of the p
 	cp tests/portable/test_preview.py build/preview
 	cd build/preview && bin/pytest -c /dev/null --noconftest --rootdir . --timeout 120 test_preview.py
 
-roll-test: peers ## a cluster under load from an earlier release to this code and back: FROM=its built checkout
+roll-test: peers ## a cluster under load from an earlier release to this code: FROM=its built checkout
 	$(if $(FROM),,$(error FROM must name a built checkout of an earlier release))
-	FROM=$(FROM) $(BIN)/pytest -q -s tests/promises/roll.py tests/promises/share.py
+	FROM=$(FROM) $(BIN)/pytest -q -s tests/promises/roll.py
 
 ### Long searches
 

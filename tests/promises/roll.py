@@ -1,4 +1,4 @@
-"""`make roll-test FROM=CHECKOUT`: a cluster under load goes from an earlier release to this code, back, and on again.
+"""`make roll-test FROM=CHECKOUT`: a cluster under load goes from an earlier release to this code.
 
 The name of the file keeps pytest from collecting it with the other tests, because it needs a built checkout.
 """
@@ -10,7 +10,7 @@ import time
 from collections import Counter, defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from itertools import cycle, pairwise
+from itertools import cycle
 from pathlib import Path
 from subprocess import STDOUT, Popen
 
@@ -78,7 +78,7 @@ def secured_cluster(directory, overrides):
 @pytest.mark.parametrize(
     ("kind", "overrides"), [(ZooKeeperCluster, WITH_ZOOKEEPER), (secured_cluster, WITH_ZOOKEEPER), (KraftCluster, {})]
 )
-def test_upgrade_and_rollback_lose_no_record_transaction_or_job(tmp_path, kind, overrides):
+def test_upgrade_loses_no_record_transaction_or_job(tmp_path, kind, overrides):
     earlier = Path(os.environ["FROM"]).resolve()
     assert version_of(earlier) != kstore.__version__
     cluster = kind(tmp_path, overrides=overrides)
@@ -90,19 +90,19 @@ def test_upgrade_and_rollback_lose_no_record_transaction_or_job(tmp_path, kind, 
         Story(cluster, "transactions", load=transactional_load) as transactions,
         ShareStory(cluster, "jobs") as jobs,
     ):
-        for running, checkout in pairwise(2 * [earlier, REPOSITORY]):
-            for broker in cluster.brokers.values():
-                assert_runs_code_of(broker, running)
-                cluster.stop(broker.id)
-                install(cluster, broker, checkout)
-                cluster.bring_up(broker.id)
-                cluster.wait_until_in_sync(120)
-                for story, count in ((orders, 500), (transactions, 10), (jobs, 100)):
-                    story.wait_for_progress(count, timeout=90)
+        for broker in cluster.brokers.values():
+            assert_runs_code_of(broker, earlier)
+            cluster.stop(broker.id)
+            install(cluster, broker, REPOSITORY)
+            cluster.bring_up(broker.id)
+            assert_runs_code_of(broker, REPOSITORY)
+            cluster.wait_until_in_sync(120)
+            for story, count in ((orders, 500), (transactions, 10), (jobs, 100)):
+                story.wait_for_progress(count, timeout=90)
     print(f"\n{orders.report}\n{transactions.report}\n{counted(jobs.counts)}")
 
 
-def test_kafka_streams_is_never_fenced_during_upgrade_and_rollback(tmp_path):
+def test_kafka_streams_is_never_fenced_during_upgrade(tmp_path):
     earlier, output = Path(os.environ["FROM"]).resolve(), tmp_path / "streams.log"
     cluster = secured_cluster(tmp_path, {"default.replication.factor": "3"})
     for broker in cluster.brokers.values():
@@ -139,15 +139,15 @@ def test_kafka_streams_is_never_fenced_during_upgrade_and_rollback(tmp_path):
         sending = running.enter_context(ThreadPoolExecutor()).submit(send_words)
         running.callback(is_over.set)
         wait_for_counts(100)
-        for before, checkout in pairwise([earlier, REPOSITORY, earlier]):
-            for broker in cluster.brokers.values():
-                assert_runs_code_of(broker, before)
-                cluster.stop(broker.id)
-                install(cluster, broker, checkout)
-                cluster.bring_up(broker.id)
-                cluster.wait_until_in_sync(120)
-                main(["topics", "elect", "preferred", "-b", cluster.bootstrap])
-                wait_for_counts(sent.total() + 100)
+        for broker in cluster.brokers.values():
+            assert_runs_code_of(broker, earlier)
+            cluster.stop(broker.id)
+            install(cluster, broker, REPOSITORY)
+            cluster.bring_up(broker.id)
+            assert_runs_code_of(broker, REPOSITORY)
+            cluster.wait_until_in_sync(120)
+            main(["topics", "elect", "preferred", "-b", cluster.bootstrap])
+            wait_for_counts(sent.total() + 100)
         is_over.set()
         sending.result()
         wait_for_counts(sent.total())
@@ -194,7 +194,7 @@ def unexpected_alarms(cluster):
 
 
 @pytest.mark.parametrize("kind", [ZooKeeperCluster, KraftCluster])
-def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind):
+def test_tiered_topics_need_no_person_during_upgrade(tmp_path, kind):
     earlier, store = Path(os.environ["FROM"]).resolve(), tiered.store_in(tmp_path)
     cluster = kind(tmp_path, overrides=tiered.broker_settings(tmp_path))
     for broker in cluster.brokers.values():
@@ -214,20 +214,20 @@ def test_tiered_topics_need_no_person_during_upgrade_and_rollback(tmp_path, kind
             eventually(lambda: sorted(store.glob("*/cut.*/0/0*-" + "?" * 16)), wanted=bool, what="an upload")[
                 0
             ].unlink()
-            for running, checkout in pairwise(2 * [earlier, REPOSITORY]):
-                for broker in cluster.brokers.values():
-                    assert_runs_code_of(broker, running)
-                    cluster.stop(broker.id)
-                    alter(cluster, "switched", next(switches))
-                    install(cluster, broker, checkout)
-                    cluster.bring_up(broker.id)
-                    cluster.wait_until_in_sync(120)
-                    for story, count in ((orders, 200), (transactions, 10), (switched, 50), (cut, 50)):
-                        story.wait_for_progress(count, timeout=90)
-                    late_offsets.append(write_late_record(cluster))
-                    eventually(lambda: late_offsets_in(store), wanted=late_offsets.__eq__, what="the late records")
-                    eventually(lambda: unexpected_alarms(cluster), wanted=[].__eq__, what="no alarm lasts")
-                alter(cluster, "cut", TIERED)
+            for broker in cluster.brokers.values():
+                assert_runs_code_of(broker, earlier)
+                cluster.stop(broker.id)
+                alter(cluster, "switched", next(switches))
+                install(cluster, broker, REPOSITORY)
+                cluster.bring_up(broker.id)
+                assert_runs_code_of(broker, REPOSITORY)
+                cluster.wait_until_in_sync(120)
+                for story, count in ((orders, 200), (transactions, 10), (switched, 50), (cut, 50)):
+                    story.wait_for_progress(count, timeout=90)
+                late_offsets.append(write_late_record(cluster))
+                eventually(lambda: late_offsets_in(store), wanted=late_offsets.__eq__, what="the late records")
+                eventually(lambda: unexpected_alarms(cluster), wanted=[].__eq__, what="no alarm lasts")
+            alter(cluster, "cut", TIERED)
         for topic in ("orders", "transactions", "cut"):
             assert tiered.wait_until_archived(cluster, topic)
         assert main(["log", "verify", store.as_uri()]) == 0

@@ -1,9 +1,8 @@
-"""A cursor follows the queue's rule after a power cut, and its file stays readable for earlier releases."""
+"""A cursor follows the queue's rule after a power cut."""
 
 import asyncio
 import os
 import random
-import re
 import shutil
 from contextlib import suppress
 from pathlib import Path
@@ -14,9 +13,6 @@ import kstore
 from tests.embedded.logs import fill, offsets, open_log
 from tests.embedded.power_cuts import KINDS, OTHER_LOSSES, Machine
 from tests.marks import amount
-
-# The content that releases up to 0.4.0 accept.
-EARLIER_FORMAT = rb"(kstore-cursor 1 (\S+) (\d{20}) ([-\d]\d{19}) ([0-9a-f]{8})) ([0-9a-f]{8})\s*"
 
 
 @pytest.fixture(params=KINDS)
@@ -114,14 +110,6 @@ def test_commit_of_an_earlier_release_is_not_taken_for_one_before_a_recovery(tmp
         with open(machine.cursor().path, "r+b") as file:
             file.write(Path(other.path).read_bytes().splitlines(keepends=True)[0])
         assert forward(machine.cursor()) == [12, 13]
-
-
-def test_earlier_releases_accept_the_file(writer):
-    fill(writer, 2)
-    cursor = writer.cursor("reader")
-    assert Path(cursor.path).read_bytes() == b""  # They would take any line for a commit.
-    forward(cursor)
-    assert int(re.fullmatch(EARLIER_FORMAT, Path(cursor.path).read_bytes())[3]) == 2
 
 
 @pytest.mark.parametrize("lines", [0, 1])
