@@ -76,6 +76,7 @@ def test_batches_after_the_loss_of_the_session_are_refused(broker, monkeypatch):
 
 def test_stop_lets_a_request_finish_its_slices_and_respond(broker, monkeypatch):
     monkeypatch.setattr(listener, "LAST_TURNS_S", 60)
+    monkeypatch.setattr("kstore.server.app.LAST_FLUSHES_S", 60)
     actions = iter([broker.begin_stop])
     between_slices(monkeypatch, lambda: next(actions, bool)())
     with Client(broker.port) as client:
