@@ -36,6 +36,10 @@ from tests.judge.java import wait_until
 Result = TypeVar("Result")
 
 TIMEOUT_S = 30
+# For tests of background flushes, and for those that expect an append to take effect within its turn of the loop.
+UNFLUSHED = {"kstore.durable": "false"}
+# The same for one topic, as an argument of `Client.create_topic`.
+UNFLUSHED_TOPIC = {"flush_messages": str(2**63 - 1)}
 # Under the sanitizer, a broker with 10,000 partitions needs half a minute to close.
 STOP_TIMEOUT_S = 180
 

@@ -77,7 +77,8 @@ class SingleOwner(Owner):
 
 class BrokerOwner(Owner):
     def _open(self) -> None:
-        self.opened = kstore.Broker(self.path, clock=self.clock)
+        # The year appends markers directly to the partition, and reads them at once.
+        self.opened = kstore.Broker(self.path, clock=self.clock, durable=False)
         self.manager = self.opened._host.app.context.replicas.logs
         self._open_topics()
 

@@ -125,7 +125,7 @@ def test_partitions_are_closed_cleanly_although_the_metadata_log_is_not(start_br
 
 def logs_under(tmp_path, *overrides):
     """The logs of a broker with these overrides, which has one partition with one record and a sealed segment."""
-    logs = open_logs(ServerConfig.from_arguments(str(tmp_path), 9092, overrides))
+    logs = open_logs(ServerConfig.from_arguments(str(tmp_path), 9092, ["kstore.durable=false", *overrides]))
     logs.load_all(0)
     logs.run_due(0)
     log = logs.get_or_create(TopicPartition("t", 0), now_ms=0)

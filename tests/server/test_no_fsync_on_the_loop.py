@@ -20,7 +20,7 @@ from kstore.server.app import App
 from kstore.server.waiting.disk_threads import BACKGROUND_THREADS, DiskWork
 from kstore.testing import EphemeralCluster
 from kstore.testing.waiting import wait_for
-from tests.fix_broker import Client, StartBroker, batch, produce_request
+from tests.fix_broker import UNFLUSHED, Client, StartBroker, batch, produce_request
 
 OFTEN = {
     "log.retention.check.interval.ms": "1",
@@ -79,7 +79,7 @@ def test_snapshots_of_earlier_flushes_are_unlinked_in_a_thread(start_broker: Sta
         unlink(path, **options)
 
     monkeypatch.setattr(os, "unlink", note_and_unlink)
-    broker = start_broker(overrides=OFTEN)
+    broker = start_broker(overrides=OFTEN | UNFLUSHED)
     with broker.connect() as client:
         client.create_topic("t", retention_ms="-1")
         for number in range(2):

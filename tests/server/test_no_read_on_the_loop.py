@@ -8,7 +8,7 @@ import pytest
 from kstore._native.requests.coordinator_append import CoordinatorAppend
 from kstore.clock import ManualClock
 from kstore.model import TopicPartition
-from tests.fix_broker import batch, records_in
+from tests.fix_broker import UNFLUSHED, batch, records_in
 from tests.fix_cold import evict, nothing_read_by_this_thread
 from tests.server.quotas.requests import set_quota
 
@@ -22,9 +22,9 @@ HOUR_MS = 3_600_000
 class Scene:
     """A partition whose indexes have entries in their files, and more in memory."""
 
-    def __init__(self, start_broker, path, **config):
+    def __init__(self, start_broker, path, overrides=None, **config):
         self.clock = ManualClock()
-        self.broker = start_broker(path, clock=self.clock)
+        self.broker = start_broker(path, clock=self.clock, overrides=overrides)
         self.client = self.broker.connect()
         self.client.create_topic(KEY.topic, segment_bytes=str(SEGMENT_BYTES), index_interval_bytes="1", **config)
         self.log = self.broker.call(lambda app: app.context.replicas.get(*KEY).log)
@@ -72,7 +72,8 @@ def test_appends_that_fill_a_page_of_the_indexes(scene):
         scene.produce(600)
 
 
-def test_periodic_flush(scene):
+def test_periodic_flush(start_broker, cold_path):
+    scene = Scene(start_broker, cold_path, UNFLUSHED)
     with scene.cold():
         scene.pass_time(120_000)
     index = scene.log.segments.active.offset_index

@@ -13,7 +13,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.replica.fetcher import Fetcher, FetchLimits
 from kstore.server.handlers.fetch import create_handler
-from tests.fix_broker import Broker, batch, records_in
+from tests.fix_broker import UNFLUSHED, Broker, batch, records_in
 
 NONE, TOO_LARGE, NOT_ENOUGH_REPLICAS, INVALID_TIMESTAMP, INVALID_RECORD, POLICY_VIOLATION = 0, 10, 19, 32, 87, 44
 STORAGE_ERROR = 56
@@ -75,7 +75,7 @@ class Topic:
 @pytest.fixture
 def topic(start_broker):
     clock = ManualClock(NOW)
-    return Topic(start_broker(clock=clock), clock)
+    return Topic(start_broker(clock=clock, overrides=UNFLUSHED), clock)
 
 
 @shows("segment.bytes")

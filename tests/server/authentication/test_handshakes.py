@@ -13,7 +13,7 @@ import pytest
 
 from kstore.protocol.messages.api_versions import ApiVersionsRequest
 from kstore.server.authentication import handshakes, places
-from tests.fix_broker import TIMEOUT_S, batch, fetch_request, frame, produce_request, records_in
+from tests.fix_broker import TIMEOUT_S, UNFLUSHED_TOPIC, batch, fetch_request, frame, produce_request, records_in
 from tests.fix_cold import evict_file
 from tests.fix_tls import StartSecured, connect, is_served, log_in, principal
 from tests.judge.secured_listeners import Pki
@@ -163,7 +163,7 @@ def test_pipelined_requests_of_all_sizes(start_secured: StartSecured, pki: Pki, 
     context.maximum_version = version
     values = [rng.randbytes(int(2 ** rng.uniform(0, 19.9))) for _ in range(100)]
     with connect(start_secured(), "OPTIONAL", context) as client:
-        client.create_topic("t")
+        client.create_topic("t", **UNFLUSHED_TOPIC)
         for value in values:
             client.send(produce_request({("t", 0): batch(value)}), 9)
         for _ in range(3):

@@ -114,7 +114,7 @@ def test_a_group_record_that_is_too_large_is_refused(start):
 
 
 def test_offset_commit_waits_for_the_flush_with_flush_messages(start):
-    broker, client = start(log__flush__interval__messages="1")
+    broker, client = start(kstore__durable="false", log__flush__interval__messages="1")
     member = Member(client, "g")
     for offset in range(3):
         assert member.commit({("orders", 0): offset}) == {("orders", 0): NONE}
@@ -330,7 +330,7 @@ def test_a_topic_of_offsets_that_a_client_made_is_used(start_broker):
 
 def test_groups_are_loaded_whole_while_their_partition_moves_to_another_directory(start, tmp_path):
     """A move deletes the old files during the load. That must not fail the load or the log directory."""
-    broker, client = start(log__dirs=f"{tmp_path / 'a'},{tmp_path / 'b'}")
+    broker, client = start(kstore__durable="false", log__dirs=f"{tmp_path / 'a'},{tmp_path / 'b'}")
     for offset in range(5):
         Member(client, f"g{offset}").commit({("orders", 0): offset})
 

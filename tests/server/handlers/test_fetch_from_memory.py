@@ -15,7 +15,7 @@ from kstore import errors
 from kstore.log.partition.append import COORDINATOR
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
-from tests.fix_broker import batch, fetch_request, records_in
+from tests.fix_broker import UNFLUSHED_TOPIC, batch, fetch_request, records_in
 from tests.log.build import marker
 from tests.server.handlers.own_topic import LONG_MS, TOPIC_IDS_FROM, Story
 
@@ -29,8 +29,8 @@ UNKNOWN_TOPIC_ID = errors.UnknownTopicIdError.code
 def tell_twice(broker):
     """Tells a story with and without memory, and compares. Returns the number of reads that memory served."""
 
-    def tell_once(tale, *, uses_memory):
-        with closing(Story(broker)) as story:
+    def tell_once(tale, configs, *, uses_memory):
+        with closing(Story(broker, **configs)) as story:
             # A log keeps its appends in memory from its first fetch on.
             story.fetch({0: 0, 1: 0, 2: 0})
             ring = broker.call(lambda app: app.context.replicas.get(story.topic, 0).log.recent)
@@ -42,9 +42,9 @@ def tell_twice(broker):
                 ring.largest_kept = largest_kept
             return (story.comparable_frames(), story.counters()), ring.reads - reads
 
-    def tell(tale):
-        outcome, from_memory = tell_once(tale, uses_memory=True)
-        assert tell_once(tale, uses_memory=False) == (outcome, 0)
+    def tell(tale, **configs):
+        outcome, from_memory = tell_once(tale, configs, uses_memory=True)
+        assert tell_once(tale, configs, uses_memory=False) == (outcome, 0)
         return from_memory
 
     return tell
@@ -347,4 +347,4 @@ def test_records_that_were_truncated_are_not_returned(tell_twice):
         story.produce(batch(b"c"))
         assert story.client.values(story.topic, 1) == [b"c"]
 
-    assert tell_twice(tale) == 2
+    assert tell_twice(tale, **UNFLUSHED_TOPIC) == 2

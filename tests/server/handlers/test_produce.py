@@ -22,7 +22,7 @@ from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from kstore.protocol.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from kstore.protocol.messages.init_producer_id import InitProducerIdRequest
 from kstore.protocol.messages.produce import ProduceRequest
-from tests.fix_broker import batch, fetch_request, frame, produce_request, records_in
+from tests.fix_broker import UNFLUSHED, batch, fetch_request, frame, produce_request, records_in
 
 NONE, CORRUPT, UNKNOWN_TOPIC, TIMED_OUT, TOO_LARGE, TOO_LONG = 0, 2, 3, 7, 10, 18
 NOT_ENOUGH_REPLICAS, INVALID_ACKS, INVALID_TIMESTAMP, NOT_LEADER, INVALID_TOPIC = 19, 21, 32, 6, 17
@@ -584,7 +584,8 @@ def test_a_flush_wakes_a_waiting_consumer(broker, client, held_flush):
     assert answer.responses[0].partitions[0].high_watermark == 1
 
 
-def test_a_flush_that_breaks_is_a_storage_error(client, monkeypatch):
+def test_a_flush_that_breaks_is_a_storage_error(start_broker, monkeypatch):
+    client = start_broker(overrides=UNFLUSHED).connect()  # It has no journal, so each flush is a job.
     client.create_topic("breaks", flush_messages="1")
     assert client.produce("breaks", GOOD).error_code == NONE
     monkeypatch.setattr(FlushJob, "run", lambda job: 1 / 0)

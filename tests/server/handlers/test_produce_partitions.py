@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kstore import errors
-from tests.fix_broker import batch, produce_request
+from tests.fix_broker import UNFLUSHED, UNFLUSHED_TOPIC, batch, produce_request
 from tests.server.handlers.own_topic import Story, appended
 from tests.server.handlers.test_produce import CODECS, LARGE
 from tests.server.transactions.test_transactions import ABORTABLE, TransactionalProducer
@@ -95,6 +95,7 @@ def test_only_batches_of_the_open_transaction_are_appended(make_story, version):
         assert producer.produce(0, b"plain", version=version, transactional=False) == refused
         assert producer.end(commit=commit) == NONE
         story.broker.wait_for(lambda app: story.partition(app).log.first_unstable_offset < 0)
+        producer.wait_until_ended()
     assert story.stored() == [b"x"] * (9 if version >= ADDITION_FROM else 6)
 
 
@@ -148,7 +149,7 @@ def make_read_only(file):
 
 @pytest.mark.parametrize("failing", [0, 1, 2])
 def test_failed_write_within_a_request_acknowledges_only_batches_in_files(start_broker, failing):
-    broker = start_broker()
+    broker = start_broker(overrides=UNFLUSHED)
     story = Story(broker)
     story.produce(*[batch(b"first")] * 3)
     files = [next(Path(broker.config.log_dirs[0], f"{story.topic}-{n}").glob("*.log")) for n in range(3)]
@@ -160,7 +161,7 @@ def test_failed_write_within_a_request_acknowledges_only_batches_in_files(start_
 
 
 def test_produce_without_acks_has_no_response(make_story):
-    story = make_story()
+    story = make_story(**UNFLUSHED_TOPIC)
     for value in (b"a", b"b", b"c"):
         story.client.send(produce_request({(story.topic, 0): batch(value)}, acks=0), 9, answered=False)
     assert story.client.values(story.topic) == [b"a", b"b", b"c"]

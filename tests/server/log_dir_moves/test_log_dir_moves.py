@@ -213,7 +213,7 @@ def test_a_copy_catches_up_with_a_replica_that_is_written_to_in_every_turn(
     start: Any, tmp_path: Path, size: int, per_turn: int
 ) -> None:
     """The move must complete although the replica has grown each time its copy is checked."""
-    client = (broker := start()).connect()
+    client = (broker := start(kstore_durable="false")).connect()
     client.create_topic("t")
     for _ in range(10):
         client.produce("t", batch(bytes(400_000), key=None))
@@ -391,7 +391,7 @@ def test_replica_moves_while_its_records_are_deleted(
 def test_replica_may_change_during_the_last_flush_of_its_copy(
     start: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, what: str
 ) -> None:
-    client = (broker := start()).connect()
+    client = (broker := start(kstore_durable="false")).connect()
     client.create_topic("t")
     for value in (b"a", b"b", b"c"):
         client.produce("t", batch(value, key=None))

@@ -11,7 +11,7 @@ from kstore.clock import ManualClock
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from tests.chaos.cluster import eventually
 from tests.embedded.programs import run_program
-from tests.fix_broker import batch, fetch_request, produce_request
+from tests.fix_broker import UNFLUSHED_TOPIC, batch, fetch_request, produce_request
 from tests.fix_metrics import collect
 from tests.judge.heartbeats import JOIN, GroupClient
 from tests.server.handlers.raw_member import Member
@@ -139,7 +139,7 @@ def test_flushes_are_timed(client, ask):
 
 
 def test_metrics_describe_the_last_compaction(broker, client, ask):
-    client.create_topic("compacted", cleanup_policy="compact")
+    client.create_topic("compacted", cleanup_policy="compact", **UNFLUSHED_TOPIC)
     for _ in range(4):
         client.produce("compacted", batch(b"x", key=b"k"))
 

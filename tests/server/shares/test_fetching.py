@@ -14,7 +14,7 @@ from kstore.server import time_slices
 from kstore.server.metrics.share_metrics import share_metrics
 from kstore.server.shares import state_client
 from kstore.server.shares.letter_batches import OMISSION, TOO_LARGE
-from tests.fix_broker import records_in
+from tests.fix_broker import UNFLUSHED, records_in
 from tests.fix_metrics import families
 from tests.judge.java import free_port
 from tests.server.access.requests import ask, error_codes
@@ -307,7 +307,7 @@ def test_burst_of_acknowledgements_is_stored_after_its_client_has_left(broker, n
 
 
 def test_stop_stores_the_acknowledgements_that_wait_in_a_burst(start_broker, new_queue, monkeypatch, tmp_path):
-    broker = start_broker(tmp_path, overrides=SMALL)
+    broker = start_broker(tmp_path, overrides=SMALL | UNFLUSHED)
     queue = new_queue(broker.port, partitions=3)
     for index in range(3):
         queue.produce(1, partition=index)

@@ -5,13 +5,13 @@ from kstore.coordinator.writes import Marker, ProducerEpoch
 from kstore.errors import NONE, InvalidProducerEpochError, NotLeaderOrFollowerError, UnknownTopicOrPartitionError
 from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from kstore.server.transactions.marker_appends import MarkerAppends
-from tests.fix_broker import batch, produce_request
+from tests.fix_broker import UNFLUSHED_TOPIC, batch, produce_request
 from tests.server.handlers.test_produce import follower_fetches, with_follower
 
 
 def test_partition_that_waits_delays_no_other(broker, client):
     topic, reports = "markers.waiting", []
-    client.create_topic(topic, 4)
+    client.create_topic(topic, 4, **UNFLUSHED_TOPIC)
     # The first append to a log waits for the disk.
     client.ask(produce_request({(topic, index): batch(b"first") for index in range(4)}), 9)
     for index in (1, 2, 3):
@@ -40,7 +40,7 @@ def test_partition_that_waits_delays_no_other(broker, client):
 
 def test_response_waits_for_all_markers_and_has_one_entry_for_each_producer(broker, client):
     topic = "markers.response"
-    client.create_topic(topic, 3)
+    client.create_topic(topic, 3, **UNFLUSHED_TOPIC)
     with_follower(broker, topic, partition=1)
 
     def marker(epoch, *indexes):

@@ -36,7 +36,7 @@ from kstore.protocol.messages.write_txn_markers import WriteTxnMarkersRequest
 from kstore.replica.peer_questions import marker_client_id
 from kstore.server.descriptors import raise_descriptor_limit
 from kstore.server.metrics.transaction_metrics import partition_transactions
-from tests.fix_broker import batch, produce_request
+from tests.fix_broker import UNFLUSHED, batch, produce_request
 from tests.fix_metrics import families
 from tests.judge.java import wait_until
 from tests.server.handlers.raw_member import Member
@@ -98,6 +98,15 @@ class TransactionalProducer:
     def end(self, *, commit, version=4):
         return self.client.ask(EndTxnRequest(committed=commit, **self.identity), version).error_code
 
+    def wait_until_ended(self):
+        """The markers are written and flushed after the response to EndTxn."""
+        request = DescribeTransactionsRequest(transactional_ids=[self.name])
+
+        def has_ended():
+            return not self.client.ask(request, 0).transaction_states[0].transaction_state.startswith("Prepare")
+
+        wait_until(has_ended, timeout=30, what="the transaction has ended", interval=0.002)
+
 
 def committed_values(client):
     """Returns the values of partition 0 that a consumer with `read_committed` delivers."""
@@ -116,7 +125,8 @@ def committed_values(client):
 
 @pytest.fixture
 def client(start_broker):
-    overrides = {"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
+    """Its broker does not flush, so a transaction has ended by the time of the next request."""
+    overrides = UNFLUSHED | {"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
     client = start_broker(overrides=overrides).connect()
     client.create_topic("orders", 2)
     return client
@@ -310,6 +320,7 @@ def test_transactions_survive_a_restart(start_broker):
     broker.wait_for(lambda app: all(each.shard.is_loaded for each in app.context.transactions._runners.values()))
     producer.client = broker.connect()
     assert producer.end(commit=True) == NONE
+    producer.wait_until_ended()
     assert committed_values(producer.client) == [b"kept"]
 
 
@@ -371,6 +382,7 @@ def test_damaged_records_of_the_coordinator_are_passed_over(start_broker):
         "t"
     ]
     assert producer.end(commit=True) == NONE
+    producer.wait_until_ended()
     assert committed_values(producer.client) == [b"kept"]
 
 

@@ -11,7 +11,7 @@ from kstore.log.partition.flush_job import FlushJob
 from kstore.replica.log_copy import append_to_copy
 from kstore.replica.partition import Partition
 from kstore.server.app import App
-from tests.fix_broker import StartBroker, batch, produce_request
+from tests.fix_broker import UNFLUSHED, StartBroker, batch, produce_request
 
 
 async def flush_follower(app: App, partition: Partition) -> None:
@@ -55,7 +55,7 @@ def test_a_request_that_arrives_as_a_flush_ends_gets_a_new_flush(
 
 
 def test_many_producers_that_wait_for_the_disk_are_all_answered(start_broker: StartBroker) -> None:
-    broker = start_broker()
+    broker = start_broker(overrides=UNFLUSHED)
     clients = [broker.connect() for _ in range(4)]
     clients[0].create_topic("t", flush_messages="1")
     for _ in range(100):

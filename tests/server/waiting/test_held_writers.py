@@ -8,7 +8,7 @@ from confluent_kafka.admin import AdminClient
 
 from kstore.testing import EphemeralCluster
 from kstore.testing.waiting import wait_for
-from tests.fix_broker import Client, batch, produce_request
+from tests.fix_broker import UNFLUSHED, Client, batch, produce_request
 from tests.fix_writeback import LIMIT_BYTES, WAIT_S, slow_disk
 
 LARGE, COUNT = bytes(200_000), 50
@@ -19,7 +19,7 @@ def produce_much(client, topic):
 
 
 def test_large_producer_waits_and_a_small_one_of_its_partition_does_not(start_broker):
-    broker = start_broker()
+    broker = start_broker(overrides=UNFLUSHED)
     with broker.connect() as large, broker.connect() as small, ThreadPoolExecutor() as threads, slow_disk() as disk:
         small.create_topic("t")
         offsets = threads.submit(produce_much, large, "t")
@@ -31,7 +31,7 @@ def test_large_producer_waits_and_a_small_one_of_its_partition_does_not(start_br
 
 
 def test_requests_of_a_held_producer_that_has_left_are_appended_in_order(start_broker):
-    broker, values = start_broker(), [b"%d" % number for number in range(20)]
+    broker, values = start_broker(overrides=UNFLUSHED), [b"%d" % number for number in range(20)]
     with broker.connect() as client, broker.connect() as reader, slow_disk() as disk:
         client.create_topic("t", 2)
         assert client.produce("t", batch(LARGE), partition=1).error_code == 0
