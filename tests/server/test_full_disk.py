@@ -17,7 +17,7 @@ from kstore.protocol.messages.metadata import MetadataRequest
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
 from tests.chaos.cluster import eventually
 from tests.chaos.disk import REAL_FILE_SYSTEMS, fill, small_disk, why_no_small_disk
-from tests.fix_broker import Client, batch
+from tests.fix_broker import UNFLUSHED, Client, batch
 from tests.judge.kstore import KstoreServer
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(why_no_small_disk() is not None, reason=str(why_no_small_disk()))]
@@ -35,9 +35,10 @@ def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
 
 
 @pytest.fixture
-def server(disk: Path) -> Iterator[KstoreServer]:
+def server(request: pytest.FixtureRequest, disk: Path) -> Iterator[KstoreServer]:
     """It has the topics `large`, with 10 MB in its active segment, and `small`. Its disk is full."""
-    with KstoreServer(disk, overrides={"log.retention.ms": "-1", "offsets.topic.num.partitions": "1"}) as started:
+    overrides = {"log.retention.ms": "-1", "offsets.topic.num.partitions": "1", **getattr(request, "param", {})}
+    with KstoreServer(disk, overrides=overrides) as started:
         with Client(started.port) as client:
             client.create_topic("large")
             client.create_topic("small")
@@ -107,6 +108,7 @@ def test_space_is_freed_after_restarts_on_a_full_disk(server: KstoreServer, disk
         wait_for_append(client, "small")
 
 
+@pytest.mark.parametrize("server", [UNFLUSHED], ids=["unflushed"], indirect=True)
 def test_broker_without_a_reserve_serves_reads_and_reports_its_unclean_stop(server: KstoreServer, disk: Path) -> None:
     """Kafka or an earlier version has filled the disk."""
     server.kill()
@@ -139,6 +141,7 @@ def test_deleted_records_do_not_return_after_a_kill(server: KstoreServer, disk: 
         assert client.fetch("large", 10).log_start_offset == 10
 
 
+@pytest.mark.parametrize("server", [UNFLUSHED], ids=["unflushed"], indirect=True)
 def test_offsets_are_committed_with_half_of_the_reserve(server: KstoreServer, disk: Path) -> None:
     def commit(client: Client) -> int:
         partition = OffsetCommitRequest.OffsetCommitRequestPartition(committed_offset=1, committed_metadata="x" * 4000)

@@ -10,6 +10,7 @@ from kstore.errors import UnknownServerError
 from kstore.server.shares import dead_letters, state_client
 from kstore.server.shares.letter_batches import OMISSION, UNREADABLE
 from kstore.testing import EphemeralCluster
+from tests.fix_broker import UNFLUSHED
 from tests.server.access.requests import ask
 from tests.server.shares.share_clients import ACCEPT, REJECT, RELEASE, SMALL, letters, wait
 
@@ -20,6 +21,12 @@ SEGMENT = f"{0:020}.log"
 @pytest.fixture
 def server(start_kstore):
     return start_kstore(overrides=SMALL)
+
+
+@pytest.fixture
+def unflushed_server(start_kstore):
+    """It has no journal, which would bring a lost tail back."""
+    return start_kstore(overrides=SMALL | UNFLUSHED)
 
 
 def accept_all(queue, *sizes):
@@ -50,7 +57,8 @@ def test_acknowledgements_survive_and_the_end_of_a_broker_is_no_failed_delivery(
     assert (member.take(), member.take()) == ([(1, 1, 2)], [(3, 3, 1), (5, 5, 1)])
 
 
-def test_new_records_at_the_offsets_of_a_lost_tail_are_delivered(server, new_queue):
+def test_new_records_at_the_offsets_of_a_lost_tail_are_delivered(unflushed_server, new_queue):
+    server = unflushed_server
     queue = new_queue(server.port)
     accept_all(queue, 3, 3)
     server.kill()
@@ -61,7 +69,8 @@ def test_new_records_at_the_offsets_of_a_lost_tail_are_delivered(server, new_que
     assert queue.member().take() == [(3, 12, 1)]
 
 
-def test_acceptances_before_a_lost_tail_stay(server, new_queue):
+def test_acceptances_before_a_lost_tail_stay(unflushed_server, new_queue):
+    server = unflushed_server
     queue = new_queue(server.port)
     queue.produce(3, 3)
     member = queue.member()
