@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from collections.abc import Container
 from pathlib import Path
 
 from kstore.cli.clients.pool import Pool
@@ -49,8 +50,11 @@ class StoreAway:
             (cluster.directory / "store-away").rename(store_in(cluster.directory))
 
 
-def wait_until_archived(cluster: Cluster, topic: str) -> int:
-    """Asserts that all replicas have released records, and that no person is needed. Returns the archived bytes."""
+def wait_until_archived(cluster: Cluster, topic: str, *, expected: Container[tuple[str, str]] = ()) -> int:
+    """Asserts that all replicas have released records, and that no person is needed. Returns the archived bytes.
+
+    `expected` has the kind and the topic of each alarm that the test has caused on purpose.
+    """
     replicas = [
         cluster.brokers[number].partition_directory(topic, index)
         for index, numbers in cluster.replicas(topic).items()
@@ -67,5 +71,6 @@ def wait_until_archived(cluster: Cluster, topic: str) -> int:
         )
         keys = [(topic, index) for index in cluster.replicas(topic)]
         assert offsets_at(Survey(pool), keys, EARLIEST_TIMESTAMP) == dict.fromkeys(keys, 0)
-    assert not (alarms := [row for row in problems.rows if row["kind"] in KINDS.values()]), alarms
+    alarms = [row for row in problems.rows if row["kind"] in KINDS.values()]
+    assert [row for row in alarms if (row["kind"], row["topic"]) not in expected] == []
     return sum(problems.archives[key].archived_bytes for key in keys)

@@ -44,6 +44,8 @@ pytestmark = pytest.mark.timeout(900)
 TIERED = tiered.TOPIC_CONFIGS | {"segment.bytes": str(1 << 20)}
 LATE_MS = 1_000_000_000_000
 WORDS = 20
+# The test cuts this archive on purpose, and its leader shows that for an hour.
+EXPECTED_ALARMS = [(ProblemKind.CUT_ARCHIVE, "cut")]
 
 
 def version_of(checkout):
@@ -190,7 +192,7 @@ def late_offsets_in(store):
 def unexpected_alarms(cluster):
     with Pool(cluster.bootstrap, 30) as pool:
         rows = [row for row in read_problems(Survey(pool)).rows if row["kind"] in KINDS.values()]
-    return [row for row in rows if (row["kind"], row["topic"]) != (ProblemKind.CUT_ARCHIVE, "cut")]
+    return [row for row in rows if (row["kind"], row["topic"]) not in EXPECTED_ALARMS]
 
 
 @pytest.mark.parametrize("kind", [ZooKeeperCluster, KraftCluster])
@@ -229,6 +231,6 @@ def test_tiered_topics_need_no_person_during_upgrade(tmp_path, kind):
                 eventually(lambda: unexpected_alarms(cluster), wanted=[].__eq__, what="no alarm lasts")
             alter(cluster, "cut", TIERED)
         for topic in ("orders", "transactions", "cut"):
-            assert tiered.wait_until_archived(cluster, topic)
+            assert tiered.wait_until_archived(cluster, topic, expected=EXPECTED_ALARMS)
         assert main(["log", "verify", store.as_uri()]) == 0
     print(f"\n{orders.report}\n{transactions.report}\n{switched.report}\n{cut.report}")
