@@ -33,7 +33,7 @@ SETTINGS = REPLICATION | {
 }
 EMPTY_DISK = "is empty, but this broker had"
 MISSING_LOGS = "logs are missing in log.dirs"
-ALARM = re.compile("lost|missing|damaged|below the high watermark|journal")
+ALARM = re.compile("lost|missing|stray|damaged|below the high watermark|journal")
 
 
 class RealCluster(Cluster):

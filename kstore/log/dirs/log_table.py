@@ -23,7 +23,12 @@ from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.log_moves import LogMoves
 from kstore.log.dirs.space_check import large_loans
 from kstore.log.dirs.strays import IsStray, Stray
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT
+from kstore.log.file_table import (
+    CLEAN_SHUTDOWN_FILE,
+    HIGH_WATERMARK_CHECKPOINT,
+    LOG_START_OFFSET_CHECKPOINT,
+    META_PROPERTIES,
+)
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.directory import DiskDirectory, partition_dir_name
 from kstore.log.storage.files import Directory
@@ -68,6 +73,8 @@ class LogTable:
         self.without_space: set[TopicPartition] = set()
         # Results of `load` (see LogDirLoader).
         self.vanished: set[TopicPartition] = set()
+        # True if all directories have been in use, and none was closed cleanly.
+        self.has_crashed = False
         self.refused: list[tuple[TopicPartition, bytes | None]] = []
         self._strays: list[Stray] = []
         self.producer_id_expiration_ms = producer_id_expiration_ms
@@ -202,6 +209,9 @@ class LogTable:
         Raises ConfigError if two directories have the same partition.
         """
         started = time.monotonic()
+        self.has_crashed = not self.has_clean_dir and all(
+            os.path.exists(os.path.join(log_dir.path, META_PROPERTIES)) for log_dir in self.dirs
+        )
         load = LogDirLoader(
             self._checkpoints,
             config_for=config_for or (lambda topic: self.default_config),

@@ -1,7 +1,7 @@
 """The logs that the metadata places on this broker, and that its start has not found (rule complete-data)."""
 
 import logging
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping, Sized
 
 from kstore.cluster.image import PartitionImage, TopicImage
 from kstore.log.dirs.manager import LogManager
@@ -37,5 +37,21 @@ def may_be_elected(state: PartitionImage, broker_id: int) -> bool:
 
 def log_lost(lost: Collection[TopicPartition]) -> None:
     if lost:
-        names = ", ".join(map(str, sorted(lost)[:NAMED]))
-        log.warning("logs are missing in log.dirs, and their records are lost here, count=%d: %s", len(lost), names)
+        message = "logs are missing in log.dirs, and their records are lost here, count=%d: %s"
+        log.warning(message, len(lost), _first_names(lost))
+
+
+def log_lost_replicas(logs: LogManager, replicas: Mapping[TopicPartition, Sized]) -> None:
+    """`log_lost` in a cluster, whose controller does not wait until a new replica is on the disk.
+
+    So a replica that no checkpoint has seen may have been created just before a crash. It cannot have had records then.
+    If it is missing for another reason, such as a restored snapshot, the other replicas have them.
+    """
+    new = {key for key, each in replicas.items() if logs.has_crashed and key not in logs.vanished and len(each) > 1}
+    if new:
+        log.info("creating replicas that were not on the disk at the crash, count=%d: %s", len(new), _first_names(new))
+    log_lost(replicas.keys() - new)
+
+
+def _first_names(keys: Collection[TopicPartition]) -> str:
+    return ", ".join(map(str, sorted(keys)[:NAMED]))

@@ -35,7 +35,7 @@ from kstore.server.config.cluster.controllers import ControllerAddress, Controll
 from kstore.server.config.control_plane import inter_broker_endpoint
 from kstore.server.context import Context
 from kstore.server.metadata.contact import LOST_AFTER_S, Contact
-from kstore.server.metadata.lost_logs import log_lost, lost_logs
+from kstore.server.metadata.lost_logs import log_lost_replicas, lost_logs
 from kstore.server.metadata.tiered_refusals import refuse_tiered
 
 log = logging.getLogger(__name__)
@@ -164,7 +164,7 @@ class KraftMember:
                 logged = reason
                 log.warning("registration failed, retrying: %s", reason)
             await sleep(REGISTRATION_RETRY_S)
-        log_lost(lost)
+        log_lost_replicas(logs, {key: state.replicas for key in lost if (state := self.image.partition(key))})
         incarnation.confirm(claim, self.broker_epoch)
         logs.write_owner(self._context.cluster_id, logs.node_id)
         logs.broker_epoch = self.broker_epoch

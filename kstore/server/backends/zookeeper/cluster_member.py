@@ -42,7 +42,7 @@ from kstore.server.backends.zookeeper.peer_check import check_peers
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.config.stored_passwords import with_new_secret
-from kstore.server.metadata.lost_logs import is_missing, log_lost, lost_logs
+from kstore.server.metadata.lost_logs import is_missing, log_lost_replicas, lost_logs
 from kstore.server.metadata.tiered_refusals import refuse_tiered
 from kstore.server.replication.alter_partition_manager import AlterPartitionManager
 from kstore.server.replication.peers import client_to
@@ -175,7 +175,8 @@ class ClusterMember:
         names = sorted(all_names - set(await self.store.topics_to_delete()))
         self.first_metadata.has_topics = bool(names)
         assignments = await self.store.assignments(names)
-        log_lost(lost := await self._lost_logs(logs, assignments))
+        lost = await self._lost_logs(logs, assignments)
+        log_lost_replicas(logs, {key: assignments[key.topic].partitions.get(key.partition, ()) for key in lost})
         claim = self.incarnation.judge(has_loss=bool(lost))
         self._incarnation_id = claim.incarnation
         await self._register()
