@@ -138,7 +138,9 @@ def test_journal_grows_with_the_load_and_shrinks_when_the_broker_is_idle(broker)
         assert produce(broker, bytes(100_000)) == 0
     assert size_of(broker) > 6_000_000
     assert not journal_of(broker).sealed
+    began_ms = broker.clock.monotonic_ms()
     wait_through_ages(broker, lambda: size_of(broker) == small)
+    assert broker.clock.monotonic_ms() - began_ms > journal_keeper.SHRINK_AFTER_MS
 
 
 def test_records_leave_the_journal_of_an_idle_broker(broker):
@@ -337,6 +339,18 @@ def test_producer_without_acks_is_paused_while_the_disk_stalls(broker, client, m
         sending.result()
     assert appended < 2100
     wait_until(lambda: log.durable_offset == 3003, timeout=30, what="all requests are flushed")
+
+
+def test_next_round_waits_for_the_window_of_a_producer_but_not_for_ever(broker, client):
+    """Five requests arrive together, and only one follows their responses."""
+    fill(broker)
+    request = produce_request({("t", 0): batch(b"v", timestamp=broker.clock.now_ms())})
+    rounds = journal_of(broker).rounds
+    broker._host.call_locked(lambda: [client.send(request, 9) for _ in range(5)])
+    for _ in range(5):
+        client.receive()
+    assert journal_of(broker).rounds == rounds + 1
+    assert produce(broker, b"alone") == 0
 
 
 def test_metrics_show_rounds_fill_and_fallbacks(broker):

@@ -51,7 +51,7 @@ cdef class Round:
     # Its place in the file, and the bytes that are written there: the round, and perhaps zeros that extend the file.
     cdef readonly int64_t position
     cdef readonly int64_t written_size
-    cdef int64_t size
+    cdef readonly int64_t size
     # The block that tells the file's new size, or None.
     cdef bytes header
     cdef list entries

@@ -9,7 +9,6 @@ from kstore.log.storage.log_dir import LogDir
 
 BLOCK_BYTES: int
 MAX_ROUND_BYTES: int
-GROWTH_BYTES: int
 
 @final
 class Round:

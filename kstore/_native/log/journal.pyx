@@ -46,7 +46,7 @@ cdef enum:
     ABORT = 2
     LARGE = 3
 
-BLOCK_BYTES, MAX_ROUND_BYTES, GROWTH_BYTES = BLOCK, MAX_ROUND, GROWTH
+BLOCK_BYTES, MAX_ROUND_BYTES = BLOCK, MAX_ROUND
 
 
 @cython.final
@@ -108,8 +108,7 @@ cdef class JournalCore:
         if is_alone and not self.current.writes_in_place:
             return False
         self.waiting.append(log)
-        if len(self.waiting) == 1:
-            self.on_waiting()
+        self.on_waiting()
         return True
 
     cdef bint has_waiters(self) except -1:

@@ -1,8 +1,13 @@
 cimport cython
 
 from kstore._native.durations cimport Durations
+from kstore._native.network.connection cimport Connection
 from kstore._native.replica.partition cimport PartitionCore
 from kstore._native.requests.effects cimport EffectsCore
+
+cdef enum:
+    # An idempotent producer has at most this many requests in flight.
+    PRODUCER_WINDOW = 5
 
 
 @cython.final
@@ -25,6 +30,8 @@ cdef class FlusherCore:
     cdef public dict _running, _held, _idle, _syncing
     # Moving average of the time that a thread needs for one flush.
     cdef public long long _flush_ns
+    # The last connection that got a response after a flush while its window was full, or None (`round_writer.pyx`).
+    cdef Connection refilling
 
     cdef bint start(self, dict end_offsets, object on_done, object on_each, bint is_direct) except -1
     cdef int advance(self, FlushRequest request, PartitionCore partition, list jobs) except -1

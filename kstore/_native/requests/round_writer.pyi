@@ -1,4 +1,4 @@
-from collections.abc import Callable
+import asyncio
 
 from kstore._native.log.journal import Round
 from kstore._native.requests.flusher import FlusherCore
@@ -10,7 +10,7 @@ class RoundWriterCore:
     _report_reader: int
     _report_writer: int
 
-    def __init__(self, journal: Journal, flusher: FlusherCore, call_soon: Callable[..., object]) -> None: ...
+    def __init__(self, journal: Journal, flusher: FlusherCore, loop: asyncio.AbstractEventLoop) -> None: ...
     @property
     def journal(self) -> Journal: ...
     def _hand_over(self, round: Round) -> int: ...

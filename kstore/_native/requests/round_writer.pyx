@@ -2,6 +2,10 @@
 
 A byte in one pipe wakes the thread, and a byte in another one wakes the event loop. `server/waiting/round_writer.py`
 starts and stops the thread.
+
+librdkafka sends one partition in each request, so its rate is the number of requests that a round serves. If a round
+began with the first of its five requests, the others would take the next one. So after responses to a full window, the
+next round waits briefly until the producer has filled that window again.
 """
 
 from cpython.object cimport PyObject
@@ -10,18 +14,30 @@ from libc.stdint cimport int64_t
 from posix.unistd cimport read, write
 
 from kstore._native.log.journal cimport JournalCore, Round
-from kstore._native.requests.flusher cimport FlusherCore
+from kstore._native.network.connection cimport Connection
+from kstore._native.requests.flusher cimport PRODUCER_WINDOW, FlusherCore
 from kstore._native.system_clock cimport now_ns
 
 cdef enum:
     STOP = 0
     WRITE = 1
 
+cdef enum:
+    # Rounds are this large when the disk's bytes are the limit, and not its latency.
+    LARGE_ROUND = 128 * 1024
+    # The longest wait for a producer's window, after a small round.
+    REFILL_MS = 1
+    # The segments leave the disk to the rounds for this time after a large one. So the journal absorbs a burst.
+    POSTPONE_WRITEBACK_MS = 50
+
 
 cdef class RoundWriterCore:
     cdef readonly JournalCore journal
     cdef FlusherCore flusher
-    cdef object call_soon
+    cdef object call_soon, call_later
+    # The connection whose window the next round waits for, or None, and the timer that ends the wait.
+    cdef Connection refilling
+    cdef object refill_timer
     cdef bint is_scheduled
     # The round of the thread, borrowed from `journal.round`, and the time that it took.
     cdef PyObject *round
@@ -29,8 +45,8 @@ cdef class RoundWriterCore:
     # The ends of the two pipes: the thread reads orders and writes reports.
     cdef public int _order_reader, _order_writer, _report_reader, _report_writer
 
-    def __init__(self, JournalCore journal not None, FlusherCore flusher not None, call_soon):
-        self.journal, self.flusher, self.call_soon = journal, flusher, call_soon
+    def __init__(self, JournalCore journal not None, FlusherCore flusher not None, loop):
+        self.journal, self.flusher, self.call_soon, self.call_later = journal, flusher, loop.call_soon, loop.call_later
         journal.on_waiting = self.schedule
 
     def schedule(self):
@@ -42,11 +58,22 @@ cdef class RoundWriterCore:
     def start_round(self):
         cdef list refused = []
         self.is_scheduled = False
+        if self.refilling is not None:
+            if len(self.refilling.pending) < PRODUCER_WINDOW:
+                return
+            self.refilling = None
+            self.refill_timer.cancel()
         cdef Round round = self.journal.take_round(refused)
         if round is not None:
             self._hand_over(round)
+            if round.size > LARGE_ROUND and self.journal.log_dir.writeback is not None:
+                self.journal.log_dir.writeback.postpone(POSTPONE_WRITEBACK_MS)
         if refused:
             self.flusher._resume(refused)
+
+    def end_refill(self):
+        self.refilling = None
+        self.schedule()
 
     cpdef int _hand_over(self, Round round) except -1:
         """The simulator replaces this method, and calls `finish_round` afterwards."""
@@ -61,10 +88,15 @@ cdef class RoundWriterCore:
     cpdef int finish_round(self) except -1:
         cdef Round round = self.journal.round
         self.flusher.durations.observe(self.duration_ns)
+        self.flusher.refilling = None
         try:
             round.complete()
         finally:
             self.flusher._resume(round.logs())
+        if self.flusher.refilling is not None and round.size <= LARGE_ROUND:
+            self.refilling = self.flusher.refilling
+            self.refill_timer = self.call_later(REFILL_MS / 1000.0, self.end_refill)
+        self.flusher.refilling = None
         if self.journal.has_waiters():
             self.schedule()
         return 0

@@ -13,10 +13,13 @@ cdef class WritebackCore:
     # Only the thread uses it.
     cdef readonly Pace pace
     cdef readonly bint has_thread
+    # Until this time, only awaited files and a large backlog are written.
+    cdef int64_t postponed_until_ns
 
     cdef inline int on_append(self, object file, int64_t start, int64_t end) except -1:
         # Most appends complete no piece, and need no call.
         return self.add(file, start, end) if start // PIECE_BYTES != end // PIECE_BYTES else 0
 
     cpdef int add(self, object file, int64_t start, int64_t end) except -1
+    cpdef void postpone(self, int64_t milliseconds) noexcept
     cdef int write_step(self, Step *step) except -1 nogil

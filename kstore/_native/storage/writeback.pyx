@@ -99,6 +99,10 @@ cdef class WritebackCore:
                 self.should_thread_end(is_idle=True)
         return 0
 
+    cpdef void postpone(self, int64_t milliseconds) noexcept:
+        """Leaves the disk to other writes for this time, unless a flush waits or half of the limit is reached."""
+        self.postponed_until_ns = now_ns() + milliseconds * 1_000_000
+
     def wait_for(self, file, *, int64_t leave_bytes=0):
         """Waits until the queued pieces of a file are on their way, so that its fsync does not write all at once."""
         cdef QueuedFile queued = queued_file(file)
@@ -140,17 +144,21 @@ cdef class WritebackCore:
         `added_bytes` must leave it in any case. The thread wakes up for `wake_bytes` above the kept backlog.
         """
         cdef Step step
-        cdef int64_t kept_bytes, end_ns = now_ns() + <int64_t> (seconds * 1e9)
+        cdef int64_t kept_bytes, due_bytes, wake_ns, end_ns = now_ns() + <int64_t> (seconds * 1e9)
         step.count = 0
         try:
             with nogil:
                 while not self.queue.is_closed and now_ns() < end_ns:
                     kept_bytes = max(0, min(self.pace.kept_bytes(), max_kept_bytes) - steady_bytes)
-                    if self.queue.begin_step(&step, min(self.pace.next_bytes(), max_step_bytes), old_bytes, kept_bytes):
+                    due_bytes, wake_ns = old_bytes, end_ns
+                    if now_ns() < self.postponed_until_ns:
+                        kept_bytes, due_bytes = self.queue.limit_bytes // 2, 0
+                        wake_ns = min(end_ns, self.postponed_until_ns)
+                    if self.queue.begin_step(&step, min(self.pace.next_bytes(), max_step_bytes), due_bytes, kept_bytes):
                         self.write_step(&step)
                         self.queue.end_step(&step)
                     else:
-                        self.queue.sleep(kept_bytes + wake_bytes, max(0, end_ns - now_ns()))
+                        self.queue.sleep(kept_bytes + wake_bytes, max(0, wake_ns - now_ns()))
         finally:
             with nogil:
                 self.queue.end_step(&step)

@@ -1,16 +1,17 @@
 """One of the two files of a running broker's journal. Its methods wait for the disk, and raise OSError.
 
 A file begins small, and its rounds extend it when they reach its end (`_native/log/journal.pyx`). It shrinks again when
-it is renewed after a shorter use.
+the load has been lower for some time.
 """
 
 import errno
 import fcntl
 import mmap
 import os
+from collections.abc import Callable
 from contextlib import suppress
 
-from kstore._native.log.journal import BLOCK_BYTES, GROWTH_BYTES, JournalFileCore
+from kstore._native.log.journal import BLOCK_BYTES, JournalFileCore
 from kstore._native.storage.file import open_to_write
 from kstore._native.storage.new_files import make_directory, open_file
 from kstore._native.system import calls
@@ -21,7 +22,7 @@ from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.disk_space import KIB, MIB
 
 # The smallest file takes 320 rounds, so a quiet broker reaches the age of a checkpoint without growth.
-MIN_FILE_BYTES, MAX_FILE_BYTES = 1280 * KIB, 64 * MIB
+MIN_FILE_BYTES, MAX_FILE_BYTES = 1280 * KIB, 128 * MIB
 # A round or a flush waits behind at most one such write of zeros.
 ZEROS_BYTES = 128 * KIB
 # A sync is free on these file systems and protects nothing, and a journal would only take memory.
@@ -58,31 +59,37 @@ class JournalFile(JournalFileCore):
         self.noted_size = size
         return Header(self.salt, size, self._inode).encode()
 
-    def renew(self, *, erases: bool) -> None:
-        """Makes all rounds in the file invalid, with one write.
+    def renew(self, *, erases: bool, max_bytes: int, is_cancelled: Callable[[], bool] = bool) -> None:
+        """Makes all rounds in the file invalid, with one write, and cuts it to `max_bytes`.
 
         The next use overwrites the rounds of the last one. The rounds behind those are erased now, or with `erases`
-        all.
+        all. If that is cancelled, the next renewal completes it.
         """
         kept, end = BLOCK_BYTES if erases else self.position, max(self._old_end, self.position)
-        size = min(self.size, max(MIN_FILE_BYTES, kept + GROWTH_BYTES)) if self.writes_in_place else kept
+        size = min(self.size, max_bytes if self.writes_in_place else kept)
         self.salt = int.from_bytes(os.urandom(8), signed=True)
         with mmap.mmap(-1, BLOCK_BYTES) as block:  # A direct write needs aligned memory.
             block.write(self.note_size(size))
             self._write(block, 0)
         calls.sync_data(self.handle.fd)
+        self._old_end = min(end, size)
         if size < self.size or kept < end:
             if size < self.size:
                 os.ftruncate(self.handle.fd, size)
-            self._write_zeros(kept, min(end, size))
+            if self._write_zeros(kept, self._old_end, is_cancelled):
+                self._old_end = min(kept, size)
             calls.sync_data(self.handle.fd)
-        self.size, self._old_end, self.position = size, kept, BLOCK_BYTES
+        self.size, self.position = size, BLOCK_BYTES
 
-    def _write_zeros(self, start: int, end: int) -> None:
+    def _write_zeros(self, start: int, end: int, is_cancelled: Callable[[], bool] = bool) -> bool:
+        """False if it was cancelled."""
         with mmap.mmap(-1, ZEROS_BYTES) as zeros, memoryview(zeros) as view:
             for position in range(start, end, ZEROS_BYTES):
+                if is_cancelled():
+                    return False
                 with view[: end - position] as part:
                     self._write(part, position)
+        return True
 
     def _write(self, content: mmap.mmap | memoryview, position: int) -> None:
         written = os.pwrite(self.handle.fd, content, position)
@@ -107,7 +114,7 @@ def create_files(root: str, file_system: bytes) -> list[JournalFile]:
         fsync_directory(directory)
         fsync_directory(root)
         for file in files:
-            file.renew(erases=False)
+            file.renew(erases=False, max_bytes=MIN_FILE_BYTES)
     except OSError as error:
         files.clear()
         error.__traceback__ = None  # It would keep a file open.

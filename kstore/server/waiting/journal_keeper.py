@@ -10,13 +10,13 @@ given back, and the logs are flushed directly until a later attempt succeeds.
 import asyncio
 import logging
 from asyncio.tasks import sleep
-from collections.abc import Callable, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Coroutine, Iterable
 from functools import partial
-from itertools import islice
-from typing import TYPE_CHECKING
 
 from kstore._native.log.flush import Scope, begin_flush
 from kstore._native.system import calls
+from kstore.clock import Clock
 from kstore.errors import KafkaStorageError
 from kstore.log.journal import journal_file
 from kstore.log.journal.journal import Journal
@@ -27,23 +27,27 @@ from kstore.log.partition.log_state import LogState
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.disk_space import MIB, FileSystemSize
 from kstore.log.storage.log_dir import LogDir
+from kstore.server.waiting.disk_threads import DiskThreads
+from kstore.server.waiting.flusher import Flusher
 from kstore.server.waiting.round_writer import RoundWriter
-
-if TYPE_CHECKING:
-    from kstore.server.core_context import CoreContext
 
 log = logging.getLogger(__name__)
 
 # A file is retired after this time, even if it is not full. Old rounds are overwritten within three times as long.
 MAX_AGE_MS = 15_000
+# A file keeps its size for this time after a use has needed half of it, because growing under load delays the rounds.
+SHRINK_AFTER_MS = 300_000
 # One file of each journal may take these parts of the file system, and of its free space.
-FILE_SYSTEM_PART, FREE_SPACE_PART = 32, 8
+FILE_SYSTEM_PART, FREE_SPACE_PART = 16, 8
 # The pause before a journal is created again. It doubles while the attempts fail.
 RETRY_MS, LONGEST_RETRY_MS = 10_000, 600_000
-# A checkpoint syncs so many logs at a time. More would make the rounds wait for the disk.
-LANES = 2
+# A checkpoint syncs one log at a time, because more would make the rounds wait for the disk. Each time that the other
+# file has filled by a further part, it adds a lane, so that it ends before that file is full.
+LANES = 4
 LOGS_PER_STEP = 4
-ROUND_POLL_S = 0.01
+ROUND_POLL_S = LANE_POLL_S = 0.01
+
+StartTask = Callable[[Coroutine[object, None, None]], object]
 
 
 class JournalKeeper:
@@ -51,16 +55,30 @@ class JournalKeeper:
 
     CHECK_MS = 500
 
-    def __init__(self, log_dir: LogDir, context: "CoreContext") -> None:
+    def __init__(
+        self,
+        log_dir: LogDir,
+        flusher: Flusher,
+        threads: DiskThreads,
+        clock: Clock,
+        start_task: StartTask,
+        count: int,
+    ) -> None:
+        """The broker has `count` journals, which may all be on one disk."""
+        self._loop = asyncio.get_running_loop()
         self.journal = log_dir.journal = Journal(log_dir, self._tend_soon)
-        self._writer = RoundWriter(self.journal, context.flusher, context.loop)
+        self._writer = RoundWriter(self.journal, flusher, self._loop)
         self._log_dir = log_dir
-        self._context = context
+        self._threads = threads
+        self._clock = clock
+        self._start_task = start_task
+        self._count = count
         self._turn = asyncio.Lock()
         self._is_due = self._is_stopping = False
         self._file_system: bytes | None = None
         # The earliest times of the next creation and the next erasure, and the time for sealing the current file.
         self._create_ms = self._erase_ms = self._seal_ms = 0
+        self._shrink_ms = 0
         self._retry_ms = RETRY_MS
         self._last_warning = ""
 
@@ -79,7 +97,7 @@ class JournalKeeper:
     def _tend_soon(self) -> None:
         if not self._is_due:
             self._is_due = True
-            self._context.start_task(self.tend())
+            self._start_task(self.tend())
 
     async def tend(self, *, retires_all: bool = False) -> None:
         """Does the steps that are due. With `retires_all`, no current entry is live afterwards."""
@@ -109,10 +127,10 @@ class JournalKeeper:
         is_old, must_erase = self._now_ms >= self._seal_ms, journal.must_erase and self._now_ms >= self._erase_ms
         if not journal.is_closing and (is_old or journal.has_current_entries or self._log_dir.space.is_short):
             await self._fit_to_disk()
-        has_records = any(file.has_records for file in journal.files)
+        is_used = any(file.has_records or file.size > self._kept_bytes(file) for file in journal.files)
         if journal.is_closing:
             await self._give_back()
-        elif has_records and (must_erase or (is_old and not journal.has_current_entries)):
+        elif is_used and (must_erase or (is_old and not journal.has_current_entries)):
             await self._erase()
         elif journal.has_current_entries and (is_old or retires_all):
             journal.seal()
@@ -124,19 +142,19 @@ class JournalKeeper:
 
     @property
     def _now_ms(self) -> int:
-        return self._context.clock.monotonic_ms()
+        return self._clock.monotonic_ms()
 
     # --- its space ---
 
     async def _find_max_file_bytes(self) -> int:
-        """The size that the disk allows for each file. The journals of all directories may be on one disk."""
+        """The size that the disk allows for each file."""
         if self._log_dir.space.is_short:
             return 0
         # Not one of the disk threads, because the watchdog would take the check for a waiting client.
-        disk = await self._context.loop.run_in_executor(None, FileSystemSize, self._log_dir.path)
+        disk = await self._loop.run_in_executor(None, FileSystemSize, self._log_dir.path)
         free_bytes = disk.available + sum(file.size for file in self.journal.files)
         allowed = min(disk.total // FILE_SYSTEM_PART, free_bytes // FREE_SPACE_PART)
-        allowed //= len(self._context.journals.keepers)
+        allowed //= self._count
         return min(journal_file.MAX_FILE_BYTES, allowed - allowed % (MIB // 4))
 
     async def _fit_to_disk(self) -> None:
@@ -150,7 +168,7 @@ class JournalKeeper:
     async def _create(self) -> None:
         path, journal, files = self._log_dir.path, self.journal, list[JournalFile]()
         if self._file_system is None:
-            self._file_system = await self._context.loop.run_in_executor(None, calls.file_system_of, path)
+            self._file_system = await self._loop.run_in_executor(None, calls.file_system_of, path)
         if (file_system := self._file_system) in journal_file.IN_MEMORY:
             return
         journal.max_file_bytes = await self._find_max_file_bytes()
@@ -211,24 +229,46 @@ class JournalKeeper:
             self._seal_ms = self._now_ms + MAX_AGE_MS
             if journal.is_closing or not await self._sync_logs(file) or journal.is_closing:
                 return
+            if 2 * file.position > file.size:
+                self._shrink_ms = self._now_ms + SHRINK_AFTER_MS
             try:
-                await self._in_thread(partial(file.renew, erases=erases))
+                await self._in_thread(
+                    partial(file.renew, erases=erases, max_bytes=self._kept_bytes(file), is_cancelled=self._is_in_haste)
+                )
             except OSError as error:
                 journal.close(error)
                 return
             journal.on_retired(file)
 
+    def _kept_bytes(self, file: JournalFile) -> int:
+        """The size up to which the file is kept at its renewal."""
+        if self._now_ms < self._shrink_ms:
+            return self.journal.max_file_bytes
+        return min(max(2 * file.position, journal_file.MIN_FILE_BYTES), self.journal.max_file_bytes)
+
+    def _is_in_haste(self) -> bool:
+        """True if a stop or the next round waits for the file. A disk thread asks."""
+        return self._is_stopping or self.journal.current is None
+
     async def _sync_logs(self, file: JournalFile) -> bool:
         """False if the entries of the file have to stay."""
         while (writing := self.journal.round) is not None and writing.file is file:
             await sleep(ROUND_POLL_S)
-        logs = iter(list(file.first_offsets))
-        is_synced = all(await asyncio.gather(*(self._sync_some(logs) for _ in range(LANES))))
+        logs = deque(file.first_offsets)
+        is_synced = all(await asyncio.gather(*(self._sync_some(logs, lane) for lane in range(LANES))))
         return is_synced and await self._void_deleted_logs()
 
-    async def _sync_some(self, logs: Iterator[LogState]) -> bool:
+    def _needs_lane(self, lane: int) -> bool:
+        current = self.journal.current
+        return current is None or current.position * LANES >= lane * self.journal.max_file_bytes
+
+    async def _sync_some(self, logs: deque[LogState], lane: int) -> bool:
         try:
-            while some := list(islice(logs, LOGS_PER_STEP)):
+            while logs:
+                if not self._needs_lane(lane):
+                    await sleep(LANE_POLL_S)
+                    continue
+                some = [logs.popleft() for _ in range(min(len(logs), LOGS_PER_STEP))]
                 jobs = [begin_flush(each, Scope.JOURNALED_SEGMENT) for each in some if each.log_dir is self._log_dir]
                 if any(jobs):
                     await self._in_thread(partial(_run_evenly, filter(None, jobs)))
@@ -238,6 +278,8 @@ class JournalKeeper:
                     return False
         except KafkaStorageError:  # logged by the log directory
             return False
+        finally:
+            logs.clear()  # The other lanes end too.
         return self._log_dir.failure is None
 
     async def _void_deleted_logs(self) -> bool:
@@ -254,7 +296,7 @@ class JournalKeeper:
         return True
 
     async def _in_thread(self, function: Callable[[], object]) -> None:
-        await self._context.disk_threads.run(function, is_urgent=False, is_paced=False)
+        await self._threads.run(function, is_urgent=False, is_paced=False)
 
 
 def _run_evenly(jobs: Iterable[FlushJob]) -> None:

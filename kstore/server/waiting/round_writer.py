@@ -12,7 +12,7 @@ from kstore.log.journal.journal import Journal
 
 class RoundWriter(RoundWriterCore):
     def __init__(self, journal: Journal, flusher: FlusherCore, loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__(journal, flusher, loop.call_soon)
+        super().__init__(journal, flusher, loop)
         self._loop = loop
         self._is_running = False
 

@@ -471,7 +471,7 @@ def test_next_flush_includes_the_unflushed_records_of_a_copy(manager: LogManager
     source.flush(now_ms=NOW)
     with pytest.raises(AssertionError, match="is not flushed as far"):
         manager.moves.complete(TP, NOW)
-    source.recovery_point = flushed
+    source.recovery_point = source.synced_offset = flushed
     moved = manager.moves.complete(TP, NOW)
     assert (moved.recovery_point, moved.log_end_offset) == (flushed, 6)
     job = moved.begin_flush()
