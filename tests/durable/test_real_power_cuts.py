@@ -1,13 +1,16 @@
 """A durable broker loses power on real file systems, while librdkafka writes, commits and runs transactions."""
 
 import random
+import shutil
 
 import pytest
 
-from benchmarks.cloud_volume.volume import cloud_volume
+from benchmarks.cloud_volume.volume import cloud_volume, loop_volume
+from tests.durable.crashed import durable_broker, produce, values
 from tests.durable.real_cuts import AFTER_A_CUT, PARTITIONS, WAIT_S, Clients, cut_power, damage_of, errors_in
 from tests.judge.java import wait_until
 from tests.judge.kstore import KstoreServer
+from tests.judge.records import write
 from tests.judge.topics import create_topic
 from tests.judge.wire_client import WireClient
 from tests.marks import amount
@@ -47,3 +50,20 @@ def test_nothing_is_lost_and_no_alarm_is_raised(file_system, tmp_path):
         assert errors_in(server.log_text()) == []
         assert replays == server.log_text().count("the journal has restored") > 0
         assert not damage_of(server)
+
+
+@pytest.mark.parametrize("was_running", [False, True])
+def test_copy_survives_a_power_cut_right_after_its_first_record(tmp_path, was_running):
+    with loop_volume(1, "ext4") as volume:
+        with durable_broker(source := tmp_path / "source") as broker:
+            broker.create("t", retention_ms=-1)
+            assert produce(broker, b"copied") == 0
+            if not was_running:
+                broker.close()
+            shutil.copytree(source, volume.path / "data")
+        server = KstoreServer(volume.path / "data")
+        server.log_file = tmp_path / "server.log"
+        with server:
+            write(server.bootstrap, "t", [b"acknowledged"])
+            cut_power([server], [volume])
+        assert values(volume.path / "data") == [b"copied", b"acknowledged"]

@@ -39,6 +39,15 @@ def sync_data(descriptor: int) -> None:
     os.fdatasync(descriptor)
 
 
+def sync_file_system(path: str) -> None:
+    import ctypes
+
+    with ExitStack() as files:
+        files.callback(os.close, descriptor := os.open(path, os.O_RDONLY))
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor) < 0:
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
+
+
 def copy_acl(source: str, descriptor: int) -> None:
     """Raises OSError, also if the source has no access control list."""
     attribute = "system.posix_acl_access"

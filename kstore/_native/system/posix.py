@@ -23,6 +23,10 @@ MOST_DESCRIPTORS = GUEST_DESCRIPTORS = 10_240
 sync_data = sync
 
 
+def sync_file_system(path: str) -> None:
+    os.sync()
+
+
 def copy_acl(source: str, descriptor: int) -> None:
     """POSIX has no call for access control lists."""
 

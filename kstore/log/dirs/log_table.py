@@ -11,10 +11,12 @@ from collections import Counter
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
+from kstore._native.system import calls
 from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork, LogStartsWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
+from kstore.log.dirs.clean_shutdown import may_be_copy
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, detach, rename_for_delete
 from kstore.log.dirs.directory_sync import DirectorySyncWork
 from kstore.log.dirs.journal_replays import replay_journals
@@ -121,6 +123,18 @@ class LogTable:
     def has_clean_dir(self) -> bool:
         """True if a directory has the mark of a clean shutdown, which `load` removes."""
         return any(os.path.exists(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE)) for log_dir in self.live_dirs)
+
+    def sync_copies(self) -> None:
+        """Makes restored directories durable, before `load`. A replay does the same for a copy that has a journal.
+
+        A tool such as `cp` leaves its files in the page cache, and the flush of a new record covers only its segment.
+        """
+        for log_dir in self.live_dirs:
+            try:
+                if os.path.exists(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE)) and may_be_copy(log_dir.path):
+                    calls.sync_file_system(log_dir.path)
+            except OSError as error:
+                log_dir.fail("syncing a copied directory", error)
 
     @property
     def unclean_dirs(self) -> list[LogDir]:

@@ -64,6 +64,8 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
             _cut_unused(contents)
             with log_dir.space.loan(None):
                 run_all([partial(replay_log, log) for log in logs])
+    if contents.is_copy:  # The tool that has made it may have left all other files in the page cache.
+        calls.sync_file_system(root)
     for doubt in contents.doubts:
         logger.warning("%s: replaying the journal: %s", root, doubt)
     if restored:
