@@ -32,7 +32,7 @@ class JournalFileCore:
     @property
     def first_offsets(self) -> dict[LogState, int]: ...
 
-    # The step that `JournalFile` in `log/journal/journal_file.py` adds:
+    # The steps that `JournalFile` in `log/journal/journal_file.py` adds:
 
     @abstractmethod
     def note_size(self, size: int) -> bytes:

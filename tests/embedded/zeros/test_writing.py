@@ -149,7 +149,7 @@ def test_members_that_never_flush_append_over_the_zeros_of_another(tmp_path):
 @pytest.mark.parametrize("preallocate", [False, pytest.param(True, marks=pytest.mark.linux)])
 def test_broker_writes_zeros_only_with_preallocate(tmp_path, preallocate):
     config = {"log.flush.interval.messages": "1", "log.preallocate": str(preallocate), "log.segment.bytes": "2097152"}
-    with kstore.Broker(tmp_path, config=config, clock=kstore.ManualClock()) as broker:
+    with kstore.Broker(tmp_path, config=config, clock=kstore.ManualClock(), durable=False) as broker:
         log = broker.log("orders")
         with Client(broker.port) as client:
             for value in (*[b"small"] * 12, bytes(2 * PIECE_BYTES)):

@@ -154,4 +154,4 @@ def test_commits_that_wait_for_a_flush_are_flushed_too(start):  # noqa: F811
     scene = Scene(broker, client, has_follower=False)
     scene.commit(*range(1, 21))
     assert scene.codes(20) == [NONE] * 20
-    assert (broker.call(lambda app: offsets_log(app).recovery_point), committed(client)) == (21, 20)
+    assert (broker.call(lambda app: offsets_log(app).durable_offset), committed(client)) == (21, 20)
