@@ -25,6 +25,7 @@ from kstore.coordinator.group.topics import Topics
 from kstore.coordinator.writes import Record, Ticket
 from kstore.errors import (
     NONE,
+    CoordinatorLoadInProgressError,
     GroupIdNotFoundError,
     GroupSubscribedToTopicError,
     KafkaError,
@@ -230,8 +231,10 @@ def delete_groups(
         if group is None and group_id in context.state.newer_groups and not context.is_reserved(group_id):
             # An empty streams group without offsets ends like one with offsets.
             group = context.state.groups[group_id] = ClassicGroup(group_id, context.wall_ms)
-        if group is None or group.is_dead:
+        if group is None or (group.is_dead and group_id in group_ids[:index]):
             codes[index] = GroupIdNotFoundError.code
+        elif group.is_dead:  # A client would take "not found" for success, but the tombstone may still be lost.
+            codes[index] = CoordinatorLoadInProgressError.code
         elif not _may_be_deleted(group, context):
             codes[index] = NonEmptyGroupError.code
         else:

@@ -9,6 +9,7 @@ from kstore.coordinator.group.config import DAY_MS, GroupConfig
 from kstore.coordinator.group.records import GroupKey, group_tombstone, offset_tombstone, read_key
 from kstore.coordinator.group.requests import OffsetToCommit
 from kstore.errors import (
+    CoordinatorLoadInProgressError,
     CoordinatorNotAvailableError,
     GroupIdNotFoundError,
     GroupSubscribedToTopicError,
@@ -297,7 +298,7 @@ def test_a_group_that_is_being_deleted_refuses_joins_and_commits() -> None:
         assert coordinator.error(refused) is CoordinatorNotAvailableError
     with pytest.raises(CoordinatorNotAvailableError):
         coordinator.heartbeat("m", 1)
-    assert coordinator.response(coordinator.delete_groups("g")) == [GroupIdNotFoundError.code]
+    assert coordinator.response(coordinator.delete_groups("g")) == [CoordinatorLoadInProgressError.code]
     assert coordinator.error(coordinator.delete_offsets(("t", 0))) is GroupIdNotFoundError
     assert coordinator.shard.list_groups() == []
     coordinator.commit_held_writes()
