@@ -22,7 +22,7 @@ def skip_replay():
 
 
 def replay_without_sync():
-    replay.calls = SimpleNamespace(sync_data=lambda descriptor: None, sync_file_system=lambda path: None)
+    replay.calls = SimpleNamespace(sync_data=lambda descriptor: None)
 
 
 def retire_without_sync():

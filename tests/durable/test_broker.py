@@ -231,6 +231,13 @@ def test_removed_journal_is_created_again(broker, tmp_path):
     assert leftovers(tmp_path / "data") == [JOURNAL_DIR]
 
 
+def test_round_in_a_removed_journal_acknowledges_nothing(broker, tmp_path):
+    fill(broker)
+    shutil.rmtree(tmp_path / "data" / JOURNAL_DIR)
+    assert produce(broker, b"flushed directly") == 0
+    assert logs_of(broker)["t", 0].recovery_point == 4 or leftovers(tmp_path / "data")
+
+
 def test_checkpoint_notices_a_removed_active_segment_and_keeps_the_journal(broker, tmp_path):
     fill(broker)
     (tmp_path / "data/t-0" / FIRST).unlink()

@@ -52,18 +52,22 @@ def test_nothing_is_lost_and_no_alarm_is_raised(file_system, tmp_path):
         assert not damage_of(server)
 
 
-@pytest.mark.parametrize("was_running", [False, True])
-def test_copy_survives_a_power_cut_right_after_its_first_record(tmp_path, was_running):
+@pytest.mark.parametrize("restored", ["stopped broker", "running broker", "t-0", "__cluster_metadata-0"])
+def test_copy_survives_a_power_cut_right_after_its_first_record(tmp_path, restored):
     with loop_volume(1, "ext4") as volume:
-        with durable_broker(source := tmp_path / "source") as broker:
+        path, backup = volume.path / "data", tmp_path / "backup"
+        with durable_broker(path) as broker:
             broker.create("t", retention_ms=-1)
             assert produce(broker, b"copied") == 0
-            if not was_running:
+            if restored != "running broker":
                 broker.close()
-            shutil.copytree(source, volume.path / "data")
-        server = KstoreServer(volume.path / "data")
+            shutil.copytree(path, backup)
+        part = "" if restored.endswith("broker") else restored
+        shutil.rmtree(path / part)
+        shutil.copytree(backup / part, path / part)
+        server = KstoreServer(path)
         server.log_file = tmp_path / "server.log"
         with server:
             write(server.bootstrap, "t", [b"acknowledged"])
             cut_power([server], [volume])
-        assert values(volume.path / "data") == [b"copied", b"acknowledged"]
+        assert values(path) == [b"copied", b"acknowledged"]

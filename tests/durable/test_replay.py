@@ -359,6 +359,16 @@ def test_replay_on_a_full_disk_frees_the_unused_part_or_keeps_the_journal(crashe
     assert (values(crashed), leftovers(crashed)) == (VALUES, [])
 
 
+@pytest.mark.linux
+def test_replay_after_a_kill_needs_no_space(tmp_path, monkeypatch):
+    def refuse(path, runs):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    killed = crash(tmp_path / "running", tmp_path / "killed", loses=False)
+    monkeypatch.setattr(replay, "_rewrite", refuse)
+    assert (values(killed), leftovers(killed)) == (VALUES, [])
+
+
 def test_link_in_place_of_the_journal_is_refused(crashed, tmp_path):
     (crashed / JOURNAL_DIR).rename(tmp_path / "elsewhere")
     (crashed / JOURNAL_DIR).symlink_to(tmp_path / "elsewhere")

@@ -7,10 +7,11 @@ thread writes it. A journal writes one round at a time.
 cimport cython
 from cpython.object cimport PyObject
 from cpython.sequence cimport PySequence_Fast_ITEMS
-from libc.errno cimport EINTR, EIO, ENOSPC, errno
+from libc.errno cimport EINTR, EIO, ENOENT, ENOSPC, errno
 from libc.stdint cimport int32_t, int64_t, uint8_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
+from posix.stat cimport fstat, struct_stat
 from posix.stdlib cimport posix_memalign
 from posix.unistd cimport pwrite
 
@@ -259,8 +260,11 @@ cdef class Round:
 
     cdef void sync_file(self) noexcept nogil:
         """The header names a new size only when that is durable, because a shorter file counts as damaged."""
+        cdef struct_stat facts
         if self.status >= 0:
             self.status = ks_file_sync(self.file.handle.fd)
+        if self.status >= 0 and fstat(self.file.handle.fd, &facts) == 0 and not facts.st_nlink:
+            self.status = -ENOENT  # The file was removed, so no replay would find this round.
         if self.status >= 0 and self.header is not None:
             memcpy(self.journal.buffer, bytes_of(<PyObject *>self.header), BLOCK)
             self.status = write_blocks(self.file.handle.fd, self.journal.buffer, BLOCK, 0)

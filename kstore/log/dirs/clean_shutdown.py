@@ -7,7 +7,7 @@ directory that another program has closed, or whose permissions have changed, lo
 import os
 from contextlib import suppress
 
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERY_POINT_CHECKPOINT
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, META_PROPERTIES, RECOVERY_POINT_CHECKPOINT
 from kstore.log.storage.cached_file import COARSE_STEP_NS, changed_ns
 from kstore.log.storage.checkpoint_file import replace_file
 
@@ -23,6 +23,20 @@ def mark_clean_shutdown(root: str, broker_epoch: int) -> None:
 def may_be_copy(root: str) -> bool:
     """For a directory that was closed cleanly. Raises OSError."""
     return os.stat(f"{root}/{CLEAN_SHUTDOWN_FILE}").st_mtime_ns != _stamp_ns(root)
+
+
+def may_have_unsynced_files(root: str) -> bool:
+    """False for a new directory, and for one that nobody has restored in whole or in part since its clean shutdown.
+
+    A tool such as `cp` leaves its files in the page cache. It cannot hide the ctime of their directories.
+    Raises OSError.
+    """
+    marker = f"{root}/{CLEAN_SHUTDOWN_FILE}"
+    if not os.path.exists(marker):
+        return os.path.exists(f"{root}/{META_PROPERTIES}")
+    closed_ns = os.stat(marker).st_ctime_ns
+    with os.scandir(root) as entries:
+        return may_be_copy(root) or any(each.is_dir() and each.stat().st_ctime_ns > closed_ns for each in entries)
 
 
 def _stamp_ns(root: str) -> int:

@@ -16,7 +16,7 @@ from kstore.errors import KafkaStorageError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import CheckpointWork, LogStartsWork
 from kstore.log.dirs.checkpoints import Checkpoints, logs_in
-from kstore.log.dirs.clean_shutdown import may_be_copy
+from kstore.log.dirs.clean_shutdown import may_have_unsynced_files
 from kstore.log.dirs.deleted_partitions import DeletedPartitions, detach, rename_for_delete
 from kstore.log.dirs.directory_sync import DirectorySyncWork
 from kstore.log.dirs.journal_replays import replay_journals
@@ -124,17 +124,15 @@ class LogTable:
         """True if a directory has the mark of a clean shutdown, which `load` removes."""
         return any(os.path.exists(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE)) for log_dir in self.live_dirs)
 
-    def sync_copies(self) -> None:
-        """Makes restored directories durable, before `load`. A replay does the same for a copy that has a journal.
-
-        A tool such as `cp` leaves its files in the page cache, and the flush of a new record covers only its segment.
-        """
+    def sync_found_files(self) -> None:
+        """Makes the files durable that a start finds, before `load`. The flush of a new record covers only its segment,
+        but after a power cut that record also needs the metadata and the earlier segments."""
         for log_dir in self.live_dirs:
             try:
-                if os.path.exists(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE)) and may_be_copy(log_dir.path):
+                if may_have_unsynced_files(log_dir.path):
                     calls.sync_file_system(log_dir.path)
             except OSError as error:
-                log_dir.fail("syncing a copied directory", error)
+                log_dir.fail("syncing the log directory", error)
 
     @property
     def unclean_dirs(self) -> list[LogDir]:

@@ -39,13 +39,15 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
     misfits: set[str] = set()
     restored: set[str] = set()
 
-    def replay_log(log: JournaledLog) -> None:
+    def replay_log(log: JournaledLog, *, is_full: bool = False) -> None:
+        is_on_disk = is_full and _reload_segments(log)
         fit = log.fit()
         if fit.misfit is not None:
             misfits.add(f"{log.name}: {fit.misfit}")
         if not contents.is_outdated:
             for path, runs in groupby(fit.runs, log.segment_path):
-                _rewrite(path, list(runs))
+                if fit.is_lacking or not is_on_disk:
+                    _rewrite(path, list(runs))
                 log_dir.replayed_segments.add(path)
             if fit.is_lacking:
                 restored.add(log.directory)
@@ -63,9 +65,7 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
                 raise
             _cut_unused(contents)
             with log_dir.space.loan(None):
-                run_all([partial(replay_log, log) for log in logs])
-    if contents.is_copy:  # The tool that has made it may have left all other files in the page cache.
-        calls.sync_file_system(root)
+                run_all([partial(replay_log, log, is_full=True) for log in logs])
     for doubt in contents.doubts:
         logger.warning("%s: replaying the journal: %s", root, doubt)
     if restored:
@@ -86,6 +86,17 @@ def _rewrite(path: str, runs: Sequence[Run]) -> None:
                 file.write(chunk)
         file.flush()
         calls.sync_data(file.fileno())
+
+
+def _reload_segments(log: JournaledLog) -> bool:
+    """Syncs the segments and drops their cached pages, so that equal bytes need no rewrite. On a full btrfs even that
+    would need space. False if the system cannot drop pages."""
+    for path in filter(os.path.exists, {log.segment_path(run) for run in log.runs}):
+        with open(path, "rb", opener=open_file) as file:
+            calls.sync_data(file.fileno())
+            if not calls.drop_pages(file.fileno(), 0, 0):
+                return False
+    return True
 
 
 def _cut_unused(contents: Contents) -> None:
