@@ -15,6 +15,7 @@ from kstore.coordinator.transaction.records import read_key, read_value, transac
 from kstore.log.config import LogConfig
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition as Key
+from tests.durable.real_cuts import run_kstore
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.features import set_transaction_version
@@ -124,6 +125,8 @@ def test_open_transaction_ends(start: Start, tmp_path: Path, before: str, after:
     broker = start(before, directory)
     leave_open(broker, 10_000 if decision is None else 120_000)  # Only an undecided transaction has to time out.
     broker.kill()
+    if before == "kstore" != after:
+        run_kstore("log", "repair", "--execute", directory)
     if decision is not None:
         decide(directory, commit=decision)
     broker = start(after, directory)
