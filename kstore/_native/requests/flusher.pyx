@@ -32,8 +32,14 @@ cdef class FlushGroup:
 
     cdef FlusherCore flusher
     cdef list jobs
+    # True if no acknowledgement waits for them. They then write in steps, between which the journal's rounds fit.
+    cdef bint is_even
 
     def run(self):
+        if self.is_even:
+            for _, job in self.jobs:
+                job.run_evenly()
+            return
         # The size of later groups depends on this clock, which the simulator controls.
         cdef long long started = time.monotonic_ns(), before
         if len(self.jobs) > 1:
@@ -47,6 +53,12 @@ cdef class FlushGroup:
 
     def on_done(self, failure):
         self.flusher.on_flushed(self.jobs, failure)
+
+
+cdef FlushGroup new_group(FlusherCore flusher, list jobs, bint is_even):
+    cdef FlushGroup group = FlushGroup.__new__(FlushGroup)
+    group.flusher, group.jobs, group.is_even = flusher, jobs, is_even
+    return group
 
 
 cdef class FlusherCore:
@@ -112,13 +124,17 @@ cdef class FlusherCore:
         return 0
 
     cdef int submit(self, list jobs) except -1:
-        cdef FlushGroup group
+        cdef LogCore log
+        cdef list urgent = []
+        for log, job in jobs:
+            # Only a follower that has just caught up lacks committed records on its disk, and they may be many.
+            if log.durable_end() < log.high_watermark:
+                self._threads.submit(new_group(self, [(log, job)], True), is_urgent=False, is_paced=False)
+            else:
+                urgent.append((log, job))
         cdef Py_ssize_t first = 0, size = max(1, GROUP_NS // max(self._flush_ns, 1))
-        while first < len(jobs):
-            group = FlushGroup.__new__(FlushGroup)
-            group.flusher = self
-            group.jobs = jobs[first : first + size]
-            self._threads.submit(group, is_urgent=True)
+        while first < len(urgent):
+            self._threads.submit(new_group(self, urgent[first : first + size], False), is_urgent=True)
             first += size
         return 0
 
