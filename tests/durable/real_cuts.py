@@ -147,4 +147,8 @@ def damage_of(server):
 def errors_in(output):
     """A thread that has not stopped yet can notice that the disk has lost its power, which does not count."""
     errors = [line for line in output.splitlines() if "level=ERROR" in line]
-    return [line for line in errors if not re.search("is offline: flushing .*Input/output error", line)]
+    return [
+        line
+        for line in errors
+        if not re.search("is offline: flushing .*(Input/output error|Read-only file system)", line)
+    ]
