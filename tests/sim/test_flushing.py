@@ -1,12 +1,14 @@
 """Clusters that flush lose nothing when all brokers lose their power, and the journal holds no step up for long."""
 
 import os
+import random
 from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
 
 from kstore._native.batches.builder import BatchBuilder
+from kstore.log.file_table import HIGH_WATERMARK_CHECKPOINT
 from kstore.model import TopicPartition
 from kstore.server.waiting import journal_keeper
 from tests.marks import amount, first_cases
@@ -21,6 +23,7 @@ from tests.sim.scripted import KEY, Cluster
 SEEDS = int(os.environ.get("KSTORE_SIM_SEEDS", amount(3, long=24)))
 # The periodic flush comes only after 20 s.
 QUICK_S = 1.0
+ONE_BATCH_AT_A_TIME = {"replica.fetch.max.bytes": "1"}
 
 
 @pytest.mark.parametrize("seed", first_cases(1, range(1, SEEDS + 1)))
@@ -52,6 +55,8 @@ class FlushingCluster(Cluster, FlushingWorld):
         self.produce()
 
     def black_out(self):
+        """All unsynced bytes are lost."""
+        self.choose_disk = SimpleNamespace(choice=lambda shares: shares[0], random=lambda: 0)
         self.faults.apply(Event(self.loop.now, "blackout", "b1", 1.0))
         self.wait(2)
         self.expect_writes()
@@ -64,24 +69,40 @@ def run(story, overrides=None):
     assert outcome.violation is None, "\n".join(outcome.story)
 
 
+def diverge(cluster):
+    """Returns the log of a former leader, whose last records are in its journal and on no other replica."""
+    cluster.start_writes([2, 3, 4])
+    old = cluster.log(2)
+    for other in ("b3", "b4"):
+        cluster.network.cut("b2", other)
+    cluster.until(lambda: old.journal_end_offset > max(cluster.log(each).log_end_offset for each in (3, 4)))
+    cluster.faults.apply(Event(cluster.loop.now, "expire", "b2"))
+    cluster.until(lambda: cluster.judge.states[KEY].leader in (3, 4))
+    cluster.expect_writes()
+    for other in ("b3", "b4"):
+        cluster.network.mend("b2", other)
+    return old
+
+
 def test_truncation_waits_for_no_checkpoint_and_survives_a_blackout():
     def story(cluster):
-        cluster.start_writes([2, 3, 4])
-        old = cluster.log(2)
-        for other in ("b3", "b4"):
-            cluster.network.cut("b2", other)
-        cluster.until(lambda: old.journal_end_offset > max(cluster.log(each).log_end_offset for each in (3, 4)))
-        cluster.faults.apply(Event(cluster.loop.now, "expire", "b2"))
-        cluster.until(lambda: cluster.judge.states[KEY].leader in (3, 4))
-        cluster.expect_writes()
-        for other in ("b3", "b4"):
-            cluster.network.mend("b2", other)
+        old = diverge(cluster)
         cluster.until(lambda: old.truncations)
         assert old.journal_end_offset, "the story needs live entries"
         assert cluster.seconds_until(lambda: cluster.isr == {2, 3, 4}) < QUICK_S
         cluster.black_out()
 
     run(story)
+
+
+def test_blackout_between_a_void_entry_and_its_truncation_takes_no_committed_record():
+    def story(cluster):
+        old = diverge(cluster)
+        cluster.until(lambda: 0 < old.journal_end_offset < old.log_end_offset)
+        assert old.recovery_point < old.high_watermark <= old.durable_offset == old.journal_end_offset
+        cluster.black_out()
+
+    run(story, {"log.flush.offset.checkpoint.interval.ms": "1000000"})
 
 
 def test_copy_of_a_compacted_log_joins_without_a_direct_flush():
@@ -94,18 +115,21 @@ def test_copy_of_a_compacted_log_joins_without_a_direct_flush():
     def story(cluster):
         cluster.start_writes([2, 3], **{"cleanup.policy": "compact"})
         cluster.admin.reassign(KEY, [2, 3, 4])
-        cluster.until(lambda: cluster.log(4))
+        cluster.until(lambda: cluster.log(4) and cluster.log(4).log_end_offset)
+        cluster.log(4).flush()  # As the background flush of a long copy does, it lets the last flush be a round.
         assert cluster.seconds_until(lambda: 4 in cluster.isr and cluster.log(4).copy_mark is None) < QUICK_S
         cluster.black_out()
 
     with patch.object(clients, "BatchBuilder", keyed_builder):
-        run(story)
+        run(story, ONE_BATCH_AT_A_TIME)
 
 
 def test_replica_that_is_removed_and_added_again_survives_a_blackout():
     def story(cluster):
         cluster.start_writes([2, 3, 4])
         old = cluster.log(4)
+        for keeper in cluster.broker("b4").app.context.journals.keepers.values():
+            keeper._erase_ms = 10**15  # After another deletion, this one causes no checkpoint.
         cluster.move(KEY, [2, 3])
         cluster.until(lambda: cluster.log(4) is None)
         assert cluster.seconds_until(lambda: not old.journal_end_offset) < QUICK_S
@@ -125,7 +149,7 @@ def test_slow_flush_holds_no_other_partition_of_its_fetcher():
         slow, broker = cluster.log(3, other), cluster.broker("b3")
         hold = broker.app.context.flusher.held(slow)
         broker.process.context.run(cluster.loop.create_task, hold.__aenter__())
-        writer = clients.Producer(cluster, "q", cluster.choose_disk, other, acks=1, idempotent=False, batches=3)
+        writer = clients.Producer(cluster, "q", random.Random(1), other, acks=1, idempotent=False, batches=3)
         writer.start()
         cluster.until(lambda: slow.must_flush)
         log = cluster.log(2)
@@ -138,13 +162,14 @@ def test_slow_flush_holds_no_other_partition_of_its_fetcher():
     run(story)
 
 
-def test_follower_that_catches_up_flushes_only_at_the_end():
+def test_follower_that_catches_up_flushes_only_at_the_end_and_may_lose_power_before():
     def story(cluster):
         cluster.start_writes([2, 3])
         cluster.expect_writes()
         cluster.admin.reassign(KEY, [2, 3, 4])
         cluster.until(lambda: cluster.log(4) and cluster.log(4).log_end_offset >= 30)
         assert cluster.log(4).durable_offset == 0
+        cluster.broker("b4").app.logs.write_checkpoint(cluster.log(4).log_dir, HIGH_WATERMARK_CHECKPOINT)
         cluster.black_out()
 
-    run(story, {"replica.fetch.max.bytes": "1"})
+    run(story, ONE_BATCH_AT_A_TIME)

@@ -2,7 +2,8 @@
 
 from tests.sim.mutants.mutant import Mutant
 
-STORIES = ("tests/sim/test_flushing.py", "tests/durable/test_followers.py")
+# The random runs rarely meet the moments of these mutants, so scripted runs of the simulator find them.
+STORIES = ("tests/sim/test_flushing.py",)
 
 JOURNAL_MUTANTS = (
     Mutant(
@@ -48,6 +49,7 @@ JOURNAL_MUTANTS = (
         "log.dirs.checkpoints:Checkpoints._offsets",
         "min(log.high_watermark, limit)",
         "log.high_watermark",
+        STORIES,
     ),
     Mutant(
         "durable-fetch/7",
