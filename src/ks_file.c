@@ -15,6 +15,11 @@ int64_t ks_file_truncate(int fd, int64_t size) {
     return KS_OK;
 }
 
+bool ks_file_is_removed(int fd) {
+    struct stat status;
+    return ks_file_status(fd, &status) == 0 && status.st_nlink == 0;
+}
+
 int64_t ks_file_append(int fd, const uint8_t *data, size_t size, int64_t position) {
     size_t done = 0;
     while (done < size) {

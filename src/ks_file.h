@@ -36,6 +36,9 @@ int64_t ks_file_is_cached(int fd, int64_t position, int64_t size);
 /* True if nothing has this name. */
 bool ks_file_is_missing(const char *path);
 
+/* True if the open file has no name any more. */
+bool ks_file_is_removed(int fd);
+
 /* Brings the last page and the inode of a file with `size` bytes into memory. */
 void ks_file_warm_end(int fd, int64_t size);
 

@@ -187,6 +187,7 @@ cdef extern from "ks_file.h" nogil:
     int64_t ks_file_send(int socket, int fd, int64_t position, int64_t size)
     int64_t ks_file_is_cached(int fd, int64_t position, int64_t size)
     bint ks_file_is_missing(const char *path)
+    bint ks_file_is_removed(int fd)
     void ks_file_warm_end(int fd, int64_t size)
     int64_t ks_file_truncate(int fd, int64_t size)
 

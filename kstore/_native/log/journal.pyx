@@ -11,11 +11,10 @@ from libc.errno cimport EINTR, EIO, ENOENT, ENOSPC, errno
 from libc.stdint cimport int32_t, int64_t, uint8_t
 from libc.stdlib cimport free
 from libc.string cimport memcpy, memset
-from posix.stat cimport fstat, struct_stat
 from posix.stdlib cimport posix_memalign
 from posix.unistd cimport pwrite
 
-from kstore._native.libkstore cimport ks_crc32c, ks_file_read, ks_file_sync, ks_store32, ks_store64
+from kstore._native.libkstore cimport ks_crc32c, ks_file_is_removed, ks_file_read, ks_file_sync, ks_store32, ks_store64
 from kstore._native.log.fields cimport LogDirCore
 from kstore._native.log.log cimport LogCore
 from kstore._native.log.segment cimport SegmentCore
@@ -260,10 +259,9 @@ cdef class Round:
 
     cdef void sync_file(self) noexcept nogil:
         """The header names a new size only when that is durable, because a shorter file counts as damaged."""
-        cdef struct_stat facts
         if self.status >= 0:
             self.status = ks_file_sync(self.file.handle.fd)
-        if self.status >= 0 and fstat(self.file.handle.fd, &facts) == 0 and not facts.st_nlink:
+        if self.status >= 0 and ks_file_is_removed(self.file.handle.fd):
             self.status = -ENOENT  # The file was removed, so no replay would find this round.
         if self.status >= 0 and self.header is not None:
             memcpy(self.journal.buffer, bytes_of(<PyObject *>self.header), BLOCK)
