@@ -34,7 +34,7 @@ from kstore.embedded.truncating import Truncation
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.partition.append import LogAppendInfo
 from kstore.log.partition.partition_log import HIGH_WATERMARK, FetchData
-from kstore.model import TopicPartition
+from kstore.model import LONG_MAX, TopicPartition
 from kstore.replica.partition import Partition
 from kstore.server.app import App
 from kstore.server.backends.standalone.topics import Topics
@@ -238,6 +238,8 @@ class BrokerHost(Guard):
         return self.append_if(partition, data, now_ms, check)
 
     def append_if(self, partition: Partition, data: bytearray, now_ms: int, check: Callable[[], None]) -> LogAppendInfo:
+        log = partition.log
+
         def do() -> tuple[LogAppendInfo, bool]:
             if partition.leader is None:
                 raise _gone(partition)
@@ -245,11 +247,21 @@ class BrokerHost(Guard):
             info, effects = partition.append_as_leader(data, 0, len(data), required_acks=1, now_ms=now_ms)
             self.app.context.effects.deliver(effects)
             self.app.context.effects.end_turn()
-            return info, partition.log.must_flush or partition.log.unflushed_segments >= MAX_UNFLUSHED_SEGMENTS
+            return info, log.must_flush or log.unflushed_segments >= MAX_UNFLUSHED_SEGMENTS
 
+        async def do_and_flush() -> LogAppendInfo:
+            info, must_flush = do()
+            if must_flush:
+                await self.app.context.flusher.flush(partition, log.log_end_offset)
+            return info
+
+        if log.config.flush_messages != LONG_MAX:
+            # `close` lets a running call end, but would refuse a second one after the record is stored.
+            return self.run(do_and_flush())
         info, must_flush = self.call_locked(do)
         if must_flush:
-            self.flush(partition)
+            with suppress(ClosedError):  # The record is stored, and `close` flushes it.
+                self.flush(partition)
         return info
 
     def read(self, partition: Partition, offset: int, max_bytes: int, *, wait: bool) -> FetchData:
