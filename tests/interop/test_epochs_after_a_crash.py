@@ -28,8 +28,8 @@ def test_kafka_finds_the_epochs_that_the_file_lacks(
         with Client(server.port) as client:
             assert [client.produce("t", batch(b"x"), partition=index).error_code for index in range(2)] == [0, 0]
     server.kill()
-    run_kstore("log", "repair", "--execute", directory)
     (directory / "t-0" / EPOCHS).write_text("0\n1\n1 0\n")
+    run_kstore("log", "repair", "--execute", directory)  # It must not take the newer epoch for damage.
     (directory / "t-1" / EPOCHS).unlink()
     kafka = start_kafka("3.9.1", directory, overrides={"log.retention.ms": "-1"})  # The records are from 1970.
     kafka.stop()

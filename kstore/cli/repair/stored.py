@@ -64,7 +64,13 @@ class StoredLog:
         end_offset = flushed_offset if is_clean and flushed_offset >= max([1, *bases]) else LONG_MAX
         self.segments = [
             SegmentInfo(
-                path, base, end, self.directory.size_of(file_name(base, LOG_SUFFIX)), end < LONG_MAX, epochs.entries
+                path,
+                base,
+                end,
+                self.directory.size_of(file_name(base, LOG_SUFFIX)),
+                end < LONG_MAX,
+                epochs.entries,
+                unflushed_offset=None if is_clean else flushed_offset,
             )
             for base, end in zip(bases, [*bases[1:], end_offset], strict=False)
         ]

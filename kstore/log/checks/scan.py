@@ -43,6 +43,12 @@ class SegmentInfo(NamedTuple):
     epochs: Sequence[EpochEntry]
     aborted: Sequence[AbortedTxn] | None = None
     log_start_offset: int = 0
+    # After a crash, the file may lack the epochs that begin here or later (rule epoch-before-recovery-point).
+    unflushed_offset: int | None = None
+
+    def may_lack_epoch(self, epoch: int, offset: int) -> bool:
+        is_unflushed = self.unflushed_offset is not None and offset >= self.unflushed_offset
+        return is_unflushed and all(entry.epoch < epoch for entry in self.epochs)
 
     @property
     def file_type(self) -> type[DirectFile]:
@@ -141,7 +147,11 @@ def _end_of_damage(file: DirectFile, position: int, offsets: range) -> int:
 
 
 def _judge_batches(info: SegmentInfo, check: BatchCheck, found: ScanResult) -> None:
-    wrong = list(wrong_epochs(check.runs, info.epochs))
+    wrong = [
+        each
+        for each in wrong_epochs(check.runs, info.epochs)
+        if not info.may_lack_epoch(each.run.epoch, each.run.first_offset)
+    ]
     found.damaged_ranges = sorted(
         map(range_of, [*check.damaged_ranges, *(each.run for each in wrong if each.is_certain)])
     )
