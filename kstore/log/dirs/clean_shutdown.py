@@ -26,7 +26,7 @@ def may_be_copy(root: str) -> bool:
 
 
 def may_have_unsynced_files(root: str) -> bool:
-    """False for a new directory, and for one that nobody has restored in whole or in part since its clean shutdown.
+    """True if the last stop was a crash, or if files were restored after a clean stop. False for a new directory.
 
     A tool such as `cp` leaves its files in the page cache. It cannot hide the ctime of their directories.
     Raises OSError.

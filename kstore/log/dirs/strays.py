@@ -18,8 +18,8 @@ logger = logging.getLogger(__name__)
 
 # True if the partition, with this topic id or with none, is no replica of this broker.
 IsStray = Callable[[TopicPartition, bytes | None], bool]
-# What `IsStray` gets in place of a topic id if a crash has left a new log without its id and without records. Such a
-# log fits any topic of its name (rule durable-topics).
+# A crash can leave a new log without records and without its topic id. `IsStray` then gets this value as the id, and
+# the log may belong to any topic of its name (rule durable-topics).
 NEW_LOG = b""
 
 

@@ -87,7 +87,7 @@ class Contents(ExitStack):
         # The first sign that rounds are lost, and the error of the disk if that is the reason.
         self.damage: str | None = None
         self.read_error: OSError | None = None
-        # What is wrong with the files, although no acknowledged record need be lost.
+        # Describes faults of the files that do not prove the loss of an acknowledged record.
         self.doubts: list[str] = []
         # For each file, oldest first, the end of its last valid round.
         self.used_bytes: dict[str, int] = {}
