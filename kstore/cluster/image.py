@@ -59,6 +59,11 @@ class PartitionImage(NamedTuple):
     # ISR member -> incarnation of its data when it joined, if known (kstore/log/dirs/incarnation.py).
     incarnations: Mapping[int, str] = {}
 
+    @property
+    def settled_replica_count(self) -> int:
+        """The number of replicas without those that a reassignment is adding."""
+        return sum(replica not in self.adding_replicas for replica in self.replicas)
+
     def directory_of(self, broker_id: int) -> bytes | None:
         """The id of the log directory that has the replica of `broker_id`, or None if it is unknown."""
         directories = zip(self.replicas, self.directories, strict=False)
@@ -134,6 +139,11 @@ class ClusterImage(NamedTuple):
     def partition(self, key: TopicPartition) -> PartitionImage | None:
         topic = self.topics.get(key.topic)
         return None if topic is None else topic.partitions.get(key.partition)
+
+    def replica_count(self, topic: str) -> int:
+        """The number of replicas of the topic's first partition, which Kafka calls the topic's replication factor."""
+        first = self.partition(TopicPartition(topic, 0))
+        return 1 if first is None else first.settled_replica_count
 
     def topic_config(self, topic: str) -> Mapping[str, str]:
         return self.configs.get((TOPIC_RESOURCE, topic), {})

@@ -11,6 +11,7 @@ from kstore.embedded.standalone import config_of
 from kstore.late_imports import load
 from kstore.log.topic_keys import BROKER_SYNONYMS
 from kstore.server.backends.standalone.keep_mark import has_keep_mark
+from kstore.server.config.config_keys import KAFKAS_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
 
 # The other keys of a broker may need its file, for example to read a password.
@@ -31,7 +32,7 @@ def own_config(directory: str) -> ServerConfig:
     Unlike a broker, a store flushes each append only if its topic or a stored default asks for that.
     """
     policy = ["log.cleanup.policy="] if has_keep_mark(directory) else []
-    return config_of(directory, ["kstore.durable=false", "log.retention.ms=-1", *policy])
+    return config_of(directory, [KAFKAS_DEFAULTS, "log.retention.ms=-1", *policy])
 
 
 def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -> ServerConfig:

@@ -82,6 +82,11 @@ class LogConfig(NamedTuple):
         return "delete" in self.cleanup_policy
 
     @property
+    def has_retention_by_time(self) -> bool:
+        """True if records leave the log, or at least its disk, because of their timestamps."""
+        return self.delete and (self.retention_ms >= 0 or (self.remote_storage_enable and self.local_retention_ms >= 0))
+
+    @property
     def is_tiering_turned_off(self) -> bool:
         return self.remote_log_delete_on_disable and not self.remote_storage_enable
 

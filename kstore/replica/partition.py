@@ -4,10 +4,12 @@
 """
 
 import logging
+import sys
 from collections.abc import Container
 from contextlib import AbstractContextManager, suppress
 
 from kstore._native.log.flush import Scope
+from kstore._native.replica.leader import effective_min_isr
 from kstore._native.replica.partition import PartitionCore
 from kstore.errors import (
     KafkaError,
@@ -63,7 +65,7 @@ class Partition(PartitionCore):
     (NO_LEADER). `leader_epoch` is the latest one from the controller. A leader that `awaits_epoch` accepts no records.
     """
 
-    __slots__ = ("adding", "is_adding", "leader_since_epoch", "may_be_elected")
+    __slots__ = ("adding", "is_adding", "leader_since_epoch", "may_be_elected", "replica_count")
 
     def __init__(self, log: PartitionLog) -> None:
         self.log = log
@@ -78,6 +80,8 @@ class Partition(PartitionCore):
         self.is_adding = False
         # All replicas that a reassignment is adding.
         self.adding: tuple[int, ...] = ()
+        # The number of replicas without those. Until the metadata tells it, it limits no min ISR.
+        self.replica_count = sys.maxsize
         self.awaits_epoch = False
 
     # --- roles ---
@@ -266,7 +270,7 @@ class Partition(PartitionCore):
         leader, is_end_known, last_fetchable = self.leader, True, self.log.log_end_offset
         if replica_id >= 0 and leader is not None:
             leader.check_replica(replica_id, current_leader_epoch=current_leader_epoch)
-        if replica_id == DEBUGGING_CONSUMER and self.log.gap_offset >= 0 and self.log.config.min_insync_replicas > 1:
+        if replica_id == DEBUGGING_CONSUMER and self.log.gap_offset >= 0 and self._requires_two_copies():
             # Another replica has all committed records, so this log must lose a comparison (rule complete-data).
             last_fetchable = self.log.gap_offset
         if replica_id == CONSUMER:
@@ -321,6 +325,9 @@ class Partition(PartitionCore):
     @property
     def is_under_replicated(self) -> bool:
         return self.leader is not None and self.leader.is_under_replicated
+
+    def _requires_two_copies(self) -> bool:
+        return effective_min_isr(self.log.config.min_insync_replicas, self.replica_count) > 1
 
     @property
     def is_under_min_isr(self) -> bool:

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from kstore import __version__
 from kstore.errors import ConfigError, KstoreError
 from kstore.server.config.config_keys import durable_override, without_secrets
+from kstore.server.config.safe_defaults import SAFE_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.healing.settings import DEFAULT_SCRUB, ScrubSettings
 
@@ -170,6 +171,8 @@ def print_check(config: ServerConfig) -> None:
     for key, value in sorted(values.items()):
         line = f"{key}={value if value.isprintable() else repr(value)}"
         print(line.encode(encoding, "backslashreplace").decode(encoding), flush=True)
+    for row in map(SAFE_DEFAULTS.__getitem__, config.safe_defaults):
+        print(f"# default: {row.name} is {row.value} instead of Kafka's {row.kafkas_value}. {row.meaning}.")
     for remark in (*config.warnings, *config.notes):
         print(f"kstore-server: {remark}", file=sys.stderr)
     print("the configuration is valid")

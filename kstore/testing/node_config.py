@@ -11,8 +11,8 @@ DEFAULTS = {
     # The first broker has this id. The others of a cluster have the next ones.
     "broker.id": "1",
     "listeners": f"PLAINTEXT://{LOOPBACK}:0",
-    # The files are in memory, where a flush protects nothing.
-    "kstore.durable": "false",
+    # A test has to predict what Kafka does. Besides, the files are in memory, where a flush protects nothing.
+    "kstore.defaults": "kafka",
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",

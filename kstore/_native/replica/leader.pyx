@@ -24,6 +24,16 @@ HANDOVER_MS = 1000
 FAILED_LEADER_MS = 30_000
 
 
+cpdef Py_ssize_t effective_min_isr(int64_t configured, Py_ssize_t replica_count) noexcept:
+    """`min.insync.replicas`, limited to the number of replicas (Partition.scala, effectiveMinIsr).
+
+    The default, MIN_ISR_BY_REPLICAS, requires two copies only if the partition can then still spare one replica.
+    """
+    if configured < 0:
+        return 2 if replica_count >= 3 else 1
+    return min(configured, replica_count)
+
+
 @cython.final
 @cython.no_gc
 @cython.freelist(64)
@@ -239,8 +249,8 @@ cdef class LeaderCore:
         return state.is_caught_up(self.log.log_end_offset, self.lag_time_max_ms, self.last_activity_ms)
 
     cpdef Py_ssize_t min_isr(self) except -1:
-        """`min.insync.replicas`, limited to the number of replicas that count (Partition.scala, effectiveMinIsr)."""
-        return min(self.log.min_insync_replicas, self.replica_count)
+        """The min ISR for the replicas that count."""
+        return effective_min_isr(self.log.min_insync_replicas, self.replica_count)
 
     cpdef bint has_min_isr(self) except -1:
         """True if an append with acks=all may be accepted (rule acks-all)."""

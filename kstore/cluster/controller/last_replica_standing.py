@@ -21,6 +21,7 @@ See rule last-replica-standing. Kafka has this with KRaft only (KIP-966).
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
+from kstore._native.replica.leader import effective_min_isr
 from kstore.cluster.controller.election import elect_in_sync, elect_unclean
 from kstore.cluster.image import BrokerImage, PartitionImage
 
@@ -124,7 +125,7 @@ def must_wait_for_silent_replicas(
     """
     if all(replica in ends for replica in partition.replicas):
         return False
-    return is_restored(partition) or 0 < suspects < min(min_isr, len(partition.replicas))
+    return is_restored(partition) or 0 < suspects < effective_min_isr(min_isr, len(partition.replicas))
 
 
 def elect_longest(

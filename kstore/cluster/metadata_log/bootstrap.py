@@ -6,6 +6,7 @@ format --standalone`. Kafka then starts on this directory with `controller.quoru
 """
 
 import os
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from kstore.cluster.image import METADATA_VERSION
@@ -46,9 +47,9 @@ def voter_records(voter: QuorumVoter) -> dict[int, tuple[bytes, bytes]]:
     }
 
 
-def bootstrap_messages(root: str) -> list[Message]:
+def bootstrap_messages(root: str, features: Mapping[str, int]) -> list[Message]:
     """The first records of the log in `root`: the ones from `kafka-storage format`, or the metadata.version of Kafka
-    3.9.
+    3.9 and the levels in `features`.
 
     Raises CorruptRecordError, UnsupportedVersionError.
     """
@@ -64,4 +65,5 @@ def bootstrap_messages(root: str) -> list[Message]:
         ]
     if not any(getattr(message, "name", None) == METADATA_VERSION for message in messages):
         messages.insert(0, FeatureLevelRecord(name=METADATA_VERSION, feature_level=METADATA_VERSION_39))
+        messages += [FeatureLevelRecord(name=name, feature_level=level) for name, level in features.items()]
     return messages

@@ -11,7 +11,7 @@ are kept, and snapshots have them unchanged.
 
 import logging
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.log.flush import Scope
@@ -177,9 +177,10 @@ class MetadataLog:
         lock: DirLock | None = None,
         segment_bytes: int = SEGMENT_BYTES,
         snapshot_bytes: int = SNAPSHOT_BYTES,
+        first_features: Mapping[str, int] = {},
     ) -> "MetadataLog":
         """Opens the metadata log in the log directory `root`, or creates it. `lock` belongs to a directory that has no
-        other log. `close` releases it.
+        other log. `close` releases it. A new log begins with the levels in `first_features`.
 
         Raises ConfigError if the log belongs to a cluster of several nodes or to a newer Kafka, CorruptRecordError if
         it is damaged, OSError and KafkaStorageError if the disk fails.
@@ -219,7 +220,7 @@ class MetadataLog:
             lock=lock,
         )
         if not metadata.image.metadata_version:
-            metadata._begin(root, now_ms)
+            metadata._begin(root, first_features, now_ms)
         return metadata
 
     @property
@@ -245,7 +246,7 @@ class MetadataLog:
         """Why the log directory is offline, or None."""
         return self._log.log_dir.failure
 
-    def _begin(self, root: str, now_ms: int) -> None:
+    def _begin(self, root: str, first_features: Mapping[str, int], now_ms: int) -> None:
         """Writes the first records of a new cluster."""
         if not self._control and self._log.log_end_offset == 0:
             self._control.update(voter_records(self._controller))
@@ -257,7 +258,7 @@ class MetadataLog:
                 last_timestamp=0,
                 now_ms=now_ms,
             )
-        write = self.append(bootstrap_messages(root), now_ms=now_ms)
+        write = self.append(bootstrap_messages(root, first_features), now_ms=now_ms)
         write.run()
         self.complete(write, now_ms=now_ms)
         logger.info("began a metadata log at metadata.version %d", self.image.metadata_version)

@@ -9,8 +9,8 @@ from kstore.errors import InvalidConfigError
 from kstore.server.config.config_keys import (
     AUTHORIZER_KEYS,
     CLASS_KEYS,
-    DURABLE,
     FOREIGN_SECURITY_KEYS,
+    OWN_KEYS,
     STORE_PREFIX,
     SWALLOWED_LINE,
     base_name,
@@ -91,7 +91,7 @@ def _fault_of(name: str, text: str, *, may_be_plugins: bool) -> str | None:
     if (base := base_name(name)) != name:
         fault = _fault_of(base, text, may_be_plugins=may_be_plugins)
         return fault and name.removesuffix(base) + fault
-    key = DURABLE if name == DURABLE.name else broker_key(name)
+    key = OWN_KEYS.get(name) or broker_key(name)
     if key is None:
         if name in GONE:
             # Accept a removed key if a plugin class is configured, which may own it. `notes_on` names the successor.
@@ -124,11 +124,7 @@ def notes_on(properties: Sequence[Property]) -> list[str]:
     has_authorizer = {entry.key: entry.value.strip() for entry in properties}.get("authorizer.class.name")
     is_tiering = has_store({entry.key: entry.value.strip() for entry in properties})
     for name, text in {entry.key: entry.value for entry in properties}.items():
-        if (
-            name.startswith("config.providers.")
-            or name == DURABLE.name
-            or (is_tiering and name.startswith(STORE_PREFIX))
-        ):
+        if name.startswith("config.providers.") or name in OWN_KEYS or (is_tiering and name.startswith(STORE_PREFIX)):
             continue
         prefixed = split_listener_prefix(name)
         base = base_name(name)

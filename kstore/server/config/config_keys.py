@@ -31,8 +31,11 @@ OWN_DEFAULTS = {
 
 STORE_PREFIX = "rsm.config."
 
-# The only key of kstore's own. Kafka ignores it.
-DURABLE = ConfigKey("kstore.durable", "boolean", "true")
+# The keys of kstore's own, which Kafka ignores. The first one selects a column of the table in safe_defaults.py.
+DEFAULTS = ConfigKey("kstore.defaults", "string", "safe", "safe|kafka")
+DURABLE = ConfigKey("kstore.durable", "boolean", "false")
+OWN_KEYS = {key.name: key for key in (DEFAULTS, DURABLE)}
+KAFKAS_DEFAULTS = f"{DEFAULTS.name}=kafka"
 
 # Keys that no ConfigDef of Kafka's lists but that Kafka's own plugins, tools or tiers read.
 AUTHORIZER_KEYS = ("super.users", "allow.everyone.if.no.acl.found")
@@ -146,7 +149,7 @@ def needs_secured_listener(name: str) -> bool:
 def is_shown(name: str) -> bool:
     """False if the value may be a secret. An unknown key may be a secret of a plugin."""
     key = find_broker_key(name)
-    return name in (*AUTHORIZER_KEYS, DURABLE.name) if key is None else not key.is_sensitive
+    return name in (*AUTHORIZER_KEYS, *OWN_KEYS) if key is None else not key.is_sensitive
 
 
 def has_swallowed_secret(name: str, value: str) -> bool:
@@ -172,7 +175,7 @@ def has_store(given: Mapping[str, str]) -> bool:
 
 
 def is_plugin_key(name: str) -> bool:
-    return name in (*AUTHORIZER_KEYS, DURABLE.name) or name.startswith(PLUGIN_PREFIXES)
+    return name in (*AUTHORIZER_KEYS, *OWN_KEYS) or name.startswith(PLUGIN_PREFIXES)
 
 
 def closest_key(name: str, cutoff: float = 0.6) -> str | None:

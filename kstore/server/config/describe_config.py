@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from kstore.config_def import ConfigKey
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
-from kstore.server.config.config_keys import DURABLE, broker_key, broker_key_names, find_broker_key
+from kstore.server.config.config_keys import OWN_KEYS, broker_key, broker_key_names, find_broker_key
 from kstore.server.config.server_config import ServerConfig
 
 # DescribeConfigsResponse.ConfigSource
@@ -82,11 +82,10 @@ def describe_broker(config: ServerConfig, names: Collection[str] | None = None) 
     """The configuration entries of this broker, including the keys that are set for single listeners."""
     entries = []
     given = {*config.static, *config.cluster, *config.broker}
-    if names and DURABLE.name in names:
-        given.add(DURABLE.name)
+    given.update(name for name in names or () if name in OWN_KEYS)
     listed = [*broker_key_names(), *sorted(name for name in given if broker_key(name) is None)]
     for name in listed:
-        key = DURABLE if name == DURABLE.name else broker_key(name)
+        key = OWN_KEYS.get(name) or broker_key(name)
         if (names and name not in names) or (key is not None and key.internal and name not in given):
             continue
         if key is not None:

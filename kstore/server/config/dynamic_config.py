@@ -15,7 +15,7 @@ from kstore.config_def import ConfigKey
 from kstore.errors import ConfigError, InvalidConfigError, InvalidRequestError
 from kstore.errors.kafka_words import worded, words_of
 from kstore.log.topic_keys import TOPIC_KEYS, validate
-from kstore.server.config.config_keys import DURABLE, find_broker_key, is_security_key, split_listener_prefix
+from kstore.server.config.config_keys import OWN_KEYS, find_broker_key, is_security_key, split_listener_prefix
 from kstore.server.config.endpoints import parse_endpoints, parse_protocol_map
 from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
@@ -128,7 +128,10 @@ def changes_between(before: Mapping[str, str], after: Mapping[str, str]) -> dict
 
 def check_topic(configs: Mapping[str, str], config: ServerConfig) -> None:
     """Validates the configuration of a topic. Raises InvalidConfigError."""
-    validate(configs, config.topic_defaults, has_store=config.remote_store is not None)
+    defaults = dict(config.topic_defaults)
+    if "log.cleaner.max.compaction.lag.ms" in config.safe_defaults:
+        del defaults["max.compaction.lag.ms"]  # It rises with the topic's min.compaction.lag.ms.
+    validate(configs, defaults, has_store=config.remote_store is not None)
 
 
 def find_topic_key(name: str) -> ConfigKey | None:
@@ -171,7 +174,7 @@ def check_broker(configs: Mapping[str, str], config: ServerConfig, *, per_broker
 
 
 def _broker_fault(name: str, text: str, *, per_broker: bool) -> InvalidRequestError | None:
-    key = DURABLE if name == DURABLE.name else find_broker_key(name)
+    key = OWN_KEYS.get(name) or find_broker_key(name)
     for_each_broker = f"{name}: has to be set for each broker"
     if key is None:
         # Accept an unknown key, as Kafka does, because a plugin or a tool may read it.

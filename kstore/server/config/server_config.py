@@ -17,7 +17,7 @@ from kstore.config_def import ConfigKey, ConfigValue, KeyValue
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.log.file_table import META_PROPERTIES
-from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS, broker_default
+from kstore.log.topic_keys import BROKER_SYNONYMS, MIN_ISR_BY_REPLICAS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
 from kstore.server.config.broker_keys import REASONS
@@ -25,6 +25,7 @@ from kstore.server.config.cluster.controllers import PROTOCOL_MAP, Controllers, 
 from kstore.server.config.cluster.own_quorum import check_bootstrap_server
 from kstore.server.config.config_check import faults_in, notes_on
 from kstore.server.config.config_keys import (
+    DEFAULTS,
     DURABLE,
     SWALLOWED_LINE,
     broker_key,
@@ -37,6 +38,7 @@ from kstore.server.config.config_keys import (
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
 from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
+from kstore.server.config.safe_defaults import KRAFT, STANDALONE, ZOOKEEPER, safe_defaults_of, with_topic_defaults
 
 if TYPE_CHECKING:
     from kstore.server.config.remote_store import RemoteStoreConfig
@@ -79,12 +81,14 @@ class ServerConfig:
     listeners: tuple[Endpoint, ...]  # those to bind: a controller's listener is not among them
     advertised_listeners: tuple[Endpoint, ...]  # the same names in the same order
     protocols: dict[str, str]  # listener -> security protocol
+    has_safe_defaults: bool  # false with kstore.defaults=kafka
+    safe_defaults: dict[str, str]  # the rows of that table which apply, because no key replaces them
     is_durable: bool  # nothing is acknowledged before it is on the disk
     is_for_localhost: bool  # the one listener is of `--port`: it serves localhost, however that resolves
     log_dirs: tuple[str, ...]
     metadata_dir: str
     topic_defaults: dict[str, ConfigValue]  # topic key -> value, from the broker's own keys
-    default_log_config: LogConfig  # the same values
+    default_log_config: LogConfig  # the same values, except for MIN_ISR_BY_REPLICAS
     ip_connection_limits: dict[str, int]  # max.connections.per.ip.overrides
     listener_connection_limits: dict[str, int]  # listener.name.<listener>.max.connections
     inter_broker_listener: str
@@ -225,7 +229,10 @@ class ServerConfig:
         self.broker = dict(broker or {})
         if faults := faults_in(properties):
             raise ConfigError("\n".join(faults))
-        self.is_durable = bool(DURABLE.parse(self.static.get(DURABLE.name, DURABLE.default)))
+        self.has_safe_defaults = DEFAULTS.parse(self.static.get(DEFAULTS.name, DEFAULTS.default)) == "safe"
+        self.safe_defaults = safe_defaults_of(self._kind(), self.given) if self.has_safe_defaults else {}
+        self._derived_defaults: dict[str, str] = {}
+        self.is_durable = bool(DURABLE.parse(self.text_of(DURABLE)))
         if self.is_durable:
             self.defaults[FLUSH_MESSAGES] = "1"
         for attribute in ServerConfig.__annotations__:
@@ -303,7 +310,10 @@ class ServerConfig:
         if key.name == GROUP_PROTOCOLS and not self.static.get("zookeeper.connect"):
             # A cluster with ZooKeeper has to ask for the consumer protocol, because Kafka 3.9 damages its groups.
             return "classic,consumer"
-        return self.defaults.get(key.name, key.default)
+        for layer in (self._derived_defaults, self.safe_defaults, self.defaults):
+            if key.name in layer:
+                return layer[key.name]
+        return key.default
 
     def text_of(self, key: ConfigKey) -> str | None:
         """The effective value of `key` as text."""
@@ -320,6 +330,11 @@ class ServerConfig:
 
     def is_set(self, name: str) -> bool:
         return name in self.broker or name in self.cluster or name in self.static
+
+    def _kind(self) -> str:
+        if self.static.get("zookeeper.connect"):
+            return ZOOKEEPER
+        return KRAFT if self.static.get("process.roles") == "broker" else STANDALONE
 
     def _parsed(self, name: str, parser: Callable[[str], Parsed]) -> Parsed:
         try:
@@ -496,8 +511,24 @@ class ServerConfig:
             self._fault("log.cleaner.threads", "must be 1 or more; to turn cleaning off, set log.cleaner.enable=false")
         elif self.log_cleaner_dedupe_buffer_size // self.log_cleaner_threads < MIB:
             self._fault("log.cleaner.dedupe.buffer.size", "must be 1 MiB or more for each of log.cleaner.threads")
-        self.topic_defaults = {name: broker_default(name, self.value) for name in TOPIC_KEYS}
-        self.default_log_config = LogConfig.from_values(self.topic_defaults)
+        self._set_topic_defaults()
+
+    def _set_topic_defaults(self) -> None:
+        values = {name: broker_default(name, self.value) for name in TOPIC_KEYS}
+        applied = with_topic_defaults(LogConfig.from_values(values), (), self.safe_defaults)
+        self.topic_defaults = values | {
+            "max.compaction.lag.ms": applied.max_compaction_lag_ms,
+            "message.timestamp.after.max.ms": applied.message_timestamp_after_max_ms,
+        }
+        # DescribeConfigs reports for the broker what applies to a topic without settings of its own.
+        self._derived_defaults = {
+            BROKER_SYNONYMS[name][0][0]: str(value)
+            for name, value in self.topic_defaults.items()
+            if value != values[name]
+        }
+        if "min.insync.replicas" in self.safe_defaults:
+            applied = applied._replace(min_insync_replicas=MIN_ISR_BY_REPLICAS)
+        self.default_log_config = applied
         if self.is_durable and (count := self.default_log_config.flush_messages) > 1:
             self.warnings.append(
                 f"{FLUSH_MESSAGES}={count} lets a power cut lose acknowledged records. Remove the key to prevent that,"

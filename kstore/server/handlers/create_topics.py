@@ -9,6 +9,7 @@ All topics of a request that are accepted are one change of the metadata; each o
 """
 
 from collections import Counter
+from collections.abc import Hashable
 
 from kstore._native.network.connection import Request
 from kstore.cluster.image import ClusterImage
@@ -113,10 +114,10 @@ class Told:
 
     def __init__(self, context: Context) -> None:
         self._config = context.config
-        self._made: dict[frozenset[tuple[str, str]], list[CreateTopicsResponse.CreatableTopicConfigs]] = {}
+        self._made: dict[Hashable, list[CreateTopicsResponse.CreatableTopicConfigs]] = {}
 
-    def of(self, configs: dict[str, str]) -> list[CreateTopicsResponse.CreatableTopicConfigs]:
-        key = frozenset(configs.items())
+    def of(self, configs: dict[str, str], replica_count: int) -> list[CreateTopicsResponse.CreatableTopicConfigs]:
+        key = frozenset(configs.items()), replica_count
         if key not in self._made:
             self._made[key] = [
                 CreateTopicsResponse.CreatableTopicConfigs(
@@ -127,7 +128,7 @@ class Told:
                     config_source=entry.source,
                     is_sensitive=entry.is_sensitive,
                 )
-                for entry in describe_applied(configs, self._config)
+                for entry in describe_applied(configs, self._config, replica_count)
             ]
         return self._made[key]
 
@@ -164,7 +165,7 @@ def accept(
         error_message=None,
         num_partitions=created.partitions,
         replication_factor=created.replication_factor,
-        configs=told.of(configs) if told is not None else [],
+        configs=told.of(configs, created.replication_factor) if told is not None else [],
     )
 
 

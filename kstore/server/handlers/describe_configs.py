@@ -5,6 +5,8 @@ KIP-133, KIP-226 sources and synonyms (1), KIP-412 the levels of loggers, KIP-56
 Kafka: ConfigHelper.scala, DescribeConfigsRequest.json
 """
 
+from collections.abc import Collection, Hashable
+
 from kstore._native.network.connection import Request
 from kstore.cluster.access.acl import CLUSTER_NAME, Action
 from kstore.cluster.image import BROKER_RESOURCE, GROUP_RESOURCE, TOPIC_RESOURCE, ClusterImage
@@ -110,9 +112,19 @@ def configs_of(
     is_topic = kind == TOPIC_RESOURCE and name in image.topics
     if not (is_topic or kind == BROKER_RESOURCE):
         return encode()
-    subject = frozenset(image.topic_config(name).items()) if is_topic else name  # Most topics have the same settings.
+    subject: Hashable
+    if is_topic:
+        subject = frozenset(image.topic_config(name).items()), image.replica_count(name)  # Most topics share these.
+    else:
+        subject = name, context.topics.default_replication_factor(context.config)
     question = (subject, tuple(resource.configuration_keys or ()), asked.include_synonyms, asked.include_documentation)
     return context.kept_arrays.get(request, question, context.config, encode)
+
+
+def broker_entries(context: Context, keys: Collection[str] | None) -> list[ConfigEntry]:
+    factor = str(context.topics.default_replication_factor(context.config))
+    found = describe_broker(context.config, keys)
+    return [each.with_default(factor) if each.name == "default.replication.factor" else each for each in found]
 
 
 def entries(
@@ -124,10 +136,10 @@ def entries(
         validate_topic_name(name)
         if name not in image.topics:
             raise UnknownTopicOrPartitionError(f"there is no topic {name!r}")
-        return describe_applied(image.topic_config(name), context.config, keys)
+        return describe_applied(image.topic_config(name), context.config, image.replica_count(name), keys)
     if resource.resource_type == BROKER_RESOURCE:
         check_broker_name(name, context.node_id)
-        return describe_broker(context.config, keys) if name else describe_cluster_default(context.config, keys)
+        return broker_entries(context, keys) if name else describe_cluster_default(context.config, keys)
     if resource.resource_type == BROKER_LOGGER_RESOURCE:
         if not name:
             raise InvalidRequestError("a request for loggers must name a broker id")

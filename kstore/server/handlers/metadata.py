@@ -174,11 +174,12 @@ def creation_codes(context: Context, names: Sequence[str]) -> dict[str, int]:
         SHARE_GROUPS_TOPIC: config.share_coordinator_state_topic_replication_factor,
         TRANSACTIONS_TOPIC: config.transaction_state_log_replication_factor,
     }
+    default_factor = context.topics.default_replication_factor(config)
     codes = dict.fromkeys(names, LeaderNotAvailableError.code)
     for name in codes:
         try:
             creation.check_name(name)
-            if 0 < len(placement.brokers) < factors.get(name, config.default_replication_factor):
+            if 0 < len(placement.brokers) < factors.get(name, default_factor):
                 raise InvalidReplicationFactorError("too few brokers are alive")
             placement.budget.take(config.num_partitions)
         except KafkaError as error:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from functools import cached_property
 
 from kstore._native.network.connection import Connection
+from kstore._native.replica.leader import effective_min_isr
 from kstore.cluster import tiered
 from kstore.cluster.image import BROKER_RESOURCE, TOPIC_RESOURCE, ClusterImage
 from kstore.cluster.layered import changed_keys
@@ -20,13 +21,14 @@ from kstore.config_def import ConfigValue
 from kstore.errors import InvalidConfigError, KafkaError
 from kstore.log.cleaner.config import CleanerConfig
 from kstore.log.config import LogConfig
-from kstore.log.topic_keys import KEEP_EVERYTHING, TOPIC_KEYS
+from kstore.log.topic_keys import KEEP_EVERYTHING, MIN_ISR_BY_REPLICAS, TOPIC_KEYS
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.replica.effects import SettingsChanged
 from kstore.replica.manager import ReplicaManager
 from kstore.server.config.describe_config import ConfigEntry, describe_topic
+from kstore.server.config.safe_defaults import with_topic_defaults
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.metadata import tiered_refusals
 from kstore.server.metadata.kept_descriptions import KeptDescriptions
@@ -54,7 +56,7 @@ def log_config(config: ServerConfig, overrides: Mapping[str, str]) -> LogConfig:
                 log.warning("a topic's value is not used: %s", error)
                 if name in KEEP_EVERYTHING:
                     own[name] = TOPIC_KEYS[name].parse(KEEP_EVERYTHING[name])
-    combined = config.default_log_config.with_values(own)
+    combined = with_topic_defaults(config.default_log_config.with_values(own), own, config.safe_defaults)
     return tiered.for_tail(combined, own) if combined.remote_storage_enable else combined
 
 
@@ -65,15 +67,20 @@ def warn_if_not_durable(topic: str, applied: LogConfig, config: ServerConfig) ->
 
 
 def describe_applied(
-    configs: Mapping[str, str], config: ServerConfig, names: Collection[str] | None = None
+    configs: Mapping[str, str], config: ServerConfig, replica_count: int, names: Collection[str] | None = None
 ) -> list[ConfigEntry]:
-    """As `describe_topic`, but with the lower defaults for the segments of a tiered topic."""
-    entries = describe_topic(configs, config, names)
-    if not tiered.is_true(configs, tiered.KEY):
-        return entries
+    """As `describe_topic`, but with the defaults that depend on the topic's other settings and on its replicas."""
     applied = log_config(config, configs)
-    values = {"segment.bytes": str(applied.segment_bytes), "segment.ms": str(applied.segment_ms)}
-    return [each.with_default(values[each.name]) if each.name in values else each for each in entries]
+    values = {
+        "max.compaction.lag.ms": applied.max_compaction_lag_ms,
+        "message.timestamp.after.max.ms": applied.message_timestamp_after_max_ms,
+        "segment.bytes": applied.segment_bytes,
+        "segment.ms": applied.segment_ms,
+    }
+    if applied.min_insync_replicas == MIN_ISR_BY_REPLICAS:
+        values["min.insync.replicas"] = effective_min_isr(MIN_ISR_BY_REPLICAS, replica_count)
+    entries = describe_topic(configs, config, names)
+    return [each.with_default(str(values[each.name])) if each.name in values else each for each in entries]
 
 
 def cleaner_config(config: ServerConfig) -> CleanerConfig:
@@ -183,6 +190,19 @@ class Catalog(ABC):
     @abstractmethod
     def placement(self) -> Placement:
         """The brokers and directories for the new partitions of one request."""
+
+    def default_replication_factor(self, config: ServerConfig) -> int:
+        """The number of replicas of a new topic that names none."""
+        factor, lower = config.default_replication_factor, config.offsets_topic_replication_factor
+        if "default.replication.factor" not in config.safe_defaults or lower >= factor:
+            return factor
+        # A broker that holds replicas still belongs to the cluster while it is down.
+        brokers = set(self.image.brokers)
+        for topic in self.image.topics.values():
+            if len(brokers) >= factor:
+                break
+            brokers.update(*(partition.replicas for partition in topic.partitions.values()))
+        return factor if len(brokers) >= factor else lower
 
     @property
     def can_change(self) -> bool:

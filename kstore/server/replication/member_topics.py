@@ -53,9 +53,8 @@ class MemberTopics(Catalog, ABC):
 
     def creation(self, image: ClusterImage) -> TopicCreation:
         config = self._context.config
-        return TopicCreation(
-            image, self.placement(), TopicSize(config.num_partitions, config.default_replication_factor)
-        )
+        defaults = TopicSize(config.num_partitions, self.default_replication_factor(config))
+        return TopicCreation(image, self.placement(), defaults)
 
     def placement(self) -> Placement:
         """Places new partitions on all live brokers.

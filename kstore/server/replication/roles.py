@@ -88,7 +88,7 @@ def update_standing(context: "CoreContext", key: TopicPartition, state: Partitio
     """To be called for each new state, and before the replica fetches in it (rule one-source)."""
     partition, node_id = context.replicas.partitions.get(key), context.node_id
     if partition is not None:
-        partition.adding = state.adding_replicas
+        partition.adding, partition.replica_count = state.adding_replicas, state.settled_replica_count
         take_standing(
             partition, is_adding=node_id in state.adding_replicas, may_be_elected=may_be_elected(state, node_id)
         )

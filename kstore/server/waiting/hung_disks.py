@@ -6,6 +6,7 @@ dictionary before it iterates over it.
 
 from collections.abc import Collection, Iterator, Set
 
+from kstore._native.replica.leader import effective_min_isr
 from kstore.cluster.image import ClusterImage
 from kstore.model import NO_LEADER, TopicPartition
 from kstore.replica.manager import ReplicaManager
@@ -59,7 +60,7 @@ class HungDisks:
             others=frozenset(isr) - {node_id},
             is_in_isr=node_id in isr,
             has_leader=leader_id != NO_LEADER,
-            min_isr=min(config.min_insync_replicas, replica_count),
+            min_isr=effective_min_isr(config.min_insync_replicas, replica_count),
             allows_unclean=config.unclean_leader_election_enable and replica_count > 1,
             is_on_hung_disk=disk is not None and disk.is_hung,
         )

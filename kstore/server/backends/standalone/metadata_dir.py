@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 from kstore._native.storage.new_files import make_log_directory
 from kstore.cluster import tiered
-from kstore.cluster.image import ClusterImage
+from kstore.cluster.image import TRANSACTION_VERSION, ClusterImage
 from kstore.cluster.metadata_log.bootstrap import QuorumVoter
 from kstore.cluster.metadata_log.metadata_load import mentions, read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
@@ -85,6 +85,7 @@ def open_metadata(
             log_dir=log_dir,
             lock=lock,
             snapshot_bytes=config.metadata_log_max_record_bytes_between_snapshots,
+            first_features=first_features(config),
         )
     except BaseException:
         if lock is not None:
@@ -93,6 +94,12 @@ def open_metadata(
     if lock is not None:
         unmark_failed(path)
     return metadata
+
+
+def first_features(config: ServerConfig) -> dict[str, int]:
+    """The levels of features that a new metadata log begins with."""
+    level = config.safe_defaults.get(TRANSACTION_VERSION)
+    return {} if level is None else {TRANSACTION_VERSION: int(level)}
 
 
 def refuse_lost_metadata(path: str, logs: LogManager) -> None:

@@ -66,4 +66,6 @@ class TopicDurability:
         return 0 if self._allows_unclean(overrides) else int(self._value(overrides, MIN_ISR))
 
     def _value(self, overrides: Mapping[str, str], name: str) -> KeyValue:
-        return TOPIC_KEYS[name].parse(overrides[name]) if name in overrides else self._config().topic_defaults[name]
+        if name in overrides:
+            return TOPIC_KEYS[name].parse(overrides[name])
+        return getattr(self._config().default_log_config, name.replace(".", "_"))
