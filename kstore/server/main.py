@@ -171,8 +171,9 @@ def print_check(config: ServerConfig) -> None:
     for key, value in sorted(values.items()):
         line = f"{key}={value if value.isprintable() else repr(value)}"
         print(line.encode(encoding, "backslashreplace").decode(encoding), flush=True)
-    for row in map(SAFE_DEFAULTS.__getitem__, config.safe_defaults):
-        print(f"# default: {row.name} is {row.value} instead of Kafka's {row.kafkas_value}. {row.meaning}.")
+    for name, value in config.safe_defaults.items():
+        row = SAFE_DEFAULTS[name]
+        print(f"# {name}: the default is {value} instead of Kafka's {row.kafkas_value}. {row.meaning}.")
     for remark in (*config.warnings, *config.notes):
         print(f"kstore-server: {remark}", file=sys.stderr)
     print("the configuration is valid")

@@ -89,7 +89,7 @@ def describe_broker(config: ServerConfig, names: Collection[str] | None = None) 
         if (names and name not in names) or (key is not None and key.internal and name not in given):
             continue
         if key is not None:
-            value = key.format(key.parse(config.text_of(key)))
+            value = key.format(config.value_of(key))
             read_only = key.mode == "ro"
         else:
             key, value = _foreign_key(name), next(_layers(name, config)).value

@@ -17,7 +17,7 @@ STANDALONE, ZOOKEEPER, KRAFT = "standalone", "zookeeper", "kraft"
 NEVER_MINUTES = 2**31 - 1
 NO_DELIVERY_LIMIT = 2**15 - 1
 
-REDELIVERY_DELAY = "delay of a redelivery"
+REDELIVERY_DELAY = "redelivery delay in ms"
 
 
 class SafeDefault(NamedTuple):

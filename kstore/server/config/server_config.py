@@ -326,6 +326,11 @@ class ServerConfig:
         """The effective value of the key `name`."""
         key = broker_key(name)
         assert key is not None, f"{name} is not in the table of broker keys"
+        return self.value_of(key)
+
+    def value_of(self, key: ConfigKey) -> KeyValue:
+        if key.name in self.safe_defaults:
+            key = key._replace(valid="")  # It may lie outside the range that Kafka allows.
         return key.parse(self.text_of(key))
 
     def is_set(self, name: str) -> bool:
@@ -516,15 +521,14 @@ class ServerConfig:
     def _set_topic_defaults(self) -> None:
         values = {name: broker_default(name, self.value) for name in TOPIC_KEYS}
         applied = with_topic_defaults(LogConfig.from_values(values), (), self.safe_defaults)
-        self.topic_defaults = values | {
+        derived = {
             "max.compaction.lag.ms": applied.max_compaction_lag_ms,
             "message.timestamp.after.max.ms": applied.message_timestamp_after_max_ms,
         }
+        self.topic_defaults = values | derived
         # DescribeConfigs reports for the broker what applies to a topic without settings of its own.
         self._derived_defaults = {
-            BROKER_SYNONYMS[name][0][0]: str(value)
-            for name, value in self.topic_defaults.items()
-            if value != values[name]
+            BROKER_SYNONYMS[name][0][0]: str(value) for name, value in derived.items() if value != values[name]
         }
         if "min.insync.replicas" in self.safe_defaults:
             applied = applied._replace(min_insync_replicas=MIN_ISR_BY_REPLICAS)
