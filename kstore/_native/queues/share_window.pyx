@@ -5,6 +5,9 @@ Records that were first acquired together are a *unit*. A unit returns as a whol
 returns in halves, quarters, and for the last delivery record by record, so that one bad record archives no others.
 Such a part is *poison*, and has its response to itself.
 
+A released record returns after a delay. The window's clock moves only in `expire`, so that `next_offset` cannot fall
+between the read of a slice and `acquire`.
+
 A record that fails is ARCHIVING, until `settle` decides on it with the settings of that moment.
 
 Always true: the units cover all unfinished records, and `unwritten` has each change that the stored state needs.
@@ -43,6 +46,10 @@ cdef enum:
     MAX_RESTORED = 1_000_000
     # The owner of a failed record that is settled, and waits for its dead letter.
     LETTER_WRITER = -1
+    # Without a delivery limit the count stops here, because requests and the stored state have 16 bits for it.
+    HIGHEST_COUNT = 32_000
+    # A unit is then split after as many failures as with Kafka's limit of five deliveries.
+    SUSPICIOUS_WITHOUT_LIMIT = 3
 
 
 def _header_of(batch):
@@ -190,6 +197,8 @@ cdef class ShareWindow:
     cdef dict last_deliveries
     cdef bint may_renew
     cdef bint has_dead_letters
+    # The delays that end by this time are over.
+    cdef int64_t due_ms
 
     def __cinit__(self, int64_t start_offset):
         self.deliveries = Deliveries(start_offset, max_deliveries=1)
@@ -197,9 +206,12 @@ cdef class ShareWindow:
         self.units, self.unwritten, self.last_deliveries = [], [], {}
 
     def configure(
-        self, *, int32_t max_deliveries, int64_t lock_ms, int32_t max_distance, bint may_renew, bint has_dead_letters
+        self, *, int32_t max_deliveries, int64_t lock_ms, int32_t max_distance, bint may_renew, bint has_dead_letters,
+        tuple delays_ms not None=(0,),
     ):
+        """`delays_ms` follow the first release of a record, the second, and so on. The last one repeats."""
         cdef Deliveries deliveries = self.deliveries
+        deliveries.delays_ms = delays_ms or (0,)
         deliveries.max_deliveries, deliveries.lock_ms, deliveries.max_distance = max_deliveries, lock_ms, max_distance
         self.may_renew, self.has_dead_letters = may_renew, has_dead_letters
 
@@ -244,16 +256,23 @@ cdef class ShareWindow:
 
     def next_offset(self):
         """The lowest offset that can be acquired. -1 if the window is full."""
-        return self.deliveries.next_offset(0)
+        return self.deliveries.next_offset(self.due_ms)
 
     def next_expiry_ms(self):
-        """The end of the first lock, or None."""
+        """The end of the first lock or delay, or None."""
         cdef Unfinished record
         cdef int64_t first_ms = INT64_MAX
         for record in self.deliveries.records[: self.deliveries.size]:
-            if record.status.state == ACQUIRED:
+            if record.status.state == ACQUIRED or record.status.until_ms > self.due_ms:
                 first_ms = min(first_ms, record.status.until_ms)
         return None if first_ms == INT64_MAX else first_ms
+
+    def oldest(self):
+        """The Change that gives the first unfinished record its status, or None."""
+        return self.deliveries.status_of(self.deliveries.start())
+
+    cdef inline bint is_due(self, Status status) noexcept:
+        return status.state == AVAILABLE and status.until_ms <= self.due_ms
 
     def archiving(self):
         """The records that wait for their dead letters."""
@@ -348,6 +367,8 @@ cdef class ShareWindow:
 
     cdef int32_t suspicious_count(self) noexcept:
         """A unit with a record that has failed so often is delivered alone, and in parts."""
+        if self.deliveries.max_deliveries > HIGHEST_COUNT:
+            return SUSPICIOUS_WITHOUT_LIMIT
         return (self.deliveries.max_deliveries + 1) // 2
 
     cdef int32_t highest_available_count(self, Change unit) noexcept:
@@ -356,7 +377,7 @@ cdef class ShareWindow:
         cdef int32_t count = -1
         cdef Py_ssize_t low = deliveries.index_of(unit.first_offset), high = deliveries.index_of(unit.last_offset + 1)
         for record in deliveries.records[low:high]:
-            if record.status.state == AVAILABLE:
+            if self.is_due(record.status):
                 count = max(count, record.status.count)
         return count
 
@@ -368,20 +389,21 @@ cdef class ShareWindow:
         cdef Deliveries deliveries = self.deliveries
         cdef list chosen = []
         cdef int64_t taken = 0, part = 0, last_offset = unit.last_offset
-        cdef int32_t halvings
+        cdef int32_t count, halvings
         cdef bint is_last_delivery
         for record in deliveries.records[deliveries.index_of(unit.first_offset) : deliveries.size]:
             if record.offset > last_offset:
                 break
-            if record.status.state != AVAILABLE:
+            if not self.is_due(record.status):
                 continue
-            is_last_delivery = deliveries.max_deliveries <= record.status.count + 1
+            count = min(record.status.count + 1, HIGHEST_COUNT)
+            is_last_delivery = deliveries.max_deliveries <= count
             if (is_last_delivery and taken) or not batches.reaches(record.offset):
                 break
-            halvings = record.status.count + 1 - self.suspicious_count()
+            halvings = count - self.suspicious_count()
             if halvings > 0 and not part:
                 part = max(1, (unit.last_offset + 1 - unit.first_offset) >> min(halvings, 62))
-            add_change(chosen, record.offset, deliveries.acquired(record.status.count + 1, demand.owner, now_ms))
+            add_change(chosen, record.offset, deliveries.acquired(count, demand.owner, now_ms))
             taken += 1
             if is_last_delivery or taken == part or (taken == wanted and demand.is_exact):
                 break
@@ -471,7 +493,8 @@ cdef class ShareWindow:
         return 0
 
     def expire(self, int64_t now_ms):
-        """Releases the records whose locks have ended, and returns their number."""
+        """Ends the delays that are over, releases the records whose locks have ended, and returns their number."""
+        self.due_ms = now_ms
         cdef list changes = self.deliveries.expire(now_ms)
         self.unwritten += changes
         return sum([change.last_offset + 1 - change.first_offset for change in changes])
@@ -505,9 +528,10 @@ cdef class ShareWindow:
         return 0
 
     cpdef int skip_to(self, int64_t offset) except -1:
-        """Archives all that could be acquired below the offset, because the log has no records there."""
-        cdef int64_t end_offset = self.deliveries.end_offset
-        self.archive(0, offset - 1, AVAILABLE)
+        """Archives what is available from `next_offset` up to this offset, because the log has no records there."""
+        cdef int64_t end_offset = self.deliveries.end_offset, first = self.next_offset()
+        if 0 <= first < offset:
+            self.archive(first, offset - 1, AVAILABLE)
         if end_offset < offset:
             gap = new_change(end_offset, offset - 1, Status(ARCHIVED, 0, GAP, NO_OWNER, 0))
             self.unwritten += self.deliveries.apply_all([gap])

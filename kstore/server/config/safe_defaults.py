@@ -18,6 +18,7 @@ NEVER_MINUTES = 2**31 - 1
 NO_DELIVERY_LIMIT = 2**15 - 1
 
 REDELIVERY_DELAY = "redelivery delay in ms"
+LONGEST_REDELIVERY_DELAY_MS = 30_000
 
 
 class SafeDefault(NamedTuple):

@@ -20,10 +20,12 @@ from kstore.server.config.describe_config import (
     broker_synonyms,
     config_entry,
 )
+from kstore.server.config.safe_defaults import LONGEST_REDELIVERY_DELAY_MS, REDELIVERY_DELAY, SAFE_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
 
 OFFSET_RESET = "share.auto.offset.reset"
 DEAD_LETTER_TOPIC = "errors.deadletterqueue.topic.name"
+DELIVERY_LIMIT = "share.delivery.count.limit"
 
 GROUP_KEYS = {
     key.name: key
@@ -35,7 +37,7 @@ GROUP_KEYS = {
         ConfigKey("share.heartbeat.interval.ms", "int", None, "1.."),
         ConfigKey("share.assignment.interval.ms", "int", None, "0.."),
         ConfigKey("share.record.lock.duration.ms", "int", None, "1000.."),
-        ConfigKey("share.delivery.count.limit", "int", None, "2.."),
+        ConfigKey(DELIVERY_LIMIT, "int", None, "2.."),
         ConfigKey("share.partition.max.record.locks", "int", None, "100.."),
         ConfigKey(OFFSET_RESET, "string", "latest"),
         ConfigKey("share.isolation.level", "string", "read_uncommitted", "read_committed|read_uncommitted"),
@@ -64,6 +66,7 @@ class ShareSettings(NamedTuple):
     may_renew: bool
     dead_letter_topic: str
     copies_dead_letters: bool
+    delays_ms: tuple[int, ...] = (0,)  # after the first release of a record, the second, and so on
 
 
 def reset_age_ms(offset_reset: str) -> int:
@@ -96,8 +99,11 @@ def _value(name: str, configs: Mapping[str, str], config: ServerConfig) -> KeyVa
         with suppress(InvalidConfigError):
             return _parse(name, configs[name])
         if name == OFFSET_RESET:
-            return "earliest"  # The default would skip records.
-    default = GROUP_KEYS[name].default
+            return "earliest"  # Kafka's default would skip records.
+    is_unlimited = name == DELIVERY_LIMIT and f"group.{name}" in config.safe_defaults
+    if is_unlimited and _value(DEAD_LETTER_TOPIC, configs, config):
+        return int(SAFE_DEFAULTS[f"group.{name}"].kafkas_value)
+    default = config.safe_defaults.get(name, GROUP_KEYS[name].default)
     return config.value(f"group.{name}") if default is None else _parse(name, default)
 
 
@@ -121,14 +127,19 @@ def timing(group_type: str, configs: Mapping[str, str], config: ServerConfig) ->
 def share_settings(configs: Mapping[str, str], config: ServerConfig) -> ShareSettings:
     return ShareSettings(
         lock_ms=_bounded("share.record.lock.duration.ms", configs, config),
-        max_deliveries=_bounded("share.delivery.count.limit", configs, config),
+        max_deliveries=_bounded(DELIVERY_LIMIT, configs, config),
         max_distance=_bounded("share.partition.max.record.locks", configs, config),
         offset_reset=_value(OFFSET_RESET, configs, config),
         is_read_committed=_value("share.isolation.level", configs, config) == "read_committed",
         may_renew=_value("share.renew.acknowledge.enable", configs, config),
         dead_letter_topic=_value(DEAD_LETTER_TOPIC, configs, config),
         copies_dead_letters=_value("errors.deadletterqueue.copy.record.enable", configs, config),
+        delays_ms=_delays_ms(int(config.safe_defaults.get(REDELIVERY_DELAY, 0))),
     )
+
+
+def _delays_ms(first_ms: int) -> tuple[int, ...]:
+    return tuple(min(first_ms << doublings, LONGEST_REDELIVERY_DELAY_MS) for doublings in range(16))
 
 
 def check_group(configs: Mapping[str, str], stored: Mapping[str, str], config: ServerConfig) -> None:

@@ -22,7 +22,7 @@ from kstore.errors import (
 )
 from kstore.model import TopicPartition
 from kstore.replica.partition import Partition
-from kstore.server.groups.group_configs import ShareSettings, share_settings
+from kstore.server.groups.group_configs import DEAD_LETTER_TOPIC, ShareSettings, share_settings
 from kstore.server.shares.counters import ShareCounters
 from kstore.server.shares.fresh_configs import FreshConfigs
 from kstore.server.shares.share_partition import SharePartition
@@ -99,8 +99,10 @@ class LocalGroup:
     def _read_settings(self) -> ShareSettings:
         context = self.client.context
         self._image, self._config = context.topics.image, context.config
-        found = share_settings(self._image.configs.get((GROUP_RESOURCE, self.group_id), {}), self._config)
-        return found if context.backend.share_version >= DEAD_LETTERS_LEVEL else found._replace(dead_letter_topic="")
+        configs = self._image.configs.get((GROUP_RESOURCE, self.group_id), {})
+        if context.backend.share_version < DEAD_LETTERS_LEVEL:
+            configs = {**configs, DEAD_LETTER_TOPIC: ""}
+        return share_settings(configs, self._config)
 
     def led_partition(self, topic: str, key: PartitionId) -> Partition:
         """Raises KafkaError."""

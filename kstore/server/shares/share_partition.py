@@ -17,7 +17,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Protocol
 
 from kstore._native.log.log import HIGH_WATERMARK, TXN_COMMITTED, FetchData
-from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED, ARCHIVING, REJECT, RELEASE, Change
+from kstore._native.queues.deliveries import ACKNOWLEDGED, ARCHIVED, ARCHIVING, AVAILABLE, REJECT, RELEASE, Change
 from kstore._native.queues.share_window import Batches, Demand, ShareWindow
 from kstore.cluster.image import GROUP_RESOURCE
 from kstore.coordinator.share_state.state import NO_STATE, ShareKey, ShareState
@@ -53,6 +53,8 @@ rarely = RateLimitedLogger(log)
 MAX_READS = 20
 # A full window counts as a stop when its first record has not changed for this time.
 STOPPED_AFTER_MS = 5000
+# The status names the oldest unfinished record once it has had more deliveries than Kafka allows by default.
+USUAL_DELIVERIES = 5
 
 Acquired = tuple[list[Change] | None, bytes]
 
@@ -97,6 +99,7 @@ class SharePartition:
         self._since_epoch = partition.require_leader(partition.leader_epoch).since_epoch
         self._writes = StateWrites(NO_STATE)
         self._has_letters_task = False
+        self._letters_refusal = ""  # why the dead letters wait
         self._verifications = 0  # one is under way, and the others share the next
         self._waiting_for_load: list[Waiter] = []
         self._timer: asyncio.TimerHandle | None = None
@@ -223,6 +226,7 @@ class SharePartition:
             max_distance=settings.max_distance,
             may_renew=settings.may_renew,
             has_dead_letters=bool(settings.dead_letter_topic),
+            delays_ms=settings.delays_ms,
         )
 
     def _fail(self, error: KafkaError) -> None:
@@ -339,6 +343,19 @@ class SharePartition:
             limit = self._readers.settings.max_distance
             rarely.log((self.key, "stopped"), logging.WARNING, message, self, start_offset, limit)
 
+    def hold_up(self) -> tuple[int, str] | None:
+        """The offset of a failed record that keeps the group from finishing this partition, and a description."""
+        oldest = self.window.oldest() if self.is_loaded and self.is_current else None
+        if oldest is None:
+            return None
+        is_full = self.window.end_offset - oldest.first_offset >= self._readers.settings.max_distance
+        others = ", and later records wait for it" if is_full and self.window.end_offset < self._bound() else ""
+        if self._letters_refusal and (failed := self.window.archiving()):
+            return failed[0].first_offset, f"its dead letter is refused ({self._letters_refusal}){others}"
+        if oldest.count > USUAL_DELIVERIES or (others and oldest.count > 1):
+            return oldest.first_offset, f"it has been delivered {oldest.count} times{others}"
+        return None
+
     # --- finishing ---
 
     def acknowledge(self, batches: Sequence[object], owner: int, waiter: Waiter, *, is_renewal: bool) -> None:
@@ -370,8 +387,10 @@ class SharePartition:
     def _on_timer(self) -> None:
         self._timer = None
         self.expire(self._context.clock.monotonic_ms())
-        if self.phase is not ENDED and (due_ms := self.window.next_expiry_ms()) is not None:
-            self._set_timer(due_ms)
+        if self.phase is not ENDED:
+            if (due_ms := self.window.next_expiry_ms()) is not None:
+                self._set_timer(due_ms)
+            self._readers.on_change(self)  # A delay may be over.
 
     # --- writing ---
 
@@ -401,6 +420,8 @@ class SharePartition:
         self.window.settle(changes)
         for each in changes:
             self._count(each)
+            if each.state == AVAILABLE and each.until_ms:
+                self._set_timer(each.until_ms)
         # The present epoch, because the next leader cuts the state at the end of the stored one.
         self._writes.compose(changes, self.window, self.partition.leader_epoch)
         self._send()
@@ -460,7 +481,8 @@ class SharePartition:
         return self._readers.settings.dead_letter_topic != refused or not (is_fresh or refused)
 
     async def _write_letters(self) -> None:
-        """A letter is tried as long as it may succeed. After another refusal its record is dropped, as in Kafka."""
+        """The record of a refused letter waits until the group has a usable topic, or none. With Kafka's defaults it is
+        dropped, as in Kafka."""
         readers, group_id = self._readers, self.key.group_id
         try:
             while self.is_current and (failed := self.window.archiving()):
@@ -469,8 +491,13 @@ class SharePartition:
                     for offset in await write_letters(self._client, readers.configs, source, failed):
                         self.window.archive(offset, offset, ARCHIVING)
                         readers.counters.dead_letters += 1
+                    self._letters_refusal = ""
                 except REFUSALS as error:
-                    if await self._may_have_other_topic(source.settings.dead_letter_topic):
+                    topic, self._letters_refusal = source.settings.dead_letter_topic, str(error)
+                    must_wait = bool(topic) and self._context.config.has_safe_defaults
+                    if must_wait:
+                        rarely.log(group_id, logging.WARNING, "%s waits, its dead letters are refused: %s", self, error)
+                    if await self._may_have_other_topic(topic) or must_wait:
                         await sleep(LONGEST_BACKOFF_S)
                         continue
                     for change in failed:
@@ -481,5 +508,5 @@ class SharePartition:
                     await sleep(LONGEST_BACKOFF_S)
                 self._write()
         finally:
-            self._has_letters_task = False
+            self._has_letters_task, self._letters_refusal = False, ""
             readers.on_change(self)
