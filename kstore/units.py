@@ -21,6 +21,15 @@ def amount_of(text: str, units: Mapping[str, int]) -> int | None:
     return amount
 
 
+def size_text(size: int) -> str:
+    value, unit = float(size), "B"
+    for unit in ("B", "KiB", "MiB", "GiB", "TiB"):
+        if value < 1024 or unit == "TiB":
+            break
+        value /= 1024
+    return f"{size} B" if unit == "B" else f"{value:.1f} {unit}"
+
+
 def duration_ms_of(text: str) -> int | None:
     return amount_of(text, DURATION_UNITS)
 

@@ -11,13 +11,14 @@ from kstore.cli.exports.directory import ExportDirectory
 from kstore.cli.exports.journal import read_journal
 from kstore.cli.exports.model import UNSAVED_TOPICS, Commit, Export, SavedGroup, SavedRecords, SavedTopic
 from kstore.cli.exports.session import Session
-from kstore.cli.exports.settings import INHERITED_KEYS
+from kstore.cli.exports.settings import CHOSEN_RETENTION, DEFAULT_REPLICAS, INHERITED_KEYS, MIN_ISR, RETENTION
 from kstore.cli.inspection.groups import SHARE, Group
 from kstore.cli.inspection.moves import read_moves
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import count_text, some_of, timestamp_text, warn
 from kstore.cli.terminal.progress import Progress
 from kstore.cluster.image import TOPIC_RESOURCE
+from kstore.log.topic_keys import BROKER_SYNONYMS
 from kstore.model import uuid_to_text
 
 # Compaction may remove an unread record in favour of a later one. So further passes read what has been added meanwhile.
@@ -109,14 +110,22 @@ def _read_replication_factors(survey: Survey) -> dict[str, int]:
 
 def _read_topics(survey: Survey, factors: Mapping[str, int]) -> Iterator[tuple[str, SavedTopic]]:
     bounds = reading.read_offsets(survey, survey.topics.keys() - UNSAVED_TOPICS)
+    choices = reading.read_broker_choices(survey)
     for name, own, inherited in reading.read_settings(survey, TOPIC_RESOURCE, bounds):
+        saved = {key: inherited[key] for key in INHERITED_KEYS if key in inherited}
+        if choices and MIN_ISR not in choices:
+            saved.pop(MIN_ISR, None)
+        if RETENTION in saved and any(key in choices for key, _ in BROKER_SYNONYMS[RETENTION]):
+            saved[CHOSEN_RETENTION] = saved[RETENTION]
+        if factors[name] == 1 and DEFAULT_REPLICAS in choices:
+            saved[DEFAULT_REPLICAS] = choices[DEFAULT_REPLICAS]
         topic = SavedTopic(
             id=uuid_to_text(survey.topic_ids[name]),
             replicas=factors[name],
             first_offsets=[each.first_offset for each in bounds[name]],
             end_offsets=[each.end_offset for each in bounds[name]],
             settings=own,
-            inherited={key: inherited[key] for key in INHERITED_KEYS if key in inherited},
+            inherited=saved,
         )
         yield name, topic
 

@@ -28,7 +28,6 @@ SETTINGS = {
     "retention.bytes": "-1",
     "max.message.bytes": str(64 << 20),
     "segment.bytes": str(64 << 20),
-    "min.insync.replicas": "1",
 }
 
 

@@ -138,7 +138,8 @@ class _Parts:
 def make_plan(facts: Facts) -> Plan:
     export, target, parts = facts.export, facts.target, _Parts(facts.journal)
     names = sorted({*export.topics, *(facts.archives.chosen if facts.archives else ())})
-    usual_replicas = median_high([each.replicas for each in export.topics.values()] or [min(3, target.brokers)])
+    saved_replicas = [settings.replicas_of(each, target.default_replicas) for each in export.topics.values()]
+    usual_replicas = median_high(saved_replicas or [min(3, target.brokers)])
     topics = {name: _plan_topic(facts, name, usual_replicas) for name in names}
     for name, topic in topics.items():
         if not topic.has_deleted_saved_records and (parts.take("topic", name) or not topic.left):
@@ -165,12 +166,13 @@ def _plan_topic(facts: Facts, name: str, usual_replicas: int) -> TopicPlan:
     if left := _reason_to_leave(facts, name, archive, records):
         return _left(facts, name, left, records)
     existing = facts.target.topics.get(name)
-    replicas = existing.replicas if existing else facts.replicas or (saved.replicas if saved else usual_replicas)
+    replicas = settings.replicas_of(saved, facts.target.default_replicas) if saved else usual_replicas
+    replicas = existing.replicas if existing else facts.replicas or replicas
     if archive:
         partitions, wanted = _restored(facts, name, archive)
     else:
         partitions, wanted = _created(facts, name, records)
-    final = settings.fitted(wanted, replicas, defaults)
+    final = settings.fitted(wanted, defaults)
     initial = CLOSED_TO_PRODUCERS if archive else final
     if records:
         initial = settings.for_replay(final, defaults, max(each.largest_batch for each in partitions))

@@ -12,6 +12,7 @@ from kstore.cli.clients.refusals import raise_if_refused, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports.model import SavedAcl, SavedQuota, Settings
 from kstore.cli.exports.session import Session, chunks
+from kstore.cli.exports.settings import DEFAULT_REPLICAS
 from kstore.cli.inspection import configs
 from kstore.cli.inspection.groups import Group, read_groups
 from kstore.cli.inspection.offsets import offsets_at, read_bounds
@@ -59,6 +60,18 @@ def read_settings(survey: Survey, kind: int, names: Iterable[str]) -> Iterator[D
                 if each.value is not None and not each.is_sensitive:
                     (found.own if each.config_source == OWN_SOURCES[kind] else found.inherited)[each.name] = each.value
             yield found
+
+
+def read_broker_choices(survey: Survey) -> Settings:
+    """The keys that somebody has set on a broker, and the default number of replicas whatever its source.
+
+    Only a broker's own description shows that, because a topic's calls `log.retention.hours` a default. It is
+    empty without the permission to describe brokers.
+    """
+    described = (configs.read_broker_config(survey.aside(), broker) for broker in sorted(survey.brokers))
+    rows = next(filter(None, described), [])
+    chosen = (row for row in rows if row["source"] != configs.DEFAULT or row["key"] == DEFAULT_REPLICAS)
+    return {row["key"]: row["value"] for row in chosen}
 
 
 def read_group_settings(survey: Survey, groups: Iterable[str]) -> dict[str, Settings]:

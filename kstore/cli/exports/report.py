@@ -7,10 +7,11 @@ from kstore.cli.exports.archives import Skip
 from kstore.cli.exports.journal import part
 from kstore.cli.exports.model import Export, SavedAcl
 from kstore.cli.exports.plan import NO_AUTHORIZER, Left, Plan, TopicPlan
-from kstore.cli.terminal.output import Column, count_text, offsets_texts, one_line, print_table, size_text, some_of
+from kstore.cli.terminal.output import Column, count_text, offsets_texts, one_line, print_table, some_of
 from kstore.cluster.quotas.entity import Entity
 from kstore.cluster.quotas.keys import BYTE_RATES
 from kstore.remote.expiry import Limits
+from kstore.units import size_text
 
 COLUMNS = (
     Column("TOPIC", "topic"),
@@ -51,7 +52,7 @@ def show_plan(plan: Plan, now_ms: int) -> None:
         if keys := [key for key, value in quota.limits.items() if limits.get(key, value) != value]:
             say(f"warning: the saved quota of {entity} replaces its current {', '.join(keys)}")
     for topic in plan.topics.values():
-        for warning in (*_displaced_records(topic), *_warnings_of(plan, topic), *_expiry_warnings(topic, now_ms)):
+        for warning in (*_displaced_records(topic), *_warnings_of(plan, topic), *_expiry_warnings(plan, topic, now_ms)):
             say(f"warning: {topic.name} {warning}")
 
 
@@ -149,8 +150,8 @@ def _warnings_of(plan: Plan, topic: TopicPlan) -> Iterator[str]:
         yield "lacks offsets in its archive. Consumers stop there, unless `kstore remote rebuild` has given them up"
 
 
-def _expiry_warnings(topic: TopicPlan, now_ms: int) -> Iterator[str]:
-    limits = _limits_of(topic)
+def _expiry_warnings(plan: Plan, topic: TopicPlan, now_ms: int) -> Iterator[str]:
+    limits = _limits_of(plan, topic)
     if any(each.oldest_ms >= 0 and 0 <= limits.max_age_ms < now_ms - each.oldest_ms for each in topic.partitions):
         yield f"has records that expire at once, because they are older than retention.ms={limits.max_age_ms}"
     if any(0 <= limits.max_bytes < each.size for each in topic.partitions):
@@ -162,7 +163,7 @@ def show_reset_advice(plan: Plan) -> None:
     at_risk = {
         name
         for name, topic in plan.topics.items()
-        if max(_limits_of(topic)) >= 0 and any(each.size for each in topic.partitions)
+        if max(_limits_of(plan, topic)) >= 0 and any(each.size for each in topic.partitions)
     }
     if groups := [
         name for name, each in plan.groups.items() if not each.is_share_group and at_risk & set(each.offsets)
@@ -170,8 +171,9 @@ def show_reset_advice(plan: Plan) -> None:
         say(f"Use auto.offset.reset=earliest for {some_of(groups)}, because retention may pass the imported offsets.")
 
 
-def _limits_of(topic: TopicPlan) -> Limits:
-    return Limits.of_settings(topic.settings if "delete" in topic.settings.get("cleanup.policy", "delete") else {})
+def _limits_of(plan: Plan, topic: TopicPlan) -> Limits:
+    applied = {} if topic.left else plan.facts.target.topic_defaults | topic.settings
+    return Limits.of_settings(applied if "delete" in applied.get("cleanup.policy", "delete") else {})
 
 
 def losses_of(plan: Plan) -> Iterator[str]:
@@ -187,7 +189,7 @@ def losses_of(plan: Plan) -> Iterator[str]:
             yield f"{name}: its saved records, which it has deleted; to replay them, delete the topic and repeat this"
         if topic.left:
             continue
-        if topic.records and any(0 <= _limits_of(topic).max_bytes < each.size for each in topic.partitions):
+        if topic.records and any(0 <= _limits_of(plan, topic).max_bytes < each.size for each in topic.partitions):
             yield f"{name}: possibly its oldest records, because it is larger than its retention.bytes"
         if topic.replicas < (wanted := plan.facts.replicas or (topic.saved or topic).replicas):
             yield f"{name}: its {wanted} replicas, because it existed with {topic.replicas}; see `topics reassign`"

@@ -11,11 +11,14 @@ from kstore.remote.recovery import longest_retention
 
 SEGMENT_KEY = "segment.bytes"
 MIN_ISR = "min.insync.replicas"
+RETENTION = "retention.ms"
 # An imported topic has these as its own settings, even if it inherited them before.
-PINNED_KEYS = ("cleanup.policy", SIZE_KEY, "retention.bytes", "retention.ms")
-# It gets the others only if the new cluster has a different default.
+PINNED_KEYS = ("cleanup.policy", SIZE_KEY)
+# It gets the others only if the new cluster has a different default. See `of_export` for the exceptions.
 INHERITED_KEYS = (
     *PINNED_KEYS,
+    "retention.bytes",
+    RETENTION,
     "delete.retention.ms",
     "local.retention.bytes",
     "local.retention.ms",
@@ -24,6 +27,14 @@ INHERITED_KEYS = (
     "min.compaction.lag.ms",
     MIN_ISR,
 )
+# These keys of the old brokers are saved with the inherited settings, to show which values somebody has chosen.
+CHOSEN_RETENTION, DEFAULT_REPLICAS = "log.retention.ms", "default.replication.factor"
+# The built-in defaults of Kafka and of kstore.
+BUILT_IN = {
+    RETENTION: ("604800000", "-1"),
+    "retention.bytes": ("-1",),
+    "max.compaction.lag.ms": (str(LONG_MAX), "604800000"),
+}
 THROTTLE_KEYS = ("follower.replication.throttled.replicas", "leader.replication.throttled.replicas")
 TIERING_PREFIXES = ("remote.", "local.retention.")
 # With these, a topic accepts each saved record as it is, and deletes none.
@@ -44,10 +55,31 @@ def highest(key: str, candidates: Iterable[Settings]) -> Settings:
     return {key: str(max(numbers))} if numbers else {}
 
 
+def _is_kept(key: str, inherited: Settings, defaults: Settings) -> bool:
+    """True if the topic gets a value that it has inherited as a setting of its own.
+
+    A retention that somebody has chosen stays. A built-in one stays only if the new cluster would delete earlier.
+    """
+    text, default = inherited[key], defaults.get(key, inherited[key])
+    if key in (CHOSEN_RETENTION, DEFAULT_REPLICAS):
+        return False
+    if key in PINNED_KEYS or (key == RETENTION and CHOSEN_RETENTION in inherited):
+        return True
+    if key == MIN_ISR:
+        return highest(key, [inherited, defaults]).get(key, default) != default
+    if text in BUILT_IN.get(key, ()):
+        return key.startswith("retention.") and int(default) >= 0 and not 0 <= int(text) <= int(default)
+    return key.startswith("retention.") or text != default
+
+
+def replicas_of(saved: SavedTopic, default: int) -> int:
+    """A single replica becomes the new cluster's default, unless the old cluster would have given the topic more."""
+    was_chosen = saved.replicas > 1 or saved.inherited.get(DEFAULT_REPLICAS, "1") != "1"
+    return saved.replicas if was_chosen else default
+
+
 def of_export(saved: SavedTopic, defaults: Settings) -> Settings:
-    kept = {key: text for key, text in saved.inherited.items() if key in PINNED_KEYS or defaults.get(key, text) != text}
-    if MIN_ISR in kept:
-        kept |= highest(MIN_ISR, [kept, defaults])
+    kept = {key: text for key, text in saved.inherited.items() if _is_kept(key, saved.inherited, defaults)}
     # The size is 0 if the export ran during a restore.
     return {key: text for key, text in (kept | saved.settings).items() if (key, text) != (SIZE_KEY, "0")}
 
@@ -58,7 +90,10 @@ def of_both(saved: SavedTopic, archived: Settings, defaults: Settings) -> Settin
     if "compact" in exported.get("cleanup.policy", ""):
         del exported["cleanup.policy"]  # A tiered topic is never compacted.
     merged = (archived | exported) if saved.is_tiered else (exported | archived)
-    return merged | longest_retention([exported, archived]) | highest(SIZE_KEY, [exported, archived])
+    limits = longest_retention([defaults | exported, archived])
+    inherited = {key for key, text in limits.items() if key not in exported and defaults.get(key) == text}
+    merged |= limits | highest(SIZE_KEY, [exported, archived])
+    return {key: text for key, text in merged.items() if key not in inherited}
 
 
 def of_later_archive(archived: Settings, saved: Iterable[SavedTopic], defaults: Settings) -> Settings:
@@ -75,11 +110,9 @@ def without_tiering(settings: Settings) -> Settings:
     return {key: text for key, text in settings.items() if not key.startswith(TIERING_PREFIXES)}
 
 
-def fitted(settings: Settings, replicas: int, defaults: Settings) -> Settings:
+def fitted(settings: Settings, defaults: Settings) -> Settings:
     """Leaves out throttles, which name the old brokers, and the keys that the new cluster does not have."""
     kept = {key: text for key, text in settings.items() if key in defaults and key not in THROTTLE_KEYS}
-    if (min_isr := (defaults | kept).get(MIN_ISR, "").strip()).isdecimal() and int(min_isr) > replicas:
-        kept[MIN_ISR] = str(replicas)
     return kept if tiered.is_true(kept, tiered.KEY) else without_tiering(kept)
 
 

@@ -35,6 +35,8 @@ class ExistingTopic(NamedTuple):
 @dataclass(frozen=True)
 class Target:
     brokers: int
+    # The number of replicas of a topic that names none.
+    default_replicas: int
     topics: dict[str, ExistingTopic]
     groups: dict[str, Group]
     group_settings: dict[str, Settings]
@@ -72,6 +74,7 @@ def read_target(session: Session, export: Export, topics: Collection[str]) -> Ta
         probed = reading.read_settings(survey, GROUP_RESOURCE, [PROBE])
         return Target(
             brokers=len(survey.brokers),
+            default_replicas=_read_default_replicas(survey),
             acls=reading.read_acls(session.client),
             # The groups come first, so that no offset is beyond the end of a topic that is in use.
             groups=reading.read_all_groups(survey),
@@ -118,6 +121,12 @@ def _read_topic_defaults(survey: Survey) -> Settings:
     if not result.configs:
         raise PermanentError("the cluster does not report the defaults of topics, which Kafka does since 2.4")
     return {each.name: each.value or "" for each in result.configs}
+
+
+def _read_default_replicas(survey: Survey) -> int:
+    """The trial fails if the cluster has too few brokers for its default."""
+    (result,) = create_topics(survey.pool, [NewTopic(PROBE, 1, -1, {})], validate_only=True)
+    return min(3, len(survey.brokers)) if result.error_code else max(1, result.replication_factor)
 
 
 def _has_share_groups(survey: Survey) -> bool:

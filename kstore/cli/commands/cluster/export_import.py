@@ -68,7 +68,7 @@ def add_import(group: Commands) -> None:
         "--replicas",
         type=integer(1, 2**15 - 1),
         metavar="N",
-        help="the number of replicas of all topics, which also caps min.insync.replicas (default: as saved)",
+        help="the number of replicas of all topics (default: as saved, or the cluster's default instead of one)",
     )
     parser.add_argument("--execute", action="store_true", help="make the changes; without this option they are shown")
     parser.add_argument("--check", action="store_true", help="only check that the export is intact, without a cluster")
