@@ -108,6 +108,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: a log directory has failed"
 
+      - alert: LogDirectoryFilling
+        expr: kstore_filling_log_directory > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the disk of {{ $labels.logdirectory }} is filling up; largest topics without a limit: {{ $labels.topics }}"
+
       - alert: LogDirectoryFull
         expr: kstore_full_log_directories > 0
         for: 30s

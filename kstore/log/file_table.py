@@ -17,6 +17,7 @@ HIGH_WATERMARK_CHECKPOINT = "replication-offset-checkpoint"
 CLEANER_OFFSET_CHECKPOINT = "cleaner-offset-checkpoint"
 INCARNATION_FILE = ".kstore_incarnation"
 KEEP_FILE = ".kstore_keep"
+DEFAULTS_FILE = ".kstore_defaults"
 RESERVE_FILE = ".kstore_reserve"
 PROBE_FILE = ".kstore_probe"
 SHARED_FILE = ".kstore_shared"
@@ -115,6 +116,12 @@ FILES = {
             "empty; tells [a store](../library/stores.md#open-a-brokers-directory) that `log.cleanup.policy`"
             " does not include `delete`",
             "the broker recreates it",
+            is_copied=True,
+        ),
+        KnownFile(
+            DEFAULTS_FILE,
+            "empty; shows that a broker which keeps records by default has used the directory",
+            "the next startup says again that records do not expire",
             is_copied=True,
         ),
         KnownFile(

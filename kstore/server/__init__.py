@@ -3,7 +3,7 @@
 `app` builds every layer and stops them in reverse order. A request goes from `network` through `dispatch` to its file
 in `handlers`. Files and packages in dependency order: service_manager, descriptors, lazy_threads, task_set,
 time_slices, topic_stats, apis, config, authentication, waiting, access, quotas, metadata, other_brokers, core_context,
-expiring_certificates, replication, remote, coordinators, groups, transactions, shares, log_dir_moves, context,
-alter_configs, network, responses, dispatch, handlers, backends, hangs, healing, metrics, background_tasks,
-first_topics, preloading, app, main.
+expiring_certificates, filling_disks, retention_notice, replication, remote, coordinators, groups, transactions, shares,
+log_dir_moves, context, alter_configs, network, responses, dispatch, handlers, backends, hangs, healing, metrics,
+background_tasks, first_topics, preloading, app, main.
 """

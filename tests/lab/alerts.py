@@ -21,6 +21,7 @@ CASES = {
     "TransactionHanging": ("kafka_server_replicamanager_partitionswithlatetransactionscount", ZERO, ONE),
     "CertificateExpires": ("kstore_certificate_expiry_days", "15x30", "13x30"),
     "LogDirectoryOffline": ("kafka_log_logmanager_offlinelogdirectorycount", ZERO, ONE),
+    "LogDirectoryFilling": ("kstore_filling_log_directory", ZERO, ONE),
     "LogDirectoryFull": ("kstore_full_log_directories", ZERO, ONE),
     "DamageNotRepaired": ("kstore_damaged_ranges", "0x27 1x3", ONE),
     "DamageFound": ("kstore_damage_found_total", ONE, GROWING),

@@ -23,7 +23,7 @@ from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.configs import read_topic_configs
 from kstore.cli.inspection.offsets import replica_offsets
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import count_text, offsets_texts, size_text, some_of, warn
+from kstore.cli.terminal.output import count_text, offsets_texts, some_of, warn
 from kstore.client.stores.catalog import ArchivedTopic, list_topics, only_one, topics_named
 from kstore.client.stores.initializing import is_initialized
 from kstore.client.stores.later_objects import with_later_objects
@@ -34,6 +34,7 @@ from kstore.remote.manifest import Manifest
 from kstore.remote.names import RESTORE_NOTE, RESTORED
 from kstore.remote.recovery import longest_retention
 from kstore.remote.restore_notes import RestoreNote
+from kstore.units import size_text
 
 SIZE_KEY = "max.message.bytes"
 CLOSED_TO_PRODUCERS = {SIZE_KEY: "0"}

@@ -11,10 +11,10 @@ from kstore.cli.inspection.groups import SHARE, read_groups
 from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
-from kstore.cli.terminal.output import count_text, size_text
+from kstore.cli.terminal.output import count_text
 from kstore.cli.terminal.places import require, require_first_offsets
 from kstore.model import JsonObject
-from kstore.units import without_units
+from kstore.units import size_text, without_units
 
 BROKER_DEFAULT = -1
 

@@ -131,7 +131,8 @@ WORDINGS: Mapping[str, Wording] = {
         "Retention differs",
         "warn",
         "All replicas delete the records that their leader deletes, so a change of leader can lose records. Give all"
-        " brokers the same value. `kstore cluster config` shows where it is set (docs/cluster/operate.md).",
+        " brokers the same value: `kstore cluster config --set log.retention.ms=-1` keeps all records. Only"
+        " `offsets.retention.minutes` has to be set in each broker's file (docs/cluster/operate.md).",
     ),
     ProblemKind.WAITING_ARCHIVE: Wording(
         "Archive unavailable",
@@ -175,6 +176,18 @@ WORDINGS: Mapping[str, Wording] = {
         "The broker fetches these records from other replicas. If it waits for one of them, start that broker"
         ' (docs/failures/damage.md, "The repair").',
     ),
+    ProblemKind.FILLING_DISK: Wording(
+        "Disk filling up",
+        "warn",
+        "Producers are refused once the disk is full. Enlarge it, or limit a topic, for example with `kstore topics"
+        ' alter TOPIC -c retention.ms=30d` (docs/failures/disks.md, "A full disk").',
+    ),
+    ProblemKind.HELD_SHARE_GROUP: Wording(
+        "Record keeps failing",
+        "warn",
+        "The group retries this record until a member accepts or rejects it. Repair the members, or give the group a"
+        ' usable dead-letter topic or a delivery limit (docs/broker/groups.md, "A record that keeps failing").',
+    ),
     ProblemKind.HANGING_TRANSACTION: Wording(
         "Transaction hangs",
         "warn",
@@ -207,6 +220,13 @@ WORDINGS: Mapping[str, Wording] = {
         "warn",
         "This is expected during an upgrade or a migration. Otherwise, install the same release on all brokers"
         ' (docs/cluster/operate.md, "Restart all brokers").',
+    ),
+    ProblemKind.ONE_COPY: Wording(
+        "One copy",
+        "warn",
+        "The loss of one disk can lose acknowledged records of these topics. Add replicas with `kstore topics reassign"
+        " TOPIC --brokers IDS --copies 3 --execute`. Raise the min ISR with `kstore cluster config --set"
+        " min.insync.replicas=2`, or with `kstore topics alter` if the topic sets it (docs/cluster/operate.md).",
     ),
     ProblemKind.REPAIRED_RECORDS: Wording(
         "Records repaired",

@@ -8,9 +8,10 @@ from kstore.cli.inspection.configs import read_broker_values, read_topic_configs
 from kstore.cli.inspection.disks import read_disks
 from kstore.cli.inspection.moves import Move
 from kstore.cli.inspection.problems import read_problems
-from kstore.cli.terminal.output import size_text, some_of
+from kstore.cli.terminal.output import some_of
 from kstore.cli.terminal.places import Key
 from kstore.protocol.problem_kinds import ProblemKind
+from kstore.units import size_text
 
 RATES = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 LISTS = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")

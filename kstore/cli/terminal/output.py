@@ -38,15 +38,6 @@ def print_json(row: Row, out: TextIO | None = None) -> None:
     (out or sys.stdout).write(encode_json(row) + "\n")
 
 
-def size_text(size: int) -> str:
-    value, unit = float(size), "B"
-    for unit in ("B", "KiB", "MiB", "GiB", "TiB"):
-        if value < 1024 or unit == "TiB":
-            break
-        value /= 1024
-    return f"{size} B" if unit == "B" else f"{value:.1f} {unit}"
-
-
 def age_text(age_ms: int) -> str:
     if (seconds := age_ms // 1000) < 90:
         return f"{seconds} s"

@@ -6,7 +6,8 @@ import time
 from collections.abc import Callable
 from typing import Self
 
-from kstore.cli.terminal.output import one_line, size_text
+from kstore.cli.terminal.output import one_line
+from kstore.units import size_text
 
 INTERVAL_S = 0.2
 BAR_COLUMNS = 20

@@ -55,6 +55,12 @@ class FileSystemSize:
             self.available = found.f_bavail * found.f_frsize
 
     @property
+    def used_ratio(self) -> float:
+        """The share that `df` shows, which leaves out the space that only root may use."""
+        used = self.total - self.free
+        return used / max(1, used + self.available)
+
+    @property
     def margin(self) -> int:
         return min(max(self.total // 50, MIN_MARGIN_BYTES), MAX_MARGIN_BYTES, self.total // 4)
 
@@ -73,17 +79,18 @@ def needs_space_for_empty_files(path: str) -> bool:
 class DiskSpace(DiskSpaceCore):
     """The space of one log directory. Any thread may call its methods, and they raise no OSError.
 
-    `is_full` is the result of the last measurement. `was_refused` is true if a write has found no space since then.
-    `loans` counts the loans for which a part of the reserve is free now.
+    `is_full` and `last_size` are the results of the last measurement. `was_refused` is true if a write has found no
+    space since then. `loans` counts the loans for which a part of the reserve is free now.
     """
 
-    __slots__ = ("_lock", "_path", "_wanted")
+    __slots__ = ("_lock", "_path", "_wanted", "last_size")
 
     def __init__(self, path: str) -> None:
         self._path = path
         self._lock = Lock()
         self.loans = 0
         self._wanted = 0
+        self.last_size: FileSystemSize | None = None
         self.is_full = False
         self.was_refused = False
 
@@ -102,6 +109,7 @@ class DiskSpace(DiskSpaceCore):
             if self._reserved() < self._wanted:
                 self._fill(self._wanted)
                 size = FileSystemSize(self._path)
+            self.last_size = size
             # Only an allocation is a proof, because the sizes show neither quotas nor a lack of inodes.
             if was_short:
                 return size.free < size.margin or self._refuses(size.margin)

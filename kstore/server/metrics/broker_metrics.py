@@ -17,6 +17,7 @@ from kstore import __version__
 from kstore._native.durations import Durations
 from kstore.protocol.api_keys import api_name
 from kstore.server.context import Context
+from kstore.server.filling_disks import filling_disks
 from kstore.server.metrics.damage_metrics import damage_metrics
 from kstore.server.metrics.group_metrics import group_metrics
 from kstore.server.metrics.journal_metrics import journal_metrics
@@ -150,10 +151,23 @@ def logs(context: Context) -> Metrics:
     yield gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed", failed)
     full = sum(log_dir.space.is_full for log_dir in manager.live_dirs)
     yield gauge("kstore_full_log_directories", "Log directories whose disk is full", full)
+    yield _filling_disks(context)
     future = sum(len(log.future_segments) for log in manager.logs.values())
     if context.tiering is not None:
         future += sum(archive.has_future_timestamp for archive in context.tiering.archives)
     yield gauge("kstore_future_timestamp_segments", "Segments with a timestamp from the future", future)
+
+
+def _filling_disks(context: Context) -> Metric:
+    family = GaugeMetricFamily(
+        "kstore_filling_log_directory",
+        "1 if the disk of a log directory is filling up; a label then names its largest topics without a retention",
+        labels=["logdirectory", "topics"],
+    )
+    filling = {disk.path: sorted(topic for topic, _ in disk.topics) for disk in filling_disks(context.replicas.logs)}
+    for log_dir in context.replicas.logs.live_dirs:
+        family.add_metric([log_dir.path, ", ".join(filling.get(log_dir.path, ()))], log_dir.path in filling)
+    return family
 
 
 def writeback(context: Context) -> Iterator[Metric]:

@@ -7,8 +7,11 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.health import State
 from kstore.protocol.messages.describe_cluster import DescribeClusterResponse
 from kstore.protocol.problem_kinds import ProblemKind
+from kstore.replica.partition import Partition
 from kstore.server.context import Context
+from kstore.server.filling_disks import filling_disks
 from kstore.steps import Steps
+from kstore.units import size_text
 
 Problem = DescribeClusterResponse.BrokerProblem
 
@@ -40,11 +43,18 @@ def find_problems(context: Context) -> Steps[list[Problem]]:
         add(_of_damage(context, log))
         yield
     add(_of_repairs(context))
+    add(_of_filling_disks(context))
+    add(_of_share_groups(context))
+    with_one_copy: dict[str, str] = {}
+    can_have_copies = len(context.backend.live_brokers) > 1
     for partition in context.replicas.visit():
         if partition.leader is not None and partition.log.producer_state.ongoing:
             add(hanging_transactions(context, partition.log))
         add(_late_deletions(context, partition.log))
+        if can_have_copies and (reason := _reason_for_one_copy(partition)):
+            with_one_copy[partition.topic_partition.topic] = reason
         yield
+    add(Problem(kind=ProblemKind.ONE_COPY, since_ms=-1, topic=name, detail=why) for name, why in with_one_copy.items())
     if context.tiering is not None:
         from kstore.server.remote.figures import problems_of
 
@@ -89,6 +99,38 @@ def _of_disks(context: Context) -> Iterator[Problem]:
             yield Problem(kind=ProblemKind.HUNG_DISK, since_ms=now_ms - disk.stalled_ms, log_dir=path, detail=detail)
         if log_dir.space.is_full:
             yield Problem(kind=ProblemKind.FULL_DISK, since_ms=damage.full_ms.get(path, now_ms), log_dir=path)
+
+
+def _of_filling_disks(context: Context) -> Iterator[Problem]:
+    for disk in filling_disks(context.replicas.logs):
+        detail = f"{disk.used_ratio:.0%} used, {size_text(disk.available_bytes)} free"
+        if disk.topics:
+            named = ", ".join(f"{topic} ({size_text(size)})" for topic, size in disk.topics)
+            detail += f"; the largest topics without a limit: {named}"
+        yield Problem(kind=ProblemKind.FILLING_DISK, since_ms=-1, log_dir=disk.path, detail=detail)
+
+
+def _of_share_groups(context: Context) -> Iterator[Problem]:
+    sessions = context.shares.started_sessions
+    for group in sessions.groups.values() if sessions else ():
+        for share in group.partitions.values():
+            if (held := share.hold_up()) is not None:
+                offset, reason = held
+                detail = f"share group {group.group_id!r:.200}: {reason:.500}"
+                problem = _in_log(ProblemKind.HELD_SHARE_GROUP, share.partition.log, -1, detail)
+                problem.first_offset, problem.end_offset = offset, offset + 1
+                yield problem
+
+
+def _reason_for_one_copy(partition: Partition) -> str | None:
+    """A partition with two replicas is left out, because it would refuse writes during each restart otherwise."""
+    if partition.leader is None:
+        return None
+    if partition.replica_count == 1:
+        return "it has one replica"
+    if partition.replica_count > 2 and partition.log.config.min_insync_replicas == 1:
+        return "it has min.insync.replicas=1"
+    return None
 
 
 def _of_damage(context: Context, log: PartitionLog) -> Iterator[Problem]:

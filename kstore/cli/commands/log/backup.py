@@ -3,12 +3,13 @@
 import os
 
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import count_text, print_json, size_text
+from kstore.cli.terminal.output import count_text, print_json
 from kstore.cli.terminal.progress import Progress
 from kstore.embedded.backups.backup import backup
 from kstore.errors import KstoreError
 from kstore.log.file_table import ADOPT_FILE
 from kstore.server.descriptors import raise_descriptor_limit
+from kstore.units import size_text
 
 
 def back_up(sources: list[str], target: str, *, as_json: bool, quiet: bool) -> None:

@@ -9,7 +9,7 @@ from kstore._native.queues.deliveries import AVAILABLE, Change
 from kstore._native.queues.workers import Worker
 from kstore._native.system_clock import SystemClock
 from kstore.cli.terminal.errors import UsageError
-from kstore.cli.terminal.output import Column, Row, count_text, one_line, print_table, size_text, timestamp_text, warn
+from kstore.cli.terminal.output import Column, Row, count_text, one_line, print_table, timestamp_text, warn
 from kstore.cli.terminal.progress import duration_text
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.counting import Counter, State, offsets_of, state_of
@@ -30,6 +30,7 @@ from kstore.embedded.reading.places import readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
+from kstore.units import size_text
 
 
 class View(Enum):

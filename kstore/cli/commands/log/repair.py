@@ -7,7 +7,7 @@ from kstore.cli.repair.plan import Action, Planner, SegmentPlan
 from kstore.cli.repair.rewrite import carry_out
 from kstore.cli.repair.stored import StoredLog, root_of, stored_logs
 from kstore.cli.terminal.errors import FAILED, UsageError
-from kstore.cli.terminal.output import count_text, size_text
+from kstore.cli.terminal.output import count_text
 from kstore.cli.terminal.progress import Progress
 from kstore.embedded.verifying.verify import check_path, log_bytes
 from kstore.errors import ConfigError, DirectoryInUseError
@@ -19,6 +19,7 @@ from kstore.log.storage.directory import SWAP_SUFFIX
 from kstore.log.storage.log_dir import LogDir
 from kstore.log.stored_end import has_log_dir_files, loss_of_all_segments
 from kstore.model import METADATA_TOPIC
+from kstore.units import size_text
 
 
 def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: bool) -> int:

@@ -17,10 +17,10 @@ from kstore.cli.commands.topics.reassign_options import add_reassign
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
-from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, size_text, warn
+from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, warn
 from kstore.cli.terminal.places import parse_topic, unknown_start_text
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
-from kstore.units import without_units
+from kstore.units import size_text, without_units
 
 if TYPE_CHECKING:
     from concurrent.futures import Future

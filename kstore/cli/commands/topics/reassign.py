@@ -28,9 +28,10 @@ from kstore.cli.moves.throttle import (
 )
 from kstore.cli.moves.waiting import Deadline, wait_for_moves
 from kstore.cli.terminal.errors import FAILED, CommandError
-from kstore.cli.terminal.output import Column, not_live_text, print_table, size_text, warn
+from kstore.cli.terminal.output import Column, not_live_text, print_table, warn
 from kstore.cli.terminal.places import Key, parse_topic
 from kstore.model import JsonObject
+from kstore.units import size_text
 
 DIRECTORY_COLUMNS = (
     Column("TOPIC", "topic"),
