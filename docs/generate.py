@@ -13,15 +13,17 @@ from pathlib import Path
 from kstore.config_def import ConfigKey
 from kstore.log.file_table import FILES, Location
 from kstore.log.topic_keys import BROKER_SYNONYMS, TOPIC_KEYS
+from kstore.model import LONG_MAX
 from kstore.protocol.api_keys import api_name
 from kstore.server.apis import APIS, CLUSTER_APIS, KRAFT_APIS
 from kstore.server.config.broker_keys import REASONS, SECTIONS
 from kstore.server.config.config_check import GONE, REFUSALS
 from kstore.server.config.config_keys import OWN_DEFAULTS, broker_key, broker_key_names
 from kstore.server.config.dynamic_config import ONLY_AT_START
+from kstore.server.config.safe_defaults import NEVER_MINUTES, NO_DELIVERY_LIMIT, SAFE_DEFAULTS
 
 FOLDER = Path(__file__).parent / "reference"
-PAGES = ("configuration.md", "files.md", "protocol.md")
+PAGES = ("configuration.md", "files.md", "protocol.md", "../broker/defaults.md")
 PLACE = re.compile(r"(<!-- table ([a-z-]+): .*? -->\n).*?(<!-- end of table -->\n)", re.DOTALL)
 
 SUPPORTED = "honoured"
@@ -56,6 +58,8 @@ def broker_keys() -> Iterator[ConfigKey]:
 def shown_default(key: ConfigKey) -> str:
     if key.name in ("flush.messages", "log.flush.interval.messages"):
         return "`1`"  # kstore.durable sets it
+    if any(name in SAFE_DEFAULTS for name in (key.name, *(name for name, _ in BROKER_SYNONYMS.get(key.name, ())))):
+        return "[a safe default](../broker/defaults.md)"
     if key.default is None:
         return "none"
     return f"`{key.default}`" if key.default else "empty"
@@ -82,8 +86,6 @@ def notes_on(key: ConfigKey) -> str:
         notes.append("without ZooKeeper the default is `classic,consumer`")
     if key.name == "log.flush.interval.messages":
         notes.append(f"with `kstore.durable=false` the default is Kafka's, `{default}`")
-    if key.name == "log.message.timestamp.after.max.ms":
-        notes.append("the default is Kafka 3.9's; in Kafka 4 it is one hour")
     if key.name in DEFAULTS_OF_KAFKA_4:
         notes.append(f"the default is Kafka 4's; in Kafka 3.9 it is `{default}`")
     elif key.name in OWN_DEFAULTS:
@@ -108,6 +110,23 @@ def supported_broker_keys() -> str:
             )
             for key in broker_keys()
             if key.effect in (SUPPORTED, CLUSTER_ONLY, KRAFT_ONLY, STORE_ONLY)
+        ),
+    )
+
+
+def safe_defaults() -> str:
+    def shown(value: str) -> str:
+        is_unlimited = value in map(str, (-1, NEVER_MINUTES, NO_DELIVERY_LIMIT, LONG_MAX))
+        return "no limit" if is_unlimited else f"`{value}`"
+
+    def meaning(text: str) -> str:
+        return re.sub(r"\b[a-z]+(\.[a-z]+)+", r"`\g<0>`", text)
+
+    return table(
+        ("setting", "kstore", "Kafka", "with kstore's default"),
+        (
+            (name if " " in name else f"`{name}`", shown(row.value), shown(row.kafkas_value), meaning(row.meaning))
+            for name, row in SAFE_DEFAULTS.items()
         ),
     )
 
@@ -210,6 +229,7 @@ TABLES: dict[str, Callable[[], str]] = {
     "log-dir-files": lambda: files_in(Location.LOG_DIR),
     "partition-files": lambda: files_in(Location.PARTITION),
     "refused-broker-keys": refused_broker_keys,
+    "safe-defaults": safe_defaults,
     "topic-keys": topic_keys,
 }
 
