@@ -38,7 +38,9 @@ Result = TypeVar("Result")
 TIMEOUT_S = 30
 # For tests of background flushes, and for those that expect an append to take effect within its turn of the loop.
 UNFLUSHED = {"kstore.durable": "false"}
-# The same for one topic, as an argument of `Client.create_topic`.
+# For comparisons with Kafka, and for tests of its behaviour. The broker still flushes.
+LIKE_KAFKA = {"kstore.defaults": "kafka", "kstore.durable": "true"}
+# No flushes for one topic, as an argument of `Client.create_topic`.
 UNFLUSHED_TOPIC = {"flush_messages": str(2**63 - 1)}
 # Under the sanitizer, a broker with 10,000 partitions needs half a minute to close.
 STOP_TIMEOUT_S = 180

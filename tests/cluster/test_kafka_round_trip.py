@@ -11,6 +11,7 @@ from kstore.cluster.metadata_log.bootstrap import QuorumVoter
 from kstore.cluster.metadata_log.metadata_log import MetadataLog
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.protocol.messages.metadata_records import ConfigRecord
+from tests.fix_broker import LIKE_KAFKA
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.home import KAFKA_4
@@ -89,7 +90,7 @@ def test_kafka_and_kstore_alternate_on_one_directory(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str, voters: str
 ) -> None:
     tools = tools_39
-    kstore = start_kstore()
+    kstore = start_kstore(overrides=LIKE_KAFKA)
     make(tools, kstore, "letters", "a\nb\nc\n", "--config", "retention.ms=-1", "--config", "segment.bytes=2000000")
     make(tools, kstore, "grown", "1\n")
     tools.topics(kstore.bootstrap, "--alter", "--topic", "grown", "--partitions", 3)
@@ -136,7 +137,7 @@ def test_kafka_skips_the_damaged_end_that_kstore_set_aside(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:
     tools = tools_39
-    kstore = start_kstore()
+    kstore = start_kstore(overrides=LIKE_KAFKA)
     make(tools, kstore, "letters", "a\n")
     tools.console_producer(kstore.bootstrap, "letters", "b\n")
     kstore.stop()
@@ -224,7 +225,7 @@ def written(image: ClusterImage, directory: Path) -> list[int]:
 def test_kafka_starts_on_a_snapshot_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str
 ) -> None:
-    kstore = start_kstore()
+    kstore = start_kstore(overrides=LIKE_KAFKA)
     make(tools_39, kstore, "letters", "a\nb\n", "--config", "retention.ms=-1")
     seen = described(tools_39, kstore)
     directory = kstore.log_directory
@@ -255,7 +256,7 @@ def test_kafka_starts_on_a_snapshot_of_kstore(
 def test_both_versions_of_dump_log_decode_the_metadata_log(
     start_kstore: StartKstore, tools_39: KafkaTools, tools_4: KafkaTools
 ) -> None:
-    kstore = start_kstore()
+    kstore = start_kstore(overrides=LIKE_KAFKA)
     make(tools_39, kstore, "letters", "a\n", "--config", "retention.ms=-1")
     kstore.stop()
     directory = kstore.log_directory / "__cluster_metadata-0"

@@ -48,7 +48,7 @@ SENTINEL = "sentinel"
 @pytest.fixture
 def pair(start_kafka: StartKafka, start_kstore: StartKstore) -> Iterator[Pair]:
     kafka = start_kafka("3.9.1", overrides=SETTINGS)
-    kstore = start_kstore(overrides=SETTINGS | {"node.id": "1", "kstore.durable": "false"})
+    kstore = start_kstore(overrides=SETTINGS | {"node.id": "1", "kstore.defaults": "kafka"})
     pair = Pair(kafka.port, kstore.port)
     for side in (pair.kafka, pair.kstore):
         create_topic(side.client, SENTINEL)

@@ -215,8 +215,12 @@ cdef class ShareWindow:
         deliveries.max_deliveries, deliveries.lock_ms, deliveries.max_distance = max_deliveries, lock_ms, max_distance
         self.may_renew, self.has_dead_letters = may_renew, has_dead_letters
 
-    def restore(self, ranges):
-        """Applies stored ranges, which are in order. The records between them were never acknowledged."""
+    def restore(self, ranges, int64_t now_ms):
+        """Applies stored ranges, which are in order. The records between them were never acknowledged.
+
+        Delays begin again, or a record that crashes the only member would always come before all others.
+        """
+        cdef Status status
         cdef int64_t first, last, unfinished, owner
         cdef int32_t state, count, cause
         cdef Deliveries deliveries = self.deliveries
@@ -233,7 +237,10 @@ cdef class ShareWindow:
                 self.add_unit(new_change(deliveries.end_offset, first - 1, Status(AVAILABLE, 0, 0, NO_OWNER, 0)))
             cause = 0 if state != ARCHIVING else RELEASE if count >= deliveries.max_deliveries else REJECT
             owner = LETTER_WRITER if state == ARCHIVING else <int64_t>NO_OWNER
-            self.add_unit(new_change(first, last, Status(state, max(count, 0), cause, owner, 0)))
+            status = Status(state, max(count, 0), cause, owner, 0)
+            if state == AVAILABLE and 0 < count < deliveries.max_deliveries:
+                status = deliveries.released(count, now_ms, -1)
+            self.add_unit(new_change(first, last, status))
 
     cdef int add_unit(self, Change unit) except -1:
         self.deliveries.apply(unit)

@@ -187,7 +187,8 @@ class SharePartition:
             return
         self._writes, self.window = StateWrites(state), ShareWindow(state.start_offset)
         self.configure()
-        self.window.restore(state.state_batches)
+        self.window.restore(state.state_batches, self._context.clock.monotonic_ms())
+        self._set_next_timer()
         if self.window.archiving():
             self._begin_letters()
         self._enter(SERVING)
@@ -388,9 +389,12 @@ class SharePartition:
         self._timer = None
         self.expire(self._context.clock.monotonic_ms())
         if self.phase is not ENDED:
-            if (due_ms := self.window.next_expiry_ms()) is not None:
-                self._set_timer(due_ms)
+            self._set_next_timer()
             self._readers.on_change(self)  # A delay may be over.
+
+    def _set_next_timer(self) -> None:
+        if (due_ms := self.window.next_expiry_ms()) is not None:
+            self._set_timer(due_ms)
 
     # --- writing ---
 

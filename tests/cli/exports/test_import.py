@@ -62,11 +62,50 @@ def test_records_pass_the_limits_of_their_topic(old, start):
     assert "t has records that expire at once" in output
     assert "auto.offset.reset=earliest for g" in output
     assert new.read("t") == records
-    pinned = {"max.message.bytes": "1048588", "retention.bytes": "-1", "retention.ms": "604800000"}
-    assert new.settings("t") == old.settings("t") | pinned
+    assert new.settings("t") == old.settings("t") | {"max.message.bytes": "1048588"}
 
 
-def test_settings_outlast_other_defaults_and_fit_the_replicas(start):
+SAFE = {"kstore.defaults": "safe"}
+WEEK_MS = "604800000"
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "pinned"),
+    [
+        ({}, SAFE, None),
+        (SAFE, SAFE, None),
+        ({"log.retention.hours": 168}, SAFE, WEEK_MS),
+        ({"log.retention.hours": 1}, SAFE, "3600000"),
+        (SAFE, {}, "-1"),
+        ({}, {"log.retention.hours": 1}, WEEK_MS),
+    ],
+)
+def test_retention_is_pinned_if_it_was_chosen_or_keeps_more(start, source, target, pinned):
+    old = start(source)
+    old.create("t")
+    old.run(EXPORT)
+    (new := start(target)).run(IMPORT)
+    expected = {"cleanup.policy": "delete", "max.message.bytes": "1048588"}
+    assert new.settings("t") == expected | ({} if pinned is None else {"retention.ms": pinned})
+
+
+def test_topic_of_a_standalone_broker_gets_the_copies_of_the_cluster(old, start):
+    old.create("t")
+    old.run(EXPORT)
+    (new := start({}, size=3)).run(IMPORT)
+    assert "min.insync.replicas" not in new.settings("t")
+    assert "One copy" not in new.run("cluster status").out
+
+
+def test_single_replica_that_was_chosen_stays(start):
+    old = start({}, size=2)
+    old.create("t", 1, 1)
+    old.run(EXPORT)
+    (new := start({}, size=2)).run(IMPORT)
+    assert "One copy: t on broker" in new.run("cluster status").out
+
+
+def test_settings_outlast_other_defaults_and_fewer_replicas(start):
     old = start({"log.retention.ms": -1, "log.cleanup.policy": "compact", "message.max.bytes": 5000}, size=2)
     old.create("t", 1, 2, min_insync_replicas=2, leader_replication_throttled_replicas="*")
     old.run(EXPORT)
@@ -77,7 +116,7 @@ def test_settings_outlast_other_defaults_and_fit_the_replicas(start):
         "cleanup.policy": "compact",
         "delete.retention.ms": "86400000",
         "max.message.bytes": "5000",
-        "min.insync.replicas": "1",
+        "min.insync.replicas": "2",
         "retention.bytes": "-1",
         "retention.ms": "-1",
     }

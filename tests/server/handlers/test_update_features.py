@@ -39,7 +39,7 @@ def test_api_versions_returns_the_features(client):
         answer = client.ask(ApiVersionsRequest(client_software_name="test", client_software_version="1"), version)
         assert {each.name for each in answer.supported_features} == supported
         assert answer.finalized_features_epoch >= 0
-    assert finalized(client) == {METADATA_VERSION: 21, "kraft.version": 1}
+    assert finalized(client) == {METADATA_VERSION: 21, "kraft.version": 1, TRANSACTION_VERSION: 2}
 
 
 def test_the_metadata_version_is_raised_for_good(start_broker):
@@ -56,7 +56,8 @@ def test_the_metadata_version_is_raised_for_good(start_broker):
 
 
 def test_transaction_version_changes_in_both_directions(start_broker):
-    broker = start_broker()
+    start_broker(overrides={"kstore.defaults": "kafka"}).stop()
+    broker = start_broker()  # An existing directory keeps its level.
     client = broker.connect()
     assert TRANSACTION_VERSION not in finalized(client)
     assert update(client, (TRANSACTION_VERSION, 2)).error_code == NONE

@@ -295,7 +295,7 @@ def test_bounds_of_histograms_rise(client, ask, broker):
 def test_segments_from_the_future_and_full_directories_are_counted(start_broker: Any) -> None:
     broker = start_broker()
     client = broker.connect()
-    client.create_topic("events")
+    client.create_topic("events", retention_ms="1000", message_timestamp_after_max_ms=str(2**62))
     client.produce("events", batch(b"from a wrong clock", timestamp=2**42))
 
     def counts(app: Any) -> list[float]:

@@ -223,7 +223,7 @@ class Model:
         self._base_offsets = [[] for _ in self.partitions]
         self.terms = Counter()  # partition -> changes of its leader
         self.cut_until_s = 0
-        self.limit = self.random.choice((2, 3, 5))
+        self.limit, self._is_limit_late = self.random.choice((2, 3, 5)), False
         self._has_letters = False
         self._locks, self._members = {}, []
         # Values of records. An `excused` one may have failed before the group had a dead-letter topic.
@@ -285,6 +285,8 @@ class Model:
         catalog.confirm((GROUP_RESOURCE, GROUP), settings)
         if random.random() < 0.5:
             catalog.apply(catalog.confirmed)
+        else:
+            self._is_limit_late = True
         catalog.is_down = random.random() < 0.3
         for _ in range(random.randint(1, 3)):
             self._start_task(self._work())
@@ -377,7 +379,8 @@ class Model:
             self.broken.add("a locked record goes to a second member")
         if job.value in self.confirmed:
             self.broken.add("a record returns after its confirmed acceptance")
-        if job.count > self.limit:
+        # A broker that has not learned of the limit yet has none.
+        if job.count > self.limit and not self._is_limit_late:
             self.broken.add("a record is delivered too often")
         if not self._has_letters:
             self.excused.add(job.value)

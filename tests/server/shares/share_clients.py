@@ -3,13 +3,14 @@
 from itertools import count
 
 from kstore.error_names import error_name
-from tests.fix_broker import Client, batch, records_in
+from tests.fix_broker import LIKE_KAFKA, Client, batch, records_in
 from tests.judge.java import wait_until
 from tests.server.access.requests import ask, build
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 GROUP_RESOURCE = 32
 SMALL = {
+    **LIKE_KAFKA,
     "offsets.topic.num.partitions": "1",
     "share.coordinator.state.topic.num.partitions": "1",
     "group.share.assignment.interval.ms": "0",

@@ -348,7 +348,7 @@ MUTANTS = (
         "last-replica-standing/2",
         "the controller does not wait for a stopped replica that may have the only copy",
         "cluster.controller.last_replica_standing:must_wait_for_silent_replicas",
-        "return is_restored(partition) or 0 < suspects < min(min_isr, len(partition.replicas))",
+        "return is_restored(partition) or 0 < suspects < effective_min_isr(min_isr, len(partition.replicas))",
         "return False",
     ),
     Mutant(

@@ -26,6 +26,7 @@ from kstore.errors import (
     PartlyRefusedError,
     UnknownTopicOrPartitionError,
 )
+from kstore.log.topic_keys import MIN_ISR_BY_REPLICAS
 from kstore.model import TopicPartition
 from kstore.protocol.messages.metadata_records import PartitionRecord
 from kstore.protocol.messages.stop_replica import StopReplicaRequest
@@ -351,7 +352,7 @@ def test_changed_broker_defaults_count_at_the_next_election(tmp_path: Path) -> N
 
     async def story(scene: Scene) -> None:
         durability = scene.controller.executor._durability
-        assert await durability.guaranteed_copies(["orders"]) == {"orders": 1}
+        assert await durability.guaranteed_copies(["orders"]) == {"orders": MIN_ISR_BY_REPLICAS}
         changed = [Property("min.insync.replicas", "2", "test"), Property("broker.id", "1", "test")]
         scene.context.config = ServerConfig(changed)
         assert await durability.guaranteed_copies(["orders"]) == {"orders": 2}
