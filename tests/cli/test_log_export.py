@@ -87,6 +87,11 @@ def test_csv_has_no_formula_in_a_spreadsheet_that_splits_at_semicolons(kstore, t
         assert row["value"] == "" or json.loads(row["value"]) == json.loads(text)
 
 
+def test_new_file_is_closed_to_other_users(kstore, data, tmp_path):
+    assert kstore("log", "export", data / "orders-0", "-o", tmp_path / "out.csv").status == 0
+    assert not (tmp_path / "out.csv").stat().st_mode & stat.S_IRWXO
+
+
 @pytest.mark.parametrize("mode", [0o600, 0o664, 0o400])
 def test_replaced_file_keeps_its_mode_and_its_owner(kstore, data, tmp_path, mode):
     (file := tmp_path / "out.csv").touch()

@@ -3,6 +3,7 @@
 The model is the `.lock` of the log directory. Without one it is a segment, or else the directory itself.
 
 Always true:
+- A new log is closed to the users outside its group, whatever the umask is.
 - Rights are set only through the descriptor of a file that the same call has created.
 - A file or log directory that is meant for other users has its permissions before it has its name.
 - Root writes through no symbolic link that another user can have placed.
@@ -35,6 +36,7 @@ LOCK_FILE = ".lock"
 PARTITION = re.compile(r".+-\d+(\.\w+-\w+)?")
 
 cdef int DIRECTORY_FLAGS = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+cdef int FILE_MODE = 0o640, DIRECTORY_MODE = 0o770
 cdef int GROUP_MAY_WRITE = stat.S_IRGRP | stat.S_IWGRP
 
 # -1 leaves an id as it is. Without `is_exact` the mode is added, if the umask lets the group read.
@@ -73,14 +75,14 @@ def open_file(path, int flags, like=None):
 
 cdef int open_existing(path, int flags) except -1:
     if flags & os.O_NOFOLLOW or os.geteuid():
-        return os.open(path, flags, 0o644)
+        return os.open(path, flags, FILE_MODE)
     try:
-        return os.open(path, flags | os.O_NOFOLLOW, 0o644)
+        return os.open(path, flags | os.O_NOFOLLOW, FILE_MODE)
     except OSError as error:
         if error.errno != errno.ELOOP:
             raise
     check_link(path)
-    return os.open(path, flags, 0o644)
+    return os.open(path, flags, FILE_MODE)
 
 
 cdef int create(path, int flags, like) except -1:
@@ -101,7 +103,7 @@ cdef int create(path, int flags, like) except -1:
 
 cdef int create_with_rights(path, parent, int flags, rights) except -1:
     """`path` is relative to the descriptor `parent`, unless that is None."""
-    cdef int mode = rights.mode if rights.is_exact else 0o644
+    cdef int mode = rights.mode if rights.is_exact else FILE_MODE
     if not path.endswith(".tmp") and would_shut_out(rights) and link_new_file(path, parent, mode, rights):
         return os.open(path, flags & ~(os.O_CREAT | os.O_EXCL | os.O_TRUNC) | os.O_NOFOLLOW, dir_fd=parent)
     cdef int descriptor = os.open(path, flags, mode, dir_fd=parent)
@@ -163,12 +165,12 @@ cdef int open_partition(directory) except -1:
 def make_directory(path):
     """Creates the directory of a partition. Raises OSError."""
     rights = for_directory(rights_in(os.path.dirname(path), False))
-    os.mkdir(path, rights.mode if rights.is_exact else 0o777)
+    os.mkdir(path, rights.mode if rights.is_exact else DIRECTORY_MODE)
     adopt_directory(path, rights)
 
 
 def make_log_directory(path):
-    """As `os.makedirs` with `exist_ok`. A new directory is open to the users of the one above."""
+    """As `os.makedirs` with `exist_ok`. A new directory is open to the owner and the group of the one above."""
     parent = os.path.dirname(os.path.abspath(path))
     if not os.path.exists(parent):
         make_log_directory(parent)
@@ -177,7 +179,7 @@ def make_log_directory(path):
         if (rights.uid > 0 or rights.mode) and not os.path.lexists(path):
             make_adopted_directory(os.path.abspath(path), for_directory(rights))
         else:
-            os.mkdir(path)
+            os.mkdir(path, DIRECTORY_MODE)
     except OSError as error:
         if not os.path.isdir(path):
             error.filename = path
@@ -186,7 +188,7 @@ def make_log_directory(path):
 
 cdef int make_adopted_directory(path, rights) except -1:
     """Another process may create files as soon as the directory has its name, and they get its rights."""
-    os.mkdir(temporary := temporary_name(path))
+    os.mkdir(temporary := temporary_name(path), DIRECTORY_MODE)
     try:
         adopt_directory(temporary, rights)
         # A plain rename would replace the empty directory that another process has just created.

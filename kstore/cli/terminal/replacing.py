@@ -9,11 +9,11 @@ from typing import BinaryIO
 from kstore._native.storage.new_files import Rights, set_rights
 from kstore._native.system import calls
 
-PRIVATE = 0o600
+PRIVATE, CLOSED_TO_OTHERS = 0o600, 0o660
 
 
 @contextmanager
-def replacing(path: str, new_mode: int = 0o666) -> Iterator[BinaryIO]:
+def replacing(path: str, new_mode: int = CLOSED_TO_OTHERS) -> Iterator[BinaryIO]:
     """A file that takes the place of `path` when it is complete. A failure leaves no part of the new content.
 
     It gets the mode of the old file, and its owner and group where this user may set them. `new_mode` applies if there

@@ -21,6 +21,7 @@ from kstore.client.stores.store import Listed, Store, Stored, StoreError, StoreF
 from kstore.log.storage.checkpoint_file import fsync_directory
 
 LOCK_FILE = ".lock"
+FOLDER_MODE = 0o770  # closed to other users, like a data directory
 # A paused process may hold the lock for any time, and must not take all threads of the others.
 LOCK_WAIT_S = 2
 LOCK_RETRY_S = 0.01
@@ -125,7 +126,7 @@ class DirectoryStore(Store):
             return
         self._create_folder(os.path.dirname(folder))
         with suppress(FileExistsError):  # Another process may have created it, and not synced it yet.
-            os.mkdir(self._path(folder))
+            os.mkdir(self._path(folder), FOLDER_MODE)
         fsync_directory(self._path(os.path.dirname(folder)))
         self._durable_folders.add(folder)
 
@@ -172,5 +173,5 @@ def _version_of(file: BinaryIO) -> str:
 def _create_with_parents(path: str) -> None:
     if not os.path.isdir(path):
         _create_with_parents(os.path.dirname(path))
-        os.makedirs(path, exist_ok=True)
+        os.makedirs(path, FOLDER_MODE, exist_ok=True)
         fsync_directory(os.path.dirname(path))

@@ -197,10 +197,10 @@ def _complete(path: str, sources: Sequence[str], of_segment: os.stat_result) -> 
 
 
 def _hand_over(path: str, original: os.stat_result, *, least_mode: int) -> None:
-    """The file lies in the private directory of this run."""
+    """The file lies in the private directory of this run. Other users get no access, even if the source is open."""
     descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
-        mode = stat.S_IMODE(original.st_mode) | least_mode
+        mode = stat.S_IMODE(original.st_mode) & ~stat.S_IRWXO | least_mode
         set_rights(descriptor, Rights(original.st_uid, original.st_gid, mode, is_exact=True))
     finally:
         os.close(descriptor)

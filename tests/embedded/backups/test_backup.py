@@ -65,6 +65,13 @@ def test_second_run_copies_only_changes_and_readers_go_on(root, log, monkeypatch
         assert drain(restored.queue(path=root / "backup" / "jobs")) == list(range(35, 55))
 
 
+def test_backup_of_an_open_log_is_closed_to_other_users(root, log):
+    for path in (root / "source", *(root / "source").rglob("*")):
+        path.chmod(0o755)
+    back_up(root)
+    assert not [path for path in (root / "backup", *(root / "backup").rglob("*")) if path.stat().st_mode & 0o007]
+
+
 def test_private_target_stays_private(root, log):
     (root / "source").chmod(0o755)
     (root / "backup").mkdir(0o700)
@@ -293,7 +300,7 @@ def test_merged_emptied_and_trimmed_segments_are_no_loss(root):
 def test_each_file_keeps_its_rights_and_the_owner_may_write(root, log):
     log.queue(path=root / "source" / "jobs").close()
     log.close()
-    modes = {"jobs": 0o664, f"log-0/{0:020}.log": 0o440, f"log-0/{10:020}.log": 0o600, "log-0": 0o550}
+    modes = {"jobs": 0o660, f"log-0/{0:020}.log": 0o440, f"log-0/{10:020}.log": 0o600, "log-0": 0o550}
     for name, mode in modes.items():
         (root / "source" / name).chmod(mode)
     for _ in range(2):

@@ -76,6 +76,18 @@ def test_log_that_root_creates_below_the_directory_of_a_group_is_open_to_the_gro
     run_as(SERVICE, partial(use, home / "log", True))
 
 
+@pytest.mark.parametrize("shared", [True, False])
+def test_new_log_is_closed_to_other_users_even_in_an_open_directory(tmp_path, shared):
+    before = os.umask(0)
+    try:
+        (tmp_path / "open").mkdir(0o755)
+        for name in ("new", "open"):
+            use(tmp_path / name, shared)
+    finally:
+        os.umask(before)
+    assert [path.name for path in tmp_path.rglob("*") if path.stat().st_mode & 0o007] == ["open"]
+
+
 def test_strict_umask_keeps_the_group_out_of_a_new_log(home):  # noqa: F811
     give(home, 0, GROUP, 0o660)
     before = os.umask(0o077)
