@@ -17,8 +17,10 @@ from kstore._native.storage.file_records import FileRecords
 from kstore.log.segment import batch_walk
 from kstore.log.segment.batch_walk import Damage, walk
 from tests.cli.run import Kstore
+from tests.fix_tls import StartSecured, connect
 from tests.golden.golden import ALL, GOLDEN, KRAFT, GoldenPartition, golden
 from tests.judge.home import KAFKA_4
+from tests.judge.secured_listeners import PASSWORD, add_scram_user, alter_broker, jaas
 from tests.judge.tools import KafkaTools
 from tests.marks import slow
 
@@ -114,6 +116,19 @@ def test_the_metadata_log_and_its_snapshot_are_decoded(kstore: Kstore, name: str
     assert {topic for topic, _ in golden(name).partitions} <= topics | {"__transaction_state"}
     kinds = {row["record"] for row in records}
     assert {"LeaderChangeMessage", "PartitionRecord", "RegisterBrokerRecord", "SnapshotHeaderRecord"} <= kinds
+
+
+def test_passwords_and_hashes_are_hidden(kstore: Kstore, start_secured: StartSecured, tmp_path: Path) -> None:
+    broker = start_secured()
+    with connect(broker, "PLAINTEXT") as client:
+        add_scram_user(client)
+        changes = {"listener.name.sasl_ssl.plain.sasl.jaas.config": jaas("PLAIN"), "log.cleaner.threads": 2}
+        assert not alter_broker(client, 1, changes)
+    broker.stop()
+    (segment,) = tmp_path.glob("*/__cluster_metadata-0/*.log")
+    for path, *options in [(segment,), (segment, "--raw"), (shutil.copy(segment, tmp_path),)]:
+        shown = kstore("log", "dump", path, "--records", "--full", *options).out
+        assert (shown.count("(hidden)"), PASSWORD in shown, "log.cleaner.threads" in shown) == (7, False, True)
 
 
 @pytest.mark.parametrize("name", KRAFT)

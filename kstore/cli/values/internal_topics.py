@@ -14,6 +14,7 @@ from kstore.model import METADATA_TOPIC, JsonObject, uuid_to_text
 from kstore.protocol.schema import Field, Message, MessageStruct, within
 
 MARKERS = {ABORT_MARKER: "ABORT", COMMIT_MARKER: "COMMIT"}
+HIDDEN = "(hidden)"
 
 
 class Decoded(NamedTuple):
@@ -60,11 +61,19 @@ def _plain_value(value: Any, field: Field, structs: dict[str, list[Field]], vers
 
 
 def decode_metadata(record: Record) -> Decoded:
-    """A record of the metadata log. Raises KafkaError."""
-    from kstore.protocol.messages.metadata_records import decode_record
+    """A record of the metadata log, without its passwords and their hashes. Raises KafkaError."""
+    from kstore.cluster.image import BROKER_RESOURCE
+    from kstore.protocol.messages.metadata_records import ConfigRecord, UserScramCredentialRecord, decode_record
+    from kstore.server.config.config_keys import may_hold_secret
 
     message, version = decode_record(record.value or b"")
-    return Decoded(type(message).__name__, version, plain_message(message, version))
+    fields = plain_message(message, version)
+    if isinstance(message, UserScramCredentialRecord):
+        fields |= dict.fromkeys(("salt", "stored_key", "server_key"), HIDDEN)
+    is_of_broker = isinstance(message, ConfigRecord) and message.resource_type == BROKER_RESOURCE
+    if is_of_broker and fields["value"] and may_hold_secret(fields["name"], fields["value"]):
+        fields["value"] = HIDDEN
+    return Decoded(type(message).__name__, version, fields)
 
 
 def decode_control(record: Record) -> Decoded:
@@ -178,3 +187,12 @@ def decode(decoder: Decoder, record: Record) -> Decoded | str:
         return decoder(record)
     except (KafkaError, ValueError) as error:
         return str(error) or type(error).__name__
+
+
+def decode_if_secret(record: Record) -> Decoded | None:
+    """For a record that would be shown as bytes. None unless it is a metadata record with a password or a hash."""
+    # Each metadata record has no key, and begins with the version of its frame.
+    if record.key is not None or bytes((record.value or b"")[:1]) != b"\x01":
+        return None
+    decoded = decode(decode_metadata, record)
+    return decoded if isinstance(decoded, Decoded) and HIDDEN in decoded.fields.values() else None

@@ -116,7 +116,7 @@ def add_commands(commands: Commands) -> None:
     dump.add_argument(
         "--records", action="store_true", help="also show records, and decode those of Kafka's internal topics"
     )
-    dump.add_argument("--raw", action="store_true", help="do not decode records")
+    dump.add_argument("--raw", action="store_true", help="do not decode records, except to hide passwords and hashes")
     dump.add_argument(
         "--full", action="store_true", help="show whole keys and values, instead of their first 100 characters"
     )

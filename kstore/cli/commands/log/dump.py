@@ -28,7 +28,7 @@ from kstore.cli.commands.log.rows import (
 )
 from kstore.cli.commands.log.small_files import ROWS
 from kstore.cli.terminal.output import encode_json, heading, timestamp_text, warn
-from kstore.cli.values.internal_topics import decode, decoder_of
+from kstore.cli.values.internal_topics import decode, decode_if_secret, decoder_of
 from kstore.embedded.verifying.files import (
     KRAFT_SNAPSHOT,
     OFFSET_INDEX,
@@ -206,6 +206,7 @@ class Dump:
         if file.kind == KRAFT_SNAPSHOT:
             topic = METADATA_TOPIC
         decoder = decoder_of(topic, is_control=batch.is_control) if options.decoded else None
+        may_have_secrets = topic in (METADATA_TOPIC, None)  # A copied segment does not tell its topic.
         sequence = batch.base_sequence
         first_offset = batch.base_offset
         try:
@@ -213,6 +214,8 @@ class Dump:
                 if not options.first_offset <= record.offset <= options.last_offset:
                     continue
                 decoded = None if decoder is None else decode(decoder, record)
+                if decoded is None and may_have_secrets:
+                    decoded = decode_if_secret(record)
                 if options.as_json:
                     own = sequence + record.offset - first_offset & 0x7FFFFFFF if sequence >= 0 else -1
                     yield encode_json(record_row(file.label, record, own, decoded)) + "\n"
