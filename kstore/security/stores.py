@@ -1,4 +1,4 @@
-"""Key stores and trust stores from Kafka's `ssl.*` keys: PEM files, PEM in the configuration, and PKCS12.
+"""Key stores and trust stores from Kafka's `ssl.*` keys: PEM files, PEM in the configuration, PKCS12 and JKS.
 
 The first bytes of a file decide its format, because keytool writes PKCS12 also into `.jks` files. `cryptography` is
 imported only for PKCS12 and encrypted keys. Every failure is a ConfigError with the key, the file and the cause
@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from kstore.errors import ConfigError
+from kstore.security import jks
 from kstore.security.certificate import Certificate, parse_certificate
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ KEY_PASSWORD, KEYSTORE_PASSWORD = "ssl.key.password", "ssl.keystore.password"
 TRUSTSTORE_PASSWORD = "ssl.truststore.password"
 JAVA_TRUSTSTORE = "javax.net.ssl.trustStore"
 
-JAVA_FORMATS = {b"\xfe\xed\xfe\xed": "JKS", b"\xce\xce\xce\xce": "JCEKS"}
+JCEKS_MAGIC = b"\xce\xce\xce\xce"
 PKCS12_START = re.compile(rb"\x30[\x80-\x84]")
 PEM_BEGIN = re.compile(r"-BEGIN\s+([A-Z0-9 ]+)-+")
 PEM_BODY = re.compile(r"([A-Za-z0-9+/=\s]+)-+END")
@@ -90,6 +91,8 @@ def read_key_store(settings: Mapping[str, str]) -> KeyStore | None:
         return None
     with _reading(source := f"{KEYSTORE}: {path}"):
         data = _read_file(path)
+        if data.startswith(jks.MAGIC):
+            return _jks_key_store(source, data, settings)
         if not PKCS12_START.match(data):
             text = data.decode("latin-1")
             return KeyStore(source, _pem_key(text, settings), _pem_certificates(text))
@@ -117,11 +120,15 @@ def read_trust_store(settings: Mapping[str, str]) -> TrustStore | None:
         return None
     with _reading(source := f"{TRUSTSTORE}: {path}"):
         data = _read_file(path)
-        if not PKCS12_START.match(data):
-            return TrustStore(source, _pem_certificates(data.decode("latin-1")))
-        store = _pkcs12(data, settings, TRUSTSTORE_PASSWORD)
         # Java trusts the certificate of a key, but not the authorities in its chain.
-        trusted = store.own + store.with_alias if store.own else store.others
+        if data.startswith(jks.MAGIC):
+            entries = _jks_entries(data, settings, TRUSTSTORE_PASSWORD)
+            trusted = _parsed(der for entry in entries for der in entry.chain[:1])
+        elif PKCS12_START.match(data):
+            store = _pkcs12(data, settings, TRUSTSTORE_PASSWORD)
+            trusted = store.own + store.with_alias if store.own else store.others
+        else:
+            trusted = _pem_certificates(data.decode("latin-1"))
         if not trusted:
             raise ValueError("has no certificate")
         return TrustStore(source, trusted)
@@ -148,13 +155,13 @@ def _reading(source: str) -> Iterator[None]:
 def _read_file(path: str) -> bytes:
     with open(path, "rb") as file:
         data = file.read(MAX_FILE_BYTES)
-    if kind := JAVA_FORMATS.get(data[:4]):
+    if data.startswith(JCEKS_MAGIC):
         raise ValueError(
-            f"has Java's format {kind}. Convert it to PKCS12, which Kafka reads too: keytool -importkeystore"
+            "has Java's format JCEKS. Convert it to PKCS12, which Kafka reads too: keytool -importkeystore"
             f" -srckeystore {shlex.quote(path)} -destkeystore {shlex.quote(path + '.p12')} -deststoretype PKCS12"
         )
-    if not PKCS12_START.match(data) and b"-BEGIN" not in data:
-        raise ValueError("is neither PEM nor PKCS12" if data else "is empty")
+    if not (PKCS12_START.match(data) or data.startswith(jks.MAGIC) or b"-BEGIN" in data):
+        raise ValueError("is neither PEM nor PKCS12 nor JKS" if data else "is empty")
     return data
 
 
@@ -172,8 +179,12 @@ def _pem_certificates(text: str) -> list[Certificate]:
     blocks = list(_pem_blocks(text, "CERTIFICATE"))
     if not blocks:
         raise ValueError("has no certificate")
+    return _parsed(der for _, der in blocks)
+
+
+def _parsed(certificates: Iterable[bytes]) -> list[Certificate]:
     try:
-        return [parse_certificate(der) for _, der in blocks]
+        return [parse_certificate(der) for der in certificates]
     except ValueError:
         raise ValueError("a certificate is damaged") from None
 
@@ -186,7 +197,7 @@ def _pem_key(text: str, settings: Mapping[str, str]) -> str:
         raise ValueError("has more than one private key" if blocks else "has no private key")
     ((label, der),) = blocks
     if not label.startswith("ENCRYPTED"):
-        return ssl.DER_cert_to_PEM_cert(der).replace(" CERTIFICATE-", f" {label}-")
+        return _pem_block(label, der)
     if not settings.get(KEY_PASSWORD):
         raise ValueError(f"the private key is encrypted, and {KEY_PASSWORD} is not set")
     from cryptography.exceptions import UnsupportedAlgorithm
@@ -196,6 +207,31 @@ def _pem_key(text: str, settings: Mapping[str, str]) -> str:
         return _key_to_pem(load_der_private_key(der, settings[KEY_PASSWORD].encode()))
     except (ValueError, TypeError, UnsupportedAlgorithm):
         raise ValueError(f"{KEY_PASSWORD} is wrong, or the private key is damaged") from None
+
+
+def _pem_block(label: str, der: bytes) -> str:
+    return ssl.DER_cert_to_PEM_cert(der).replace(" CERTIFICATE-", f" {label}-")
+
+
+def _jks_entries(data: bytes, settings: Mapping[str, str], password_key: str) -> list[jks.Entry]:
+    """As in Java, the password of the store only proves that it is intact, and may be left out."""
+    if (password := settings.get(password_key)) and not jks.has_password(data, password):
+        raise ValueError(f"{password_key} is wrong, or the file is damaged")
+    return jks.read_entries(data)
+
+
+def _jks_key_store(source: str, data: bytes, settings: Mapping[str, str]) -> KeyStore:
+    password = settings.get(KEY_PASSWORD) or settings.get(KEYSTORE_PASSWORD)
+    for protected_key, chain in _jks_entries(data, settings, KEYSTORE_PASSWORD):
+        if protected_key is None or not chain:
+            continue
+        if key := jks.recover_key(protected_key, password or ""):
+            return KeyStore(source, _pem_block("PRIVATE KEY", key), _parsed(chain))
+        if not password:
+            raise ValueError(f"{KEYSTORE_PASSWORD} is not set")
+        state = "wrong" if settings.get(KEY_PASSWORD) else "not set, and the key has a password of its own"
+        raise ValueError(f"{KEY_PASSWORD} is {state}")
+    raise ValueError("has no private key with a certificate")
 
 
 def _pkcs12(data: bytes, settings: Mapping[str, str], password_key: str) -> _Pkcs12:

@@ -36,7 +36,7 @@ def contents(pki: Pki, other_pki: Pki) -> dict[str, bytes]:
         "key": own.key_pem,
         "certificate": own.certificate_pem,
         "other key": pki.authority.key_pem + own.certificate_pem,
-        "jks": b"\xfe\xed\xfe\xed\0\0\0\2",
+        "jceks": b"\xce\xce\xce\xce\0\0\0\2",
         "empty": b"",
         "text": b"hello",
     }
@@ -79,7 +79,7 @@ def test_inline_pem_and_trust_without_root(contents: dict[str, bytes], line_end:
         ("key", "", "has no certificate"),
         ("certificate", "", "has no private key"),
         ("other key", "", "does not belong to the first certificate"),
-        ("jks", PASSWORD, "keytool -importkeystore"),
+        ("jceks", PASSWORD, "keytool -importkeystore"),
         ("empty", "", "is empty"),
         ("text", "", "neither PEM nor PKCS12"),
     ],
@@ -123,8 +123,11 @@ def test_stores_of_keytool(pki: Pki, other_pki: Pki, tmp_path: Path, contents: d
         return [each.subject for each in store.certificates]
 
     (tmp_path / "source").write_bytes(contents["pkcs12"])
-    run(f"keytool -importkeystore -srckeystore source -srcstorepass {PASSWORD} -destkeystore old -deststoretype JKS")
-    with pytest.raises(ConfigError, match="format JKS") as raised:
+    convert = f"keytool -importkeystore -srckeystore source -srcstorepass {PASSWORD}"
+    run(f"{convert} -destkeystore real.jks -deststoretype JKS")
+    assert chain_of(pki.stores(tmp_path / "real.jks") | {KEYSTORE_PASSWORD: PASSWORD}) == ["CN=broker", "CN=authority"]
+    run(f"{convert} -destkeystore old -deststoretype JCEKS")
+    with pytest.raises(ConfigError, match="format JCEKS") as raised:
         trusted("old")
     run(f"{str(raised.value).rpartition(': ')[2]} -srcstorepass {PASSWORD}")
     for file in ("old.p12", "trust.jks"):

@@ -89,6 +89,10 @@ class Connection:
         if (properties := client_properties(options, is_for_librdkafka=True)) is not None:
             self._client_options = properties.librdkafka_config() | self._client_options
         self._source = " or ".join(filter(None, [options.client_config, options.client_options and "-X"])) or "-X"
+        if self._client_options.get("ssl.keystore.location"):
+            from kstore.cli.clients.librdkafka_file import with_jks_as_pem
+
+            self._client_options = with_jks_as_pem(self._client_options, self._source)
         self.bootstrap = bootstrap_of(options)
         self._has_security = self._client_options.get("security.protocol", "plaintext").lower() != "plaintext"
         self._security_error: str | None = None

@@ -13,7 +13,7 @@ from pathlib import Path
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import warn
 from kstore.errors import ConfigError
-from kstore.security import stores
+from kstore.security import jks, stores
 from kstore.security.client_security import PROTOCOLS, ClientSecurity
 from kstore.security.jaas import Login
 from kstore.security.sasl import check_mechanism
@@ -71,6 +71,22 @@ class LibrdkafkaFile:
 
     def librdkafka_config(self) -> dict[str, str]:
         return dict(self._config)
+
+
+def with_jks_as_pem(config: dict[str, str], source: str) -> dict[str, str]:
+    """librdkafka reads a key store only in PKCS12. Raises CommandError that begins with `source`."""
+    try:
+        with open(config[stores.KEYSTORE], "rb") as file:
+            is_jks = file.read(len(jks.MAGIC)) == jks.MAGIC
+        own = stores.read_key_store(config) if is_jks else None
+    except OSError:
+        return config  # librdkafka reports it
+    except ConfigError as error:
+        raise CommandError(f"{source}: {error}") from None
+    if own is None:
+        return config
+    others = {key: value for key, value in config.items() if not key.startswith(("ssl.keystore.", "ssl.key."))}
+    return others | {"ssl.key.pem": own.key_pem, "ssl.certificate.pem": own.chain_pem}
 
 
 def security_of_librdkafka(config: Mapping[str, str], source: str) -> ClientSecurity:

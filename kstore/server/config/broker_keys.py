@@ -13,7 +13,7 @@ REASONS = {
     "cluster": "it applies only in a cluster (zookeeper.connect)",
     "cores": "kstore always uses all cores to recover partitions",
     "delay": "each background task of kstore first runs when its own interval has passed",
-    "formats": "kstore detects from a store's first bytes whether it is PEM or PKCS12",
+    "formats": "kstore detects from a store's first bytes whether it is PEM, PKCS12 or JKS",
     "kraft": "it applies only under KRaft controllers (process.roles=broker)",
     "later": "kstore does not do this yet",
     "loop": "one event loop does the work of these threads and queues",
