@@ -29,6 +29,7 @@ from kstore.server.config.dynamic_config import (
     find_topic_key,
     usable_dynamic,
 )
+from kstore.server.config.server_config import GROUP_PROTOCOLS
 from kstore.server.config.stored_passwords import from_stored, to_stored
 from kstore.server.context import Context
 from kstore.server.groups.group_configs import GROUP_KEYS, check_group
@@ -162,7 +163,7 @@ def decide_one(context: Context, image: ClusterImage, wish: Wish) -> list[Config
         after = wish.after(stored, GROUP_KEYS.get)
         check_group(after, stored, context.config)
     else:
-        kinds = "topics (2), brokers (4) and groups (32; with ZooKeeper only if share groups are on)"
+        kinds = f"topics (2), brokers (4) and groups (32; with ZooKeeper only if {GROUP_PROTOCOLS} has share)"
         raise InvalidRequestError(f"kstore configures {kinds}, not {wish.resource_type}")
     return config_records(wish.resource_type, wish.name, changes_between(stored, after))
 

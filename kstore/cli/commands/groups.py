@@ -298,12 +298,15 @@ class Move(NamedTuple):
 
 def run_reset(options: argparse.Namespace) -> int:
     from kstore.cli.admin.share_groups import find_share_group, reset_share_group
+    from kstore.cli.clients.group_protocols import require_share_groups
 
     if (options.to is None) == (options.by is None):
         raise UsageError("give either --to or --by")
     if bool(options.topic) == options.all_topics:
         raise UsageError("give either --topic or --all-topics")
     connection, admin = connect(options)
+    if options.share:
+        require_share_groups(options, options.group)
     committed = committed_offsets(connection, admin, options.group)
     if shared := None if committed else find_share_group(options, options.group):
         committed = shared.group.committed or {}

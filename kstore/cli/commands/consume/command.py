@@ -133,6 +133,10 @@ def run(options: argparse.Namespace) -> int:
     if options.uncommitted:
         options.client_options = [*options.client_options, "isolation.level=read_uncommitted"]
     connection = Connection(options)
+    if options.group and (connection.own_option("group.protocol") or "").lower() == "consumer":
+        from kstore.cli.clients.group_protocols import require_consumer_protocol
+
+        require_consumer_protocol(options, options.group)
     config = READER_CONFIG | ({"group.id": options.group, "enable.auto.commit": True} if options.group else {})
     if not options.exit_at_end and options.until is None:
         config["fetch.wait.max.ms"] = FOLLOWING_WAIT_MS

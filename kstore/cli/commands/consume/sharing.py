@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 from kstore.cli.admin.share_groups import read_share_group
+from kstore.cli.clients.group_protocols import require_share_groups
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.refusals import DENIALS
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
@@ -37,6 +38,7 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
     admin = connection.admin()
     for topic in options.topics:
         connection.metadata(admin, topic)
+    require_share_groups(options, group)
     if options.from_beginning:
         begin_at_earliest(connection, admin, group)
     config = {
