@@ -1,5 +1,6 @@
 """The parts of the broker that request handlers use. `app` creates the one object."""
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.server.access.authorizer import Authorizer
@@ -26,6 +27,7 @@ class Context(CoreContext):
         "is_temporary",
         "kept_arrays",
         "log_dir_moves",
+        "on_users_changed",
         "quota_store",
         "quotas",
         "shares",
@@ -42,6 +44,8 @@ class Context(CoreContext):
     is_temporary: bool
     kept_arrays: KeptArrays
     log_dir_moves: "LogDirMoves"
+    # Closes the connections of deleted users.
+    on_users_changed: Callable[[], None]
     quota_store: QuotaStore
     quotas: ClientQuotas
     shares: "Shares"

@@ -6,7 +6,8 @@
     requests    Connection with the dispatcher, behind a SaslSession if the login has an end
 
 Always true: a connection has its principal before it gets the dispatcher. Until then it has a deadline, and takes no
-memory from the requests of other clients. A refusal is delayed, which slows down guessing (KIP-306).
+memory from the requests of other clients. A refusal is delayed, which slows down guessing (KIP-306). A connection
+lasts only as long as its user has a password for its mechanism. A changed password does not end it.
 """
 
 import asyncio
@@ -14,12 +15,13 @@ import socket
 from asyncio.tasks import sleep
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
+from functools import cache, partial
 from typing import NamedTuple, Protocol
 
 from kstore._native.network.connection import Connection, Request
 from kstore._native.network.memory_budget import MemoryBudget
 from kstore._native.network.tls_stream import TlsStream
+from kstore.errors import SaslAuthenticationError
 from kstore.security.sasl import FindCredential
 from kstore.security.tls import describe_error
 from kstore.server.authentication.handshakes import Handshakes
@@ -72,6 +74,11 @@ class _Login(NamedTuple):
     place: Place
 
 
+class _User(NamedTuple):
+    name: str
+    mechanism: str
+
+
 class Authenticator:
     def __init__(
         self,
@@ -98,6 +105,7 @@ class Authenticator:
         self._tasks: set[asyncio.Task[bool]] = set()
         self._logins: dict[Connection, _Login] = {}
         self._sessions: dict[Connection, SaslSession] = {}
+        self._users: dict[Connection, _User] = {}
 
     def accept(self, client: socket.socket, peer: Peer, listener_name: str) -> None:
         listener = self.listeners.by_name[listener_name]
@@ -178,6 +186,10 @@ class Authenticator:
     # --- SASL ---
 
     def on_login(self, connection: Connection, user_name: str, lifetime_ms: int) -> None:
+        user = _User(user_name, self._logins[connection].gate.mechanism)
+        if not self._exists(user, connection.listener_name):
+            raise SaslAuthenticationError("Authentication failed: the user was deleted during the login")
+        self._users[connection] = user
         attempt = self._end_login(connection)
         self.successes[attempt] += 1
         connection.principal = f"User:{user_name}"
@@ -192,6 +204,7 @@ class Authenticator:
         self._on_failure(self._end_login(connection), connection.peer, reason)
 
     def on_closed(self, connection: Connection, *, has_failed: bool) -> None:
+        self._users.pop(connection, None)
         if connection in self._logins:
             refusal = self._logins[connection].gate.refusal
             attempt = self._end_login(connection)
@@ -201,6 +214,17 @@ class Authenticator:
                 self.failures[attempt] += 1
         elif connection in self._sessions:
             self._sessions.pop(connection).on_closed(connection)
+
+    def close_deleted_users(self) -> None:
+        """Waiting fetches end at once. Earlier requests get their responses, because one may be the deletion itself."""
+        exists = cache(self._exists)
+        for connection, user in list(self._users.items()):
+            if not exists(user, connection.listener_name):
+                del self._users[connection]
+                connection.close_after_responses(f"the {user.mechanism} password of {user.name!r} was deleted")
+
+    def _exists(self, user: _User, listener: str) -> bool:
+        return self.listeners.by_name[listener].has_user(*user, self._context.find_credential)
 
     def delay_refusal(self, respond: Callable[[], None]) -> None:
         self._loop.call_later(self._delay_s, respond)

@@ -90,6 +90,12 @@ class SecuredListener:
     def password_server(self, mechanism: str, find_credential: FindCredential) -> SaslServer:
         return PlainServer(self._passwords) if mechanism == PLAIN else ScramServer(mechanism, find_credential)
 
+    def has_user(self, name: str, mechanism: str, find_credential: FindCredential) -> bool:
+        """The users of OAUTHBEARER are known only to their provider."""
+        if mechanism == PLAIN:
+            return name in self._passwords
+        return mechanism == OAUTHBEARER or find_credential(name, mechanism) is not None
+
     def session_lifetime_ms(self, mechanism: str, expiry_ms: int | None, now_ms: int) -> int:
         """The lifetime of a new session whose token ends at `expiry_ms`. 0 is unlimited."""
         settings = self.source.settings

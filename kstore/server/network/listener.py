@@ -125,13 +125,14 @@ class Listeners:
                 self._loop.sleep_in(self._poller)
         return self._poller
 
-    def secure(self, listeners: "SecuredListeners", find_credential: "FindCredential") -> None:
+    def secure(self, listeners: "SecuredListeners", find_credential: "FindCredential") -> "Authenticator":
         """Creates the authenticator. To be called before `accept_all` if a listener has TLS or SASL."""
         from kstore.server.authentication.authenticator import Authenticator
 
         self.authenticator = Authenticator(
             listeners, self, loop=self._loop, dispatch=self._dispatch, find_credential=find_credential
         )
+        return self.authenticator
 
     def bind(self) -> None:
         """Binds every listener; `endpoints` then has the real ports. Nothing is accepted yet. Raises OSError."""

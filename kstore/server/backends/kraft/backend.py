@@ -183,10 +183,11 @@ class KraftBackend(ClusterBackend):
                 self._context.tiering.on_topic_deleted(name, topic_id)
 
     def _apply_kept(self, image: ClusterImage) -> None:
-        """Registrations, ACLs and quotas."""
+        """Registrations, ACLs, users and quotas."""
         context, alive = self._context, self._context.replicas.alive
         for store in self._stores:
             store.update(image)
+        context.on_users_changed()
         assert alive is not None
         active = {id for id, each in self.member.registrations.items() if each.is_active}
         has_lost_broker = not active >= alive

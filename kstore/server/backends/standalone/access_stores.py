@@ -1,7 +1,7 @@
 """ACLs and users of a single broker, in its metadata log (AclControlManager.java, ScramControlManager.java)."""
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from kstore.cluster.access.acl import Acl
 from kstore.cluster.access.records import StoredUsers, acl_record, credential_records, stored_acls, stored_credentials
@@ -56,8 +56,9 @@ class MetadataAcls:
 
 
 class MetadataUsers:
-    def __init__(self, catalog: Catalog) -> None:
+    def __init__(self, catalog: Catalog, on_changed: Callable[[], None]) -> None:
         self._catalog = catalog
+        self._on_changed = on_changed
         self._users = StoredUsers()
 
     def credential(self, user: str, mechanism: str) -> ScramCredential | None:
@@ -71,3 +72,4 @@ class MetadataUsers:
 
     async def change(self, user: str, changes: CredentialChanges) -> None:
         await self._catalog.change(lambda image: credential_records(image, user, changes))
+        self._on_changed()

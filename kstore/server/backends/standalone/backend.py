@@ -100,7 +100,8 @@ class StandaloneBackend(MetadataBackend):
 
     async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
         acls = None if rules is None else MetadataAcls(self._topics, rules)
-        return Stores(acls, MetadataUsers(self._topics), MetadataQuotas(self._topics, quotas))
+        users = MetadataUsers(self._topics, lambda: self._context.on_users_changed())
+        return Stores(acls, users, MetadataQuotas(self._topics, quotas))
 
     async def join(self, accept_connections: Callable[[], None]) -> None:
         """Becomes the leader of all partitions. A partition that may have lost its tail gets a new leader epoch."""

@@ -73,7 +73,7 @@ class ZooKeeperBackend(ClusterBackend):
             acls = ZooKeeperAcls(session, rules, context.clock, context.start_task)
             await session.with_retries(acls.start)
             on_connected.append(acls.update_soon)
-        users = ZooKeeperUsers(session, context.clock, context.start_task)
+        users = ZooKeeperUsers(session, context.clock, context.start_task, lambda: context.on_users_changed())
         if any(protocol.startswith("SASL") for protocol in context.config.protocols.values()):
             await session.with_retries(users.update)
             on_connected.append(users.update_soon)

@@ -85,8 +85,9 @@ class ZooKeeperAcls(ZnodeMirror[Pattern, frozenset[Acl]]):
 
 
 class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
-    def __init__(self, session: ZkSession, clock: Clock, start_task: StartTask) -> None:
+    def __init__(self, session: ZkSession, clock: Clock, start_task: StartTask, on_deleted: Callable[[], None]) -> None:
         super().__init__(session, [znodes.CONFIG_CHANGES], clock, start_task)
+        self._on_deleted = on_deleted
         self._znodes = user_znodes.UserZnodes(session)
         self._users: dict[str, Credentials] = {}
 
@@ -115,7 +116,8 @@ class ZooKeeperUsers(ZnodeMirror[str, Credentials]):
             return {}
 
     def _apply(self, key: str, value: Credentials) -> None:
+        before = self._users.pop(key, {})
         if value:
             self._users[key] = value
-        else:
-            self._users.pop(key, None)
+        if before.keys() - value.keys():
+            self._on_deleted()
