@@ -2,6 +2,7 @@
 all:
   vars:
     ansible_user: admin
+    # Required: true for TLS, logins and ACLs, or false for a cluster that is open to everyone who can reach it.
     # kstore_secured: true
     # kstore_kraft: true
   hosts:

@@ -85,6 +85,7 @@ class Lab:
         machine.upload(ROOT / "deploy", "kstore")
         if has_inventory:
             machine.run(f"mv .kept-inventory {PLAYBOOKS}/inventory.yml")
+        machine.run(f"sed -i 's/# kstore_secured: true/kstore_secured: false/' {PLAYBOOKS}/inventory.yml")
         for bundle in bundles:
             machine.upload(bundle, "kstore/dist")
 

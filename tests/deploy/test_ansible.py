@@ -40,11 +40,12 @@ def run(directory: Path, *command: str, status: int = 0) -> str:
     return " ".join((done.stdout + done.stderr).split())
 
 
-def render(playbooks: Path, **variables: object) -> list[bytes]:
-    """The server.properties of each broker."""
+def render(playbooks: Path, mark: str = "RENDERED", **variables: object) -> list[bytes]:
+    """The server.properties of each broker, or with the mark CONTROLLER that of a controller."""
     shutil.copy(Path(__file__).with_name("render.yml"), playbooks)
-    output = run(playbooks, "ansible-playbook", "render.yml", "-e", json.dumps(variables))
-    return sorted(base64.b64decode(each) for each in re.findall(r"RENDERED (\S+)", output))
+    data = {"kstore_log_dirs": [str(playbooks / "data")]}
+    output = run(playbooks, "ansible-playbook", "render.yml", "-e", json.dumps(data | variables))
+    return sorted(base64.b64decode(each) for each in re.findall(rf"{mark} (\S+)", output))
 
 
 @pytest.mark.extended
@@ -61,7 +62,8 @@ def test_broker_accepts_the_rendered_configuration(playbooks: Path) -> None:
         expected = {
             "broker.id": str(number),
             "listeners": f"PLAINTEXT://172.16.0.2{number}:9092",
-            "log.dirs": "/data/kafka-logs",
+            "log.dirs": str(playbooks / "data"),
+            "group.coordinator.rebalance.protocols": "classic,consumer,share",
             "zookeeper.connect": "172.16.0.11:2181,172.16.0.12:2181,172.16.0.13:2181/kafka",
             "default.replication.factor": "3",
             "min.insync.replicas": "2",
@@ -139,9 +141,27 @@ def test_only_an_expired_certificate_permits_a_restart_without_waiting(
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("variables", [{}, {"kstore_secured": "ture"}])
+def test_inventory_must_say_whether_the_cluster_is_secured(playbooks: Path, variables: dict[str, str]) -> None:
+    output = run(playbooks, "ansible-playbook", "site.yml", "-e", json.dumps(variables), status=2)
+    assert "set kstore_secured for all machines" in output
+    assert "UNREACHABLE" not in output
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("own", "expected"), [({}, ("3", "2")), ({"default.replication.factor": 2}, ("2", "1"))])
+def test_controllers_get_the_replicas_and_the_min_isr(
+    playbooks: Path, own: dict[str, int], expected: tuple[str, str]
+) -> None:
+    found = javaproperties.loads(render(playbooks, "CONTROLLER", kstore_kraft=True, kstore_properties=own)[0])
+    assert (found["default.replication.factor"], found["min.insync.replicas"]) == expected
+
+
+@pytest.mark.extended
 def test_faults_of_the_inventory_are_named_before_any_connection(playbooks: Path) -> None:
     inventory = playbooks / "inventory.yml"
     text = inventory.read_text().replace("kstore_broker_id: 3", "kstore_broker_id: '1', kstore_secured: true")
+    text = text.replace("# kstore_secured: true", "kstore_secured: false")
     inventory.write_text(text.replace(", zookeeper_id: 2", "").replace("172.16.0.13", "172.16.0.11"))
     output = run(playbooks, "ansible-playbook", "site.yml", status=2)
     assert "kafka1 and kafka3 have the same kstore_broker_id 1" in output

@@ -31,7 +31,7 @@ SITE = """site.yml -e '{"kstore_properties": {"log.retention.check.interval.ms":
 SWITCH_TO_KAFKA = f"""set -e
 sudo rm -r /data/kafka-logs && sudo install -d -o kstore /data/kafka-logs
 sudo mv kafka-{KAFKA} log4j.properties /opt
-sudo sed -i '/^zookeeper.connect/s/$/-apache/' /etc/kstore/server.properties
+sudo sed -i '/^zookeeper.connect/s/$/-apache/; /^group.coordinator.rebalance.protocols/d' /etc/kstore/server.properties
 sudo mkdir /etc/systemd/system/kstore.service.d
 sudo tee /etc/systemd/system/kstore.service.d/kafka.conf <<END
 [Service]

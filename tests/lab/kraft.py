@@ -51,8 +51,8 @@ def lab(bundles: list[Path]) -> Cluster:
     for bundle in bundles:
         old = bundle.name.replace(version_of(bundle), OLD_VERSION)
         lab["ansible"].run(f"cp -r kstore/dist/{bundle.name} kstore/dist/{old}")
-    for variable in ("kstore_kraft", "kstore_secured") if IS_SECURED else ("kstore_kraft",):
-        lab.uncomment_in_inventory(variable)
+    lab.uncomment_in_inventory("kstore_kraft")
+    lab.set_in_inventory("kstore_secured", str(IS_SECURED).lower())
     return lab
 
 

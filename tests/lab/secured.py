@@ -78,7 +78,7 @@ def lab() -> Cluster:
 
 
 def test_one_variable_builds_the_cluster(lab: Cluster) -> None:
-    lab.uncomment_in_inventory("kstore_secured")
+    lab.set_in_inventory("kstore_secured", "true")
     lab.uncomment_in_inventory("ansible")
     output = lab.play("site.yml --diff -v")
     for password in lab["ansible"].run(f"cat {SECRETS}/*.password").split():

@@ -11,10 +11,13 @@ cluster_passwords:
   broker: "{{ lookup('ansible.builtin.file', secrets_dir ~ '/broker.password') if cluster_is_secured | bool else '' }}"
 
 cluster_replicas: "{{ [groups.kafka | length, 3] | min }}"
+topic_replicas: >-
+  {{ (hostvars[groups.kafka | first].kstore_properties | default({})).get('default.replication.factor', cluster_replicas) }}
+# For the brokers and for KRaft controllers, which decide on them. A topic with two replicas must survive a restart.
 topic_defaults:
   num.partitions: 6
-  default.replication.factor: "{{ cluster_replicas }}"
-  min.insync.replicas: "{{ 2 if cluster_replicas | int == 3 else 1 }}"
+  default.replication.factor: "{{ topic_replicas }}"
+  min.insync.replicas: "{{ 2 if topic_replicas | int >= 3 else 1 }}"
 
 cluster_store: "{{ kstore_remote_url | default('') }}"
 # KRaft controllers need this key too, because they check the settings of new topics.

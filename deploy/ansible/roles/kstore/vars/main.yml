@@ -15,11 +15,14 @@ kstore_default_properties:
   offsets.topic.replication.factor: "{{ cluster_replicas }}"
   transaction.state.log.replication.factor: "{{ cluster_replicas }}"
   transaction.state.log.min.isr: "{{ 2 if cluster_replicas | int == 3 else 1 }}"
+  share.coordinator.state.topic.replication.factor: "{{ cluster_replicas }}"
+  share.coordinator.state.topic.min.isr: "{{ 2 if cluster_replicas | int == 3 else 1 }}"
 
 kstore_backend: "{{ kstore_with_kraft if cluster_has_kraft | bool else kstore_with_zookeeper }}"
 kstore_with_zookeeper:
   always:
     zookeeper.connect: "{{ zookeeper_addresses | product([':2181']) | map('join') | join(',') }}/kafka"
+    group.coordinator.rebalance.protocols: classic,consumer,share
   secured:
     authorizer.class.name: kafka.security.authorizer.AclAuthorizer
     zookeeper.set.acl: true
