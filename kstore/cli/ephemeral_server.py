@@ -11,7 +11,7 @@ import sys
 from kstore.errors import KstoreError, TopicAlreadyExistsError
 from kstore.server.config.properties_file import parse_overrides
 from kstore.server.descriptors import raise_descriptor_limit
-from kstore.server.main import open_standard_streams, overrides_of
+from kstore.server.main import open_standard_streams, overrides_of, port_of
 from kstore.server.metrics.log_lines import configure_logging
 from kstore.testing.control_api import Commands
 from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster
@@ -78,7 +78,7 @@ class _FirstTopics:
 
 
 def _open(options: argparse.Namespace) -> Ephemeral:
-    config = {"listeners": f"PLAINTEXT://{LOOPBACK}:{options.port}"}
+    config = {"listeners": f"PLAINTEXT://{LOOPBACK}:{port_of(options)}"}
     config |= {each.key: each.value for each in parse_overrides(tuple(overrides_of(options)))}
     if options.brokers is None:
         return EphemeralBroker(config=config, as_version=options.as_version)

@@ -1,7 +1,7 @@
 """SSLContexts for servers and clients from Kafka's `ssl.*` keys (DefaultSslEngineFactory.java).
 
-A private key reaches OpenSSL through a file in memory, never through the disk. Without a trust store the system's
-authorities are trusted.
+A private key reaches OpenSSL through a file in memory, never through the disk. Without a trust store a client
+trusts the system's authorities.
 """
 
 import logging
@@ -13,7 +13,7 @@ from kstore._native.system import calls
 from kstore.errors import ConfigError
 from kstore.security.cipher_suites import Warn, restrict
 from kstore.security.libssl import announce_authorities, disable_session_cache, warn_if_unreachable
-from kstore.security.stores import KEY, KEYSTORE, read_key_store, read_trust_store
+from kstore.security.stores import KEY, KEYSTORE, TRUSTSTORE, read_key_store, read_trust_store
 
 log = logging.getLogger(__name__)
 
@@ -83,8 +83,10 @@ class TlsConfig:
 
     def _announce_authorities(self, context: ssl.SSLContext) -> None:
         if self.trust_store is None:
-            self._warn("ssl.client.auth without a trust store accepts certificates of all public authorities")
-            return
+            raise ConfigError(
+                f"ssl.client.auth={self._settings['ssl.client.auth']} needs {TRUSTSTORE}, because the broker would"
+                " otherwise accept the certificates of all public authorities"
+            )
         is_small = len(self.trust_store.certificates) <= MAX_ANNOUNCED_AUTHORITIES
         with calls.secret_file(self.trust_store.pem.encode()) as path:
             if not (is_small and announce_authorities(context, path)):

@@ -5,5 +5,5 @@ in `handlers`. Files and packages in dependency order: service_manager, descript
 time_slices, topic_stats, apis, config, authentication, waiting, access, quotas, metadata, other_brokers, core_context,
 expiring_certificates, filling_disks, retention_notice, replication, remote, coordinators, groups, transactions, shares,
 log_dir_moves, context, alter_configs, network, responses, dispatch, handlers, backends, hangs, healing, metrics,
-background_tasks, first_topics, preloading, app, main.
+background_tasks, first_topics, preloading, app, check, main.
 """

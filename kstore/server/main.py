@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 # After each system call the event loop waits this long for a thread that runs Python. The default is 5 ms. Only this
 # program sets it, because the library and the fixtures run in their user's interpreter.
 SWITCH_INTERVAL_S = 0.0002
+DEFAULT_PORT = 9092
 
 
 def new_parser() -> argparse.ArgumentParser:
@@ -48,8 +49,7 @@ def new_parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--port",
         type=int,
-        default=9092,
-        help="the port on localhost, if you give no configuration file (default: 9092; 0 chooses a free one)",
+        help="the port on localhost, if no configuration file sets the listeners (default: 9092; 0 chooses a free one)",
     )
     parser.add_argument(
         "--durable",
@@ -84,7 +84,9 @@ def new_parser() -> argparse.ArgumentParser:
         help="how often to start that check (default: 7d); SIGUSR1 starts one now",
     )
     parser.add_argument(
-        "--check", action="store_true", help="check and print the configuration, without starting the broker"
+        "--check",
+        action="store_true",
+        help="print the configuration, and check it with its files and directories, without starting the broker",
     )
     parser.add_argument("--version", action="version", version=f"kstore-server {__version__}")
     return parser
@@ -96,7 +98,7 @@ def parse_arguments(
     parser = parser or new_parser()
     options = parser.parse_args(arguments)
     if options.from_environment:
-        if options.data_dir is not None or options.port != parser.get_default("port"):
+        if options.data_dir is not None or options.port is not None:
             parser.error("with --from-environment, KAFKA_LOG_DIRS and KAFKA_LISTENERS replace --data-dir and --port")
     elif (options.properties is None) == (options.data_dir is None):
         parser.error("give either a server.properties or --data-dir")
@@ -158,10 +160,17 @@ def load_config(options: argparse.Namespace, environment: Mapping[str, str] = os
     if options.from_environment:
         from kstore.server.config.environment.loading import config_from_environment
 
-        return config_from_environment(environment, options.properties, overrides)
-    if options.properties is not None:
-        return ServerConfig.from_file(options.properties, overrides)
-    return ServerConfig.from_arguments(options.data_dir, options.port, overrides)
+        config = config_from_environment(environment, options.properties, overrides)
+    elif options.properties is not None:
+        config = ServerConfig.from_file(options.properties, overrides, port=options.port)
+    else:
+        config = ServerConfig.from_arguments(options.data_dir, port_of(options), overrides)
+    config.require_listeners_for(config.controller_hosts())
+    return config
+
+
+def port_of(options: argparse.Namespace) -> int:
+    return DEFAULT_PORT if options.port is None else int(options.port)
 
 
 def print_check(config: ServerConfig) -> None:
@@ -176,7 +185,20 @@ def print_check(config: ServerConfig) -> None:
         print(f"# {name}: the default is {value} instead of Kafka's {row.kafkas_value}. {row.meaning}.")
     for remark in (*config.warnings, *config.notes):
         print(f"kstore-server: {remark}", file=sys.stderr)
+
+
+def run_check(config: ServerConfig, options: argparse.Namespace) -> int:
+    """Returns the exit status that the start would have, if it fails."""
+    from kstore.server.check import check_start
+
+    print_check(config)
+    try:
+        check_start(config, options.metrics_port, dict(options.create_topic))
+    except (KstoreError, OSError) as error:
+        print(f"kstore-server: {error}", file=sys.stderr)
+        return 1
     print("the configuration is valid")
+    return 0
 
 
 def open_standard_streams() -> None:
@@ -216,8 +238,7 @@ def run_broker(options: argparse.Namespace) -> int:
         print(f"kstore-server: {error}", file=sys.stderr)
         return 2
     if options.check:
-        print_check(config)
-        return 0
+        return run_check(config, options)
     signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # until it starts a scrub
     gc.disable()  # The collector would search the objects of the modules again and again.
     # Imported after the options are checked, so that a mistyped option gets its error at once.

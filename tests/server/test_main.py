@@ -33,7 +33,8 @@ def test_check_opens_neither_logs_nor_ports(tmp_path: Path) -> None:
         port = str(taken.getsockname()[1])
         done = run("--check", "--data-dir", str(tmp_path / "data"), "--port", port, "--override", "num.io.threads=4")
     values = [f"listeners=PLAINTEXT://127.0.0.1:{port}", f"log.dirs={tmp_path / 'data'}", "num.io.threads=4"]
-    assert (done.returncode, done.stdout.splitlines()) == (0, [*values, "the configuration is valid"])
+    shown = [line for line in done.stdout.splitlines() if not line.startswith("#")]
+    assert (done.returncode, shown) == (0, [*values, "the configuration is valid"])
     assert "num.io.threads" in done.stderr
     assert list(tmp_path.iterdir()) == []
 

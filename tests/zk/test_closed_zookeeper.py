@@ -64,7 +64,7 @@ def stranger(server: TlsZooKeeper, tmp_path: Path) -> Iterator[KazooClient]:
 
 def close_zookeeper(keys: dict[str, str], tmp_path: Path) -> int:
     file = tmp_path / "server.properties"
-    file.write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+    file.write_text("".join(f"{key}={value}\n" for key, value in (keys | {"log.dirs": "data"}).items()))
     return main(["cluster", "close-zookeeper", "--server-config", str(file)])
 
 
@@ -78,7 +78,7 @@ def writable(client: KazooClient, path: str = "/") -> list[str]:
 
 
 @pytest.mark.slow
-def test_old_znodes_cause_a_warning_until_the_command_closes_them(
+def test_old_znodes_cause_a_warning_and_open_secrets_an_error_until_the_command_closes_them(
     start: Start,
     with_tls: dict[str, str],
     closed: dict[str, str],
@@ -100,9 +100,12 @@ def test_old_znodes_cause_a_warning_until_the_command_closes_them(
     assert close_zookeeper(closed, tmp_path) == 1
     assert "broker 1 runs without zookeeper.set.acl=true" in capsys.readouterr().err
     assert "/" in writable(stranger)
-    broker.stop()
-    broker = start(1, closed)
+    rolling = start(3, closed)
     eventually(lambda: caplog.text, wanted=lambda text: "zookeeper.set.acl protects only new znodes" in text)
+    for each in (rolling, broker):
+        each.stop()
+    with pytest.raises(ConfigError, match=r"secrets in /config/users/admin.*close-zookeeper"):
+        start(1, closed)
     assert b"stored_key" in stranger.get("/config/users/admin")[0]
 
     assert close_zookeeper(closed, tmp_path) == 0
@@ -115,6 +118,7 @@ def test_old_znodes_cause_a_warning_until_the_command_closes_them(
     assert capsys.readouterr().out.startswith("closed 0 open znodes of ")
 
     caplog.clear()
+    start(1, closed)
     second = start(2, closed)
     second.wait_for(lambda app: not any("open_znodes" in repr(task) for task in app._background))
     assert main(["topics", "create", "later", "-b", f"127.0.0.1:{second.port}"]) == 0

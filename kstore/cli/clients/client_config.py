@@ -55,7 +55,7 @@ class ClientProperties:
             properties = read_properties(path) if piped is None else _properties_of_pipe(path, piped)
             # A line without a dot may be the rest of a JAAS entry or of a private key, and is not shown.
             for mistake in mistakes_in([entry for entry in properties if "." in entry.key]):
-                print(f"kstore: {mistake}", file=sys.stderr)
+                print(f"kstore: {mistake.text}", file=sys.stderr)
             self._settings = {entry.key: entry.value.strip() for entry in properties}
             self.security = client_security(self._settings, os.environ)
             self.bootstrap = ",".join(map(str.strip, self._settings.get("bootstrap.servers", "").split(",")))

@@ -12,6 +12,7 @@ from kstore._native.batches.batch import HEADER_SIZE, LOG_OVERHEAD, iter_batches
 from kstore._native.storage.file_records import FileRecords
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_replay import MetadataReplay
+from kstore.cluster.metadata_log.quorum_state import read_quorum_state
 from kstore.cluster.metadata_log.snapshot import find_snapshots, read_batches
 from kstore.errors import CorruptRecordError
 from kstore.log.partition.partition_log import PartitionLog
@@ -65,10 +66,15 @@ def mentions(directory: str, text: bytes) -> bool:
     return False
 
 
-def read_image(directory: str) -> ClusterImage:
-    """The image that `load` would give, without a change to the files. Raises the errors of `load`, OSError."""
+def read_image(directory: str, node_id: int | None = None) -> ClusterImage:
+    """The image that `load` would give, without a change to the files. Raises the errors of `load`, OSError.
+
+    With `node_id`, that node must be the only voter.
+    """
     check_for_damage(directory)
-    replay = MetadataReplay(directory, node_id=None)
+    replay = MetadataReplay(directory, node_id=node_id)
+    if node_id is not None and (quorum := read_quorum_state(directory)):
+        replay.check_voters(quorum.voters)
     for newest in find_snapshots(directory)[-1:]:
         for batch in read_batches(os.path.join(directory, newest.name)):
             replay.batch(batch)

@@ -7,12 +7,13 @@ programs beside the cluster's are left alone (ZkSecurityMigrator.scala).
 import asyncio
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import NamedTuple
 
 from kazoo.security import Permissions
 
 from kstore.cluster.zk import znodes
-from kstore.cluster.zk.security import is_sensitive
+from kstore.cluster.zk.security import SENSITIVE, is_sensitive
 from kstore.cluster.zk.session import ZkSession, ZnodeAcl
 from kstore.errors import ConfigError, CorruptMetadataError
 
@@ -36,6 +37,8 @@ CLUSTER_ROOTS = (
     "/log_dir_event_notification",
     "/migration",
 )
+# Parts of a password's hash, and of an encrypted password. Quotas and other settings are no secrets.
+SECRET_MARKS = (b"stored_key", b"encryptedPassword")
 # Requests in flight. Other requests of the session wait behind them.
 AT_ONCE = 100
 
@@ -74,6 +77,38 @@ async def find_open_znode(session: ZkSession) -> str | None:
         if found:
             return min(found, key=lambda path: (path == ROOT, path))
     return None
+
+
+async def refuse_open_secrets(session: ZkSession) -> None:
+    """For a broker with `zookeeper.set.acl`. Raises ConfigError, SessionLostError.
+
+    Open secrets are accepted while a broker runs without that key, because `close_znodes` would lock it out.
+    """
+    if await _open_children(session, znodes.BROKER_IDS):
+        return
+    paths = [path for parent in SENSITIVE for path in await _open_children(session, parent)]
+    for path, znode in zip(paths, await session.get_all(paths), strict=True):
+        if znode is not None and any(mark in (znode.data or b"") for mark in SECRET_MARKS):
+            raise ConfigError(
+                f"zookeeper.set.acl=true protects only new znodes, and every client of ZooKeeper can read the secrets"
+                f" in {path}. Run `kstore cluster close-zookeeper --server-config FILE`, and start the broker again"
+            )
+
+
+async def _open_children(session: ZkSession, parent: str) -> list[str]:
+    async def visit(path: str) -> list[str]:
+        with suppress(CorruptMetadataError):  # closed, even to this client
+            acl = await session.get_acl(path)
+            if acl is not None and path == parent:
+                return await _children(session, path, acl)
+            if acl is not None and is_open(path, acl):
+                found.append(path)
+        return []
+
+    found: list[str] = []
+    async for _ in _walk([parent], visit):
+        pass
+    return found
 
 
 async def close_znodes(session: ZkSession) -> Closing:

@@ -67,10 +67,13 @@ class LogDirs:
                     self._locks[log_dir.path] = DirLock(log_dir.path)
                 self._check_owner(log_dir)
             except OSError as error:
-                log_dir.fail("opening the log directory", error)
+                self._take_offline(log_dir, error)
         if not self.live_dirs:
             reasons = "; ".join(f"{d.path}: {d.failure}" for d in self.dirs)
             raise ConfigError(f"all log directories are offline: {reasons}")
+
+    def _take_offline(self, log_dir: LogDir, error: OSError) -> None:
+        log_dir.fail("opening the log directory", error)
 
     def _create_directory(self, path: str) -> None:
         if not os.path.isdir(path):

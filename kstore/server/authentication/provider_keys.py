@@ -47,6 +47,7 @@ class ProviderKeys:
         self._source = source
         self._clock = clock
         self._url = urlsplit(source.url)
+        self.is_in_file = self._url.scheme == "file"
         tls_settings = with_java_trust_store(source.tls_settings, system_properties)
         self._tls = TlsConfig(tls_settings).client_context() if self._url.scheme == "https" else None
         self._loaded_ms = clock.monotonic_ms()
@@ -63,7 +64,7 @@ class ProviderKeys:
     async def start(self) -> None:
         """Gets the first keys, with retries for the time of the longest backoff. Raises ConfigError."""
         loop, backoffs_s = asyncio.get_running_loop(), self._backoffs_s()
-        deadline = loop.time() + (0 if self._url.scheme == "file" else self._source.max_backoff_ms / 1000)
+        deadline = loop.time() + (0 if self.is_in_file else self._source.max_backoff_ms / 1000)
         while (failure := await self._load()) and loop.time() < deadline:
             await sleep(min(next(backoffs_s), deadline - loop.time()))
         if not self.current:
@@ -85,7 +86,7 @@ class ProviderKeys:
             self._waiting.popitem()[1].cancel()
 
     async def _keep_fresh(self) -> None:
-        refresh_ms = max(MIN_REFRESH_MS, 0 if self._url.scheme == "file" else self._source.refresh_ms)
+        refresh_ms = max(MIN_REFRESH_MS, 0 if self.is_in_file else self._source.refresh_ms)
         while True:
             await self._wait_for_demand(refresh_ms / 1000)
             was_demanded = self._is_demanded.is_set()

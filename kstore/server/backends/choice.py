@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 from kstore._native.system import calls
 from kstore.errors import ConfigError
+from kstore.server.config.server_config import ServerConfig
 from kstore.server.context import Context
 from kstore.server.metadata.backend import MetadataBackend
 
@@ -21,10 +22,8 @@ def choose_backend(
     on_failure: Callable[[str], None],
 ) -> MetadataBackend:
     """`on_failure` stops the broker."""
-    is_real_cluster = context.config.controllers is not None or (context.config.zookeeper_connect and zookeeper is None)
-    if is_real_cluster and not calls.JOINS_REAL_CLUSTERS:
-        key = "zookeeper.connect" if context.config.controllers is None else "process.roles=broker"
-        raise ConfigError(f"{key}: a broker of a cluster needs the ordinary build for Linux, not this portable one")
+    if context.config.is_in_cluster and zookeeper is None:
+        refuse_portable_build(context.config)
     if context.config.controllers is not None:
         from kstore.server.backends.kraft.backend import KraftBackend
 
@@ -36,3 +35,10 @@ def choose_backend(
     from kstore.server.backends.standalone.backend import StandaloneBackend
 
     return StandaloneBackend(context, has_all_log_dirs=has_all_log_dirs)
+
+
+def refuse_portable_build(config: ServerConfig) -> None:
+    """For a broker of a real cluster. Raises ConfigError."""
+    if not calls.JOINS_REAL_CLUSTERS:
+        key = "zookeeper.connect" if config.controllers is None else "process.roles=broker"
+        raise ConfigError(f"{key}: a broker of a cluster needs the ordinary build for Linux, not this portable one")

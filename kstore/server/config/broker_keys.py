@@ -22,7 +22,6 @@ REASONS = {
     "metrics": "kstore loads no metrics reporters, and collects its own metrics",
     "newgroups": "kstore's coordinators have no such setting",
     "openssl": "kstore uses OpenSSL instead of Java's providers",
-    "plugins": "kstore cannot load Java classes",
     "purgatory": "kstore removes a waiting request as soon as it is answered, so there is nothing to purge",
     "quorum": "it configures Kafka's controllers, or a Kafka broker's copy of their log, and kstore has neither",
     "quotas": "kstore supports only quotas on byte rates",
@@ -264,6 +263,9 @@ zookeeper.ssl.truststore.password password - ro,3
 zookeeper.ssl.truststore.type string - ro,3
 """,
     "refused": """
+alter.config.policy.class.name class - ro
+client.quota.callback.class class - ro
+create.topic.policy.class.name class - ro
 delegation.token.master.key password - ro,3
 delegation.token.secret.key password - ro
 principal.builder.class class org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder broker
@@ -350,11 +352,6 @@ group.streams.num.warmup.replicas int 2 ro,4,i 0..
 group.streams.rack.aware.assignment.tags list '' ro,4
 group.streams.task.offset.interval.ms int 60000 ro,4,i 1..
 group.streams.topology.description.plugin.class class - ro,4
-""",
-    "plugins": """
-alter.config.policy.class.name class - ro
-client.quota.callback.class class - ro
-create.topic.policy.class.name class - ro
 """,
     "purgatory": """
 delete.records.purgatory.purge.interval.requests int 1 ro

@@ -26,9 +26,12 @@ from kstore.server.config.config_keys import (
 )
 from kstore.server.config.properties_file import Property
 
-# These keys stop the start of a secured broker, because it might accept clients that Kafka refuses.
+# These keys stop the start, because the broker might accept clients or requests that Kafka refuses.
 NO_CLASSES = "kstore cannot load Java classes"
 REFUSALS = {
+    "alter.config.policy.class.name": NO_CLASSES,
+    "client.quota.callback.class": NO_CLASSES,
+    "create.topic.policy.class.name": NO_CLASSES,
     "delegation.token.master.key": "kstore has no delegation tokens",
     "delegation.token.secret.key": "kstore has no delegation tokens",
     "principal.builder.class": NO_CLASSES,

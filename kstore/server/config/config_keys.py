@@ -146,6 +146,12 @@ def needs_secured_listener(name: str) -> bool:
     return key.effect == "honoured" and is_security_key(name) and not key.name.startswith((MAX_REAUTH, OAUTH_PREFIX))
 
 
+def is_default(name: str, text: str) -> bool:
+    """True if the value is empty, or what applies without the key. Files often spell the defaults out."""
+    key = find_broker_key(name)
+    return not text or (key is not None and text.lower() == (key.default or "").lower())
+
+
 def is_shown(name: str) -> bool:
     """False if the value may be a secret. An unknown key may be a secret of a plugin."""
     key = find_broker_key(name)

@@ -5,13 +5,23 @@
 listener. The keys for sessions and tokens may have the mechanism after the listener too.
 """
 
+import re
 from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
 
 from kstore.errors import ConfigError
 from kstore.security.principal_mapping import RULES, PrincipalMapping
 from kstore.security.sasl import OAUTHBEARER, SERVER_MECHANISMS, check_mechanism
 from kstore.server.config.config_check import REFUSALS
-from kstore.server.config.config_keys import MAX_REAUTH, OAUTH_PREFIX, base_name, broker_key, is_security_key
+from kstore.server.config.config_keys import (
+    MAX_REAUTH,
+    OAUTH_PREFIX,
+    base_name,
+    broker_key,
+    is_default,
+    is_security_key,
+    split_listener_prefix,
+)
 from kstore.server.config.oauth.classes import LOGIN_HANDLERS, SERVER_HANDLERS, UNSIGNED_HANDLER
 from kstore.server.config.oauth.token_rules import HANDLER, JWKS_URL, read_token_rules
 
@@ -32,8 +42,31 @@ BUILT_IN_CLASSES = {
     )
 }
 
+# The keys that ask for a protection. The others only adjust one.
+PROTECTIONS = {
+    CLIENT_AUTH,
+    ENABLED,
+    JWKS_URL,
+    MAX_REAUTH,
+    f"{OAUTH_PREFIX}expected.audience",
+    f"{OAUTH_PREFIX}expected.issuer",
+    "ssl.cipher.suites",
+    "ssl.enabled.protocols",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+}
+
 # A callback that gets a key and the description of its error.
 Fault = Callable[[str, str], None]
+
+
+class UnusedKey(NamedTuple):
+    key: str
+    reason: str
+    is_protection: bool  # The key asks for a protection that takes effect nowhere.
 
 
 def listener_settings(given: Mapping[str, str], listener: str, protocol: str) -> dict[str, str]:
@@ -83,16 +116,12 @@ def check_security(given: Mapping[str, str], protocols: Mapping[str, str], fault
 
     Reports errors to `fault`, and returns warnings. `protocols` has the listeners that are bound.
     """
-    is_open = set(protocols.values()) <= {"PLAINTEXT"} and not given.get("authorizer.class.name")
-    warnings = list(_unused_keys(given, protocols))
+    warnings = []
     for key, text in given.items():
         if base_name(key) == "sasl.login.callback.handler.class" and text.strip() in LOGIN_HANDLERS:
             warnings.append(f"{key} has no effect: kstore does not request OAuth tokens for itself")
         elif (reason := REFUSALS.get(base_name(key))) and not _is_harmless(key, text.strip()):
-            if is_open:
-                warnings.append(f"{key} has no effect: {reason}")
-            else:
-                fault(key, f"{reason}; leave it out")
+            fault(key, f"{reason}; leave it out")
     for listener, protocol in protocols.items():
         settings = listener_settings(given, listener, protocol)
         remarks: list[str] = []
@@ -119,21 +148,67 @@ def _is_harmless(key: str, text: str) -> bool:
     return not text or text in BUILT_IN_CLASSES or (key.endswith(HANDLER) and text in SERVER_HANDLERS)
 
 
-def _unused_keys(given: Mapping[str, str], protocols: Mapping[str, str]) -> Iterator[str]:
-    """A key without a prefix is a default, so it counts as used even if each listener has a value of its own."""
-    keys = [_keys_of(given, listener, protocol) for listener, protocol in protocols.items()]
-    used = {key for each in keys for key in (*each, *each.values())}
-    for key in given:
+def unused_keys(given: Mapping[str, str], protocols: Mapping[str, str], outgoing: str | None) -> Iterator[UnusedKey]:
+    """A key without a prefix is a default, so it counts as used even if each listener has a value of its own.
+
+    `outgoing` is the listener among `protocols` on which this broker is only a client.
+    """
+    used = {key for each in protocols.items() for key in _used_by(given, *each)}
+    served = [listener_settings(given, *each) for each in protocols.items() if each[0] != outgoing]
+    demands_certificates = any(each.get(CLIENT_AUTH, "").lower() == "required" for each in served)
+    # A broker that is its own controller does not bind that listener, so nothing is left open there.
+    unbound = _unbound_listeners(given, protocols)
+    of_unbound = {key for each in unbound.items() for key in _used_by(given, *each)}
+    for key, text in given.items():
         definition = broker_key(base_name(key))
-        if key in used or not is_security_key(key) or definition is None:
+        if not is_security_key(key) or definition is None:
             continue
         if definition.effect != "honoured" and not key.endswith(HANDLER):
             continue
-        hint = ""
-        if key != key.lower():
-            hint = "; write it in lower case"
-        elif definition.name == JAAS:
-            hint = f"; an enabled mechanism reads listener.name.<listener>.<mechanism>.{JAAS}"
-        elif key == CLIENT_AUTH and "SASL_SSL" in protocols.values():
-            hint = f"; SASL_SSL reads only listener.name.<listener>.{CLIENT_AUTH}"
-        yield f"{key} has no effect: no listener uses it{hint}"
+        if key == CLIENT_AUTH and text.lower() == "required" and not demands_certificates:
+            yield UnusedKey(key, _reason(key, protocols), True)
+        elif key not in used:
+            is_needless = key in of_unbound or (key == CLIENT_AUTH and demands_certificates)
+            yield UnusedKey(key, _reason(key, protocols), not is_needless and _is_protection(key, text, protocols))
+
+
+def _used_by(given: Mapping[str, str], listener: str, protocol: str) -> set[str]:
+    keys = _keys_of(given, listener, protocol)
+    if HANDLER in keys and given[keys[HANDLER]].strip() == UNSIGNED_HANDLER:
+        keys = {name: key for name, key in keys.items() if not name.startswith(OAUTH_PREFIX)}
+    return {*keys, *keys.values()}
+
+
+def _unbound_listeners(given: Mapping[str, str], protocols: Mapping[str, str]) -> dict[str, str]:
+    """The listeners of the broker's own controller, and their protocols."""
+    names = given.get("controller.listener.names", "").upper().replace(",", " ").split()
+    mapped = dict(re.findall(r"([^,\s:]+)\s*:\s*(\w+)", given.get("listener.security.protocol.map", "").upper()))
+    return {name: mapped.get(name, name) for name in names if name not in protocols}
+
+
+def _is_protection(key: str, text: str, protocols: Mapping[str, str]) -> bool:
+    if base_name(key) == JAAS:  # Logins are in force if the listener has another JAAS configuration.
+        prefixed = split_listener_prefix(key)
+        meant = [protocols.get(prefixed.listener.upper(), "")] if prefixed else protocols.values()
+        return bool(text) and not any(each.startswith("SASL") for each in meant)
+    is_optional = base_name(key) == CLIENT_AUTH and text.lower() == "requested"
+    return base_name(key) in PROTECTIONS and not is_optional and not is_default(key, text)
+
+
+def _reason(key: str, protocols: Mapping[str, str]) -> str:
+    prefixed, name = split_listener_prefix(key), base_name(key)
+    if key != key.lower():
+        hint = "write it in lower case"
+    elif prefixed and prefixed.listener.upper() not in protocols:
+        hint = f"name one of the listeners {', '.join(protocols).lower()}"
+    elif name == JAAS:
+        hint = f"an enabled mechanism of a listener with SASL reads listener.name.<listener>.<mechanism>.{JAAS}"
+    elif key == CLIENT_AUTH and "SASL_SSL" in protocols.values():
+        hint = f"SASL_SSL reads only listener.name.<listener>.{CLIENT_AUTH}"
+    elif key == CLIENT_AUTH and "SSL" in protocols.values():
+        hint = f"remove the listeners' own listener.name.<listener>.{CLIENT_AUTH}"
+    elif name.startswith(OAUTH_PREFIX):
+        hint = f"it needs a listener with {OAUTHBEARER} and signed tokens"
+    else:
+        hint = f"it needs a listener with {'SSL or SASL_SSL' if name.startswith('ssl.') else 'SASL'}"
+    return f"no listener uses it; {hint}"

@@ -33,6 +33,13 @@ class SafeDefault(NamedTuple):
 _ROWS = (
     SafeDefault("kstore.durable", "true", "false", "Nothing is acknowledged before it is on the disk"),
     SafeDefault(
+        "listeners",
+        "PLAINTEXT://127.0.0.1:9092",
+        "PLAINTEXT://:9092",
+        "Only clients on this machine can connect. The container image listens on all its addresses",
+        other_keys=("advertised.listeners",),
+    ),
+    SafeDefault(
         "log.retention.hours",
         "-1",
         "168",

@@ -8,22 +8,22 @@ dynamic for this broker, dynamic for the cluster, file and arguments, default (K
 
 import os
 import socket
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from kstore.cluster.zk.security import NO_SECURITY, Security
 from kstore.config_def import ConfigKey, ConfigValue, KeyValue
 from kstore.errors import ConfigError, InvalidConfigError
+from kstore.extras import START_SCRIPT
 from kstore.log.config import LogConfig
 from kstore.log.file_table import META_PROPERTIES
 from kstore.log.topic_keys import BROKER_SYNONYMS, MIN_ISR_BY_REPLICAS, TOPIC_KEYS, broker_default
 from kstore.replica.read_replica import SELECTORS
 from kstore.server.config.authorizer_config import AuthorizerConfig, authorizer_config
-from kstore.server.config.broker_keys import REASONS
 from kstore.server.config.cluster.controllers import PROTOCOL_MAP, Controllers, read_controllers
-from kstore.server.config.cluster.own_quorum import check_bootstrap_server
-from kstore.server.config.config_check import faults_in, notes_on
+from kstore.server.config.cluster.own_quorum import check_bootstrap_server, is_this_machine
+from kstore.server.config.config_check import NO_CLASSES, faults_in, notes_on
 from kstore.server.config.config_keys import (
     DEFAULTS,
     DURABLE,
@@ -32,10 +32,12 @@ from kstore.server.config.config_keys import (
     has_store,
     has_swallowed_secret,
     is_security_key,
+    may_hold_secret,
     needs_secured_listener,
     split_listener_prefix,
 )
 from kstore.server.config.endpoints import Endpoint, parse_endpoints, parse_ip_overrides, parse_protocol_map
+from kstore.server.config.mistakes.protections import missing_protections
 from kstore.server.config.mistakes.values import mistakes_in
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 from kstore.server.config.safe_defaults import KRAFT, STANDALONE, ZOOKEEPER, safe_defaults_of, with_topic_defaults
@@ -84,7 +86,9 @@ class ServerConfig:
     has_safe_defaults: bool  # false with kstore.defaults=kafka
     safe_defaults: dict[str, str]  # the rows of that table which apply, because no key replaces them
     is_durable: bool  # nothing is acknowledged before it is on the disk
-    is_for_localhost: bool  # the one listener is of `--port`: it serves localhost, however that resolves
+    is_for_localhost: (
+        bool  # the one listener is of `--port` or the safe default: it serves localhost, however that resolves
+    )
     log_dirs: tuple[str, ...]
     metadata_dir: str
     topic_defaults: dict[str, ConfigValue]  # topic key -> value, from the broker's own keys
@@ -230,7 +234,9 @@ class ServerConfig:
         if faults := faults_in(properties):
             raise ConfigError("\n".join(faults))
         self.has_safe_defaults = DEFAULTS.parse(self.static.get(DEFAULTS.name, DEFAULTS.default)) == "safe"
-        self.safe_defaults = safe_defaults_of(self._kind(), self.given) if self.has_safe_defaults else {}
+        self.safe_defaults = safe_defaults_of(self._kind(), self._keys_that_count()) if self.has_safe_defaults else {}
+        if "listeners" in self.safe_defaults and os.path.exists(START_SCRIPT):
+            del self.safe_defaults["listeners"]  # The container's network decides who can connect.
         self._derived_defaults: dict[str, str] = {}
         self.is_durable = bool(DURABLE.parse(self.text_of(DURABLE)))
         if self.is_durable:
@@ -239,8 +245,12 @@ class ServerConfig:
             if key := broker_key(attribute.replace("_", ".")):
                 setattr(self, attribute, self.value(key.name))
         self.notes = notes_on(properties)
-        self.warnings = mistakes_in(properties)
-        self._faults: list[str] = []
+        mistakes = mistakes_in(properties)
+        self.warnings = [each.text for each in mistakes if not each.is_error]
+        self._faults = [each.text for each in mistakes if each.is_error]
+        self._faulty_keys: set[str] = set()
+        for name, description in missing_protections(self.static):
+            self._fault(name, description)
         self._set_identity()
         self._set_listeners()
         self._check_security()
@@ -254,9 +264,24 @@ class ServerConfig:
             raise ConfigError("\n".join(self._faults))
 
     @classmethod
-    def from_file(cls, path: str, overrides: Sequence[str] = ()) -> "ServerConfig":
-        """The configuration in the file at `path`, changed by `key=value` overrides. Raises ConfigError."""
-        return cls(with_providers([*read_properties(path), *parse_overrides(tuple(overrides))]))
+    def from_file(cls, path: str, overrides: Sequence[str] = (), *, port: int | None = None) -> "ServerConfig":
+        """The configuration in the file at `path`, changed by `key=value` overrides and `--port`.
+
+        Raises ConfigError.
+        """
+        properties = with_providers([*read_properties(path), *parse_overrides(tuple(overrides))])
+        if port is None:
+            return cls(properties)
+        deciding = [each for each in properties if each.key in ("listeners", "advertised.listeners") and each.value]
+        if not deciding:
+            return cls([*properties, Property("listeners", f"PLAINTEXT://{IPV4_LOOPBACK}:{port}", PORT_ARGUMENT)])
+        config = cls(properties)
+        if all(endpoint.port != port for endpoint in config.listeners):
+            raise ConfigError(
+                f"{PORT_ARGUMENT} {port} has no effect, because {deciding[0].origin} sets {deciding[0].key}; leave the"
+                " option out, or use --override listeners=..."
+            )
+        return config
 
     @classmethod
     def from_arguments(
@@ -336,6 +361,31 @@ class ServerConfig:
     def is_set(self, name: str) -> bool:
         return name in self.broker or name in self.cluster or name in self.static
 
+    def require_listeners_for(self, hosts: Iterable[str]) -> None:
+        """Raises ConfigError if nobody has chosen an address, and one of these `hosts` of the cluster is elsewhere."""
+        if not (self.has_safe_defaults and self.is_for_localhost) or self.value("advertised.listeners"):
+            return
+        for host in hosts:
+            if not is_this_machine(host):
+                raise ConfigError(
+                    f"listeners: is not set, so this broker would listen only on {self.listeners[0]}, but its cluster"
+                    f" is on other machines, such as {host}. Set listeners=PLAINTEXT://HOST:{self.listeners[0].port}"
+                    " with an address that they can reach; every client that can reach it may then connect"
+                )
+
+    def controller_hosts(self) -> Iterator[str]:
+        """The hosts of ZooKeeper, or of the KRaft controllers."""
+        if self.controllers is not None:
+            yield from (address.host for address in self.controllers.addresses)
+        elif self.zookeeper_connect:
+            from kstore.cluster.zk.connection.connection_diagnosis import addresses
+
+            yield from (host for host, _ in addresses(self.zookeeper_connect))
+
+    def _keys_that_count(self) -> set[str]:
+        """An empty advertised.listeners is often a variable that is not set, and must not open the broker."""
+        return {name for name, text in self.given.items() if text or name != "advertised.listeners"}
+
     def _kind(self) -> str:
         if self.static.get("zookeeper.connect"):
             return ZOOKEEPER
@@ -349,6 +399,7 @@ class ServerConfig:
             return parser("")
 
     def _fault(self, name: str, message: str) -> None:
+        self._faulty_keys.add(name)
         entries = [entry for entry in self.properties if entry.key == name]
         if entries and has_swallowed_secret(name, entries[-1].value):
             message = SWALLOWED_LINE
@@ -375,9 +426,9 @@ class ServerConfig:
             elif endpoint.listener in controllers:
                 self.notes.append(f"listener {endpoint} is not bound: this broker is its own controller")
         origins = [entry.origin for entry in self.properties if entry.key == "listeners"]
-        is_of_port = origins[-1:] == [PORT_ARGUMENT]
-        self.is_for_localhost = is_of_port and all(endpoint.host == IPV4_LOOPBACK for endpoint in listeners)
-        if not self.listeners and not self._faults:
+        is_implied = origins[-1:] == [PORT_ARGUMENT] or "listeners" in self.safe_defaults
+        self.is_for_localhost = is_implied and all(endpoint.host == IPV4_LOOPBACK for endpoint in listeners)
+        if not self.listeners and "listeners" not in self._faulty_keys:
             self._fault("listeners", "no listener is left for clients; add one, for example PLAINTEXT://:9092")
         self._set_protocols(listeners)
         advertised = listeners
@@ -415,13 +466,24 @@ class ServerConfig:
     def _check_security(self) -> None:
         if self.has_secured_listener or any(map(is_security_key, self.given)):
             # Imported here, because a broker without TLS or SASL keys does not need it.
-            from kstore.server.config.listener_security import check_security, with_controller_mechanism
+            from kstore.server.config.listener_security import check_security, unused_keys, with_controller_mechanism
 
             given, protocols = self.given, self.protocols
             if self.controllers is not None and self.controllers.protocol != "PLAINTEXT":
                 given = with_controller_mechanism(given, self.controllers.listener)
                 protocols = protocols | {self.controllers.listener: self.controllers.protocol}
             self.warnings += check_security(given, protocols, self._fault)
+            for unused in unused_keys(given, protocols, self.controllers.listener if self.controllers else None):
+                # A stored value must not stop the start, because only a running broker can remove it.
+                if not unused.is_protection or self.cluster or self.broker:
+                    self.warnings.append(f"{unused.key} has no effect: {unused.reason}")
+                elif unused.key not in self._faulty_keys:
+                    shown = (
+                        "" if may_hold_secret(unused.key, text := given[unused.key]) else f"{text.partition('?')[0]!r} "
+                    )
+                    self._fault(
+                        unused.key, f"{shown}has no effect: {unused.reason}. Correct that, or leave this key out"
+                    )
 
     def _set_authorizer(self) -> None:
         self.authorizer = authorizer_config(self.static, is_in_cluster=bool(self.zookeeper_connect), fault=self._fault)
@@ -495,7 +557,7 @@ class ServerConfig:
             self.warnings.append(f"{GROUP_PROTOCOLS}: {', '.join(others)} has no effect: kstore has no such groups")
         listed = self.value("group.consumer.assignors")
         if others := [each for each in listed if each not in ASSIGNORS]:
-            self.warnings.append(f"group.consumer.assignors: {', '.join(others)} has no effect: {REASONS['plugins']}")
+            self.warnings.append(f"group.consumer.assignors: {', '.join(others)} has no effect: {NO_CLASSES}")
         known = [ASSIGNORS[each] for each in listed if each in ASSIGNORS]
         self.assignors = tuple(dict.fromkeys(known or ASSIGNORS.values()))
         for kind in ("consumer", "share"):
@@ -504,14 +566,18 @@ class ServerConfig:
                 self.warnings.append(f"{session}: {self.value(session)} ends before {interval}, {self.value(interval)}")
 
     def _set_storage(self) -> None:
-        directories = self.value("log.dirs") or self.value("log.dir")
-        self.log_dirs = tuple(dict.fromkeys(filter(None, map(str.strip, directories.split(",")))))
-        if not self.log_dirs:
-            self._fault("log.dirs", "must name a directory")
-        elif "log.dirs" in self.static and not self.value("log.dirs"):
-            self.warnings.append(f"log.dirs is empty, so the logs are in {self.log_dirs[0]}, the value of log.dir")
+        name = "log.dir" if "log.dir" in self.static and "log.dirs" not in self.static else "log.dirs"
+        self.log_dirs = tuple(dict.fromkeys(map(str.strip, self.static.get(name, "").split(","))))
+        if name not in self.static:
+            self._fault(name, "is not set; name the directory for the records, such as log.dirs=/var/lib/kstore")
+        elif self.log_dirs == ("",):
+            self._fault(name, "is empty; name the directory for the records, such as /var/lib/kstore")
+        elif "" in self.log_dirs:
+            self._fault(name, f"{self.static[name]!r} has an empty entry; name that directory, or remove the comma")
+        if self.static.get("metadata.log.dir") == "":
+            self._fault("metadata.log.dir", "is empty; name a directory, or leave the key out")
         self._set_remote_store()
-        self.metadata_dir = self.value("metadata.log.dir") or (self.log_dirs or ("",))[0]
+        self.metadata_dir = self.value("metadata.log.dir") or self.log_dirs[0]
         if self.log_cleaner_threads < 1:
             self._fault("log.cleaner.threads", "must be 1 or more; to turn cleaning off, set log.cleaner.enable=false")
         elif self.log_cleaner_dedupe_buffer_size // self.log_cleaner_threads < MIB:

@@ -48,7 +48,7 @@ def listening_sockets(
     """
     if host in WILDCARDS and not (other_hosts and host):
         return _every_address(host, port, prepare)
-    addresses = _addresses(host)
+    addresses = addresses_of(host)
     if EVERY_IPV6 in other_hosts:
         other_hosts = [each.host for each in addresses]
     addresses = [each for each in addresses if not each.is_ipv6 or each.host not in other_hosts] or addresses
@@ -75,7 +75,7 @@ def _every_address(host: str, port: int, prepare: Prepare) -> list[socket.socket
     return [_bind(Address(EVERY_IPV4), port, prepare)]
 
 
-def _addresses(host: str) -> list[Address]:
+def addresses_of(host: str) -> list[Address]:
     """The addresses of a name, IPv4 first, or the address itself. Raises OSError."""
     if host.lower() == LOCALHOST:
         return [Address("127.0.0.1"), Address("::1")]

@@ -75,6 +75,7 @@ class Provider:
             "connection.failed.authentication.delay.ms": "0",
             **listener_config("STRICT", keys | {"expected.issuer": "issuer", "expected.audience": "kafka, second"}),
             **listener_config("LOOSE", keys | {"sub.claim.name": "name", "scope.claim.name": "scp"}),
+            "listener.name.loose.sasl.oauthbearer.allow.unverified.issuer": "true",
             **listener_config("UNSIGNED", {}, UNSIGNED_HANDLER, options),
         }
 

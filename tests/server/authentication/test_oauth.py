@@ -12,7 +12,7 @@ import pytest
 
 from kstore.clock import ManualClock
 from kstore.errors import ConfigError
-from kstore.security.jaas import PLAIN_MODULE
+from kstore.security.jaas import OAUTH_MODULE, PLAIN_MODULE
 from kstore.server.authentication import provider_keys
 from kstore.server.authentication.key_download import download
 from kstore.server.config.oauth.classes import LOGIN_HANDLERS, SIGNED_HANDLER, UNSIGNED_HANDLER
@@ -64,7 +64,11 @@ def start(start_broker: StartBroker, issuer: TokenIssuer) -> Start:
         ({URL: "file:/missing.json"}, "No such file"),
         ({f"{OAUTH}sub.claim.name": ""}, "is empty"),
         ({f"{OAUTH}clock.skew.seconds": "-1"}, "is negative"),
-        ({f"{OAUTH}expected.issuer": None, f"{OAUTH}allow.unverified.issuer": "false"}, "needs .*expected.issuer"),
+        ({f"{OAUTH}expected.issuer": None}, "expected.issuer is not set"),
+        ({URL: "http://provider.invalid/keys"}, "has no TLS"),
+        ({HANDLER: UNSIGNED_HANDLER}, "expected.issuer: .* has no effect"),
+        ({"sasl.enabled.mechanisms": "PLAIN"}, "jwks.endpoint.url: .* has no effect"),
+        ({f"{OWN}sasl.jaas.config": f'{OAUTH_MODULE} required unsecuredValidatorRequiredScope="a";'}, "use ACLs"),
     ],
 )
 def test_start_fails_with_reason(start: Start, changes: Changes, reason: str) -> None:
@@ -111,11 +115,8 @@ def test_start_retries(start: Start, issuer: TokenIssuer, monkeypatch: pytest.Mo
 @pytest.mark.parametrize(
     ("line", "warning"),
     [
-        (f"{HANDLER}={UNSIGNED_HANDLER}", "every client can log in as any user"),
         (f"{OAUTH}expected.audience=", "tokens with an audience are refused"),
-        (f"{URL}=http://provider.invalid/keys", "has no TLS"),
         (f"{OWN}sasl.login.callback.handler.class={LOGIN_HANDLERS[0]}", "does not request OAuth tokens for itself"),
-        ("sasl.enabled.mechanisms=PLAIN", f"{HANDLER} has no effect"),
     ],
 )
 def test_doubtful_setting_gets_warning(issuer: TokenIssuer, line: str, warning: str) -> None:
@@ -124,13 +125,21 @@ def test_doubtful_setting_gets_warning(issuer: TokenIssuer, line: str, warning: 
     assert warning in str(ServerConfig.from_arguments("data", 0, [*lines, line]).warnings)
 
 
-@pytest.mark.parametrize("key", [f"{OAUTH}clock.skew.seconds", "connections.max.reauth.ms"])
-def test_open_broker_only_warns_about_details(key: str) -> None:
+def test_open_broker_only_warns_about_details() -> None:
+    key = f"{OAUTH}clock.skew.seconds"
     assert f"{key} has no effect" in str(ServerConfig.from_arguments("data", 0, [f"{key}=30"]).warnings)
 
 
-def test_missing_issuer_gets_warning(start: Start) -> None:
-    assert "all issuers" in str(start({f"{OAUTH}expected.issuer": None}).app.config.warnings)
+def test_unsigned_tokens_get_a_warning(start: Start) -> None:
+    unsigned = dict.fromkeys([URL, f"{OAUTH}expected.issuer", f"{OAUTH}expected.audience"]) | {
+        HANDLER: UNSIGNED_HANDLER
+    }
+    assert "every client can log in as any user" in str(start(unsigned).app.config.warnings)
+
+
+def test_issuer_may_be_unverified(start: Start, issuer: TokenIssuer) -> None:
+    broker = start({f"{OAUTH}expected.issuer": None, f"{OAUTH}allow.unverified.issuer": "true"})
+    assert verdict(broker.port, issuer.token("alice", iss="other")) == "accepted"
 
 
 def test_audience_may_be_unverified(start: Start, issuer: TokenIssuer) -> None:

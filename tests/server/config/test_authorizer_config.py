@@ -29,8 +29,3 @@ def test_super_users_are_separated_by_semicolons():
 def test_mistake_stops_the_start(override, message):
     with pytest.raises(ConfigError, match=message):
         config(override)
-
-
-def test_super_users_without_an_authorizer_are_noted():
-    (note,) = config("authorizer.class.name=", "super.users=User:a").notes
-    assert "every client may do everything" in note

@@ -81,7 +81,9 @@ def test_describe_topic_returns_the_requested_keys_or_all() -> None:
 
 def test_secrets_are_hidden_wherever_they_stand(tmp_path: Path) -> None:
     path = tmp_path / "server.properties"
-    path.write_text("password.encoder.secret=abc\nmetric.reporters=x.Y\nreporter.token=def\n")
+    path.write_text(
+        "log.dirs=data\nzookeeper.connect=localhost\npassword.encoder.secret=abc\nmetric.reporters=x.Y\nreporter.token=def\n"
+    )
     described = by_name(describe_broker(ServerConfig.from_file(str(path))))
     for name in ("password.encoder.secret", "reporter.token"):
         entry = described[name]

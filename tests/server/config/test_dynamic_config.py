@@ -160,7 +160,7 @@ def test_readonly_broker_keys_are_refused_by_name(configs: Mapping[str, str], wh
 def test_per_broker_keys_are_refused_as_cluster_default() -> None:
     with pytest.raises(InvalidRequestError, match="for each broker"):
         check_broker({"principal.builder.class": "x.Y"}, config(), per_broker=False)
-    check_broker({"principal.builder.class": "x.Y"}, config(), per_broker=True)
+    check_broker({"principal.builder.class": ""}, config(), per_broker=True)
 
 
 def test_unknown_key_is_accepted_except_a_listener_key_as_cluster_default() -> None:

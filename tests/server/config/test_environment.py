@@ -60,7 +60,7 @@ def test_underscores_become_dots_underscores_and_hyphens(prefix: str) -> None:
     assert key_of(f"{prefix}A_B__C___D-E") == "a.b_c-d-e"
 
 
-@pytest.mark.parametrize("empty", [{}, {"KAFKA_LISTENERS": "", "KAFKA_LOG_DIRS": "", "CLUSTER_ID": ""}])
+@pytest.mark.parametrize("empty", [{}, {"KAFKA_LISTENERS": "", "CLUSTER_ID": ""}])
 def test_defaults_are_one_broker_for_localhost_in_the_volume(image: Image, empty: dict[str, str]) -> None:
     config = image.load(**empty)
     assert [*map(str, config.listeners + config.advertised_listeners)] == [
@@ -98,8 +98,8 @@ def test_backslashes_have_their_meaning_of_a_file(image: Image) -> None:
 
 def test_one_warning_lists_foreign_variables_without_their_values(image: Image) -> None:
     names = """ADVERTISED_HOST_NAME CLUSTER_ID CONFLUENT_METRICS_REPORTER_SASL_JAAS_CONFIG CREATE_TOPICS HEAP_OPTS
-    INTER_BROKER_PROTOCOL_VERSION JMX_PORT LOG4J_LOGGERS PORT PORT_9092_TCP_ADDR SECURITY_PROTOCOL SSL_KEYSTORE_FILENAME
-    SSL_SERVICE_HOST ZOOKEEPER_CONNECT ZOOKEEPER_SASL_ENABLED"""
+    INTER_BROKER_PROTOCOL_VERSION JMX_PORT LOG4J_LOGGERS PORT PORT_9092_TCP_ADDR SECURITY_PROTOCOL SSL_SERVICE_HOST
+    SSL_TRUSTSTORE_FILENAME ZOOKEEPER_CONNECT ZOOKEEPER_SASL_ENABLED"""
     foreign = {f"KAFKA_{name}": "secret" for name in names.split()}
     config = image.load(KAFKA_PROCESS_ROLES="broker,controller", KAFKA_OPTS="-Da=b", HOME="/", **foreign)
     assert config.warnings == [f"these variables have no effect: {', '.join(foreign)}"]
@@ -123,6 +123,7 @@ def test_one_warning_lists_foreign_variables_without_their_values(image: Image) 
         ("CLIENT_PASSWORDS", "Bitnami"),
         ("INTER_BROKER_USER", "Bitnami"),
         ("TLS_CLIENT_AUTH", "Bitnami"),
+        ("SSL_KEYSTORE_FILENAME", "no listener has TLS"),
         ("SSL_KEYSTORE_PASSWORD", "kstore would be open"),
     ],
 )
@@ -158,8 +159,7 @@ def test_password_in_place_of_its_file_is_not_shown(image: Image) -> None:
 )
 def test_client_certificates_need_a_trust_store(image: Image, listeners: dict[str, str]) -> None:
     given = listeners | {"KAFKA_SSL_CLIENT_AUTH": "required"}
-    for useless in ({}, {"KAFKA_LISTENER_NAME_OTHER_SSL_TRUSTSTORE_LOCATION": "/ca.pem"}):
-        assert "needs KAFKA_SSL_TRUSTSTORE_FILENAME" in image.refusal(**given, **useless)
+    assert "needs KAFKA_SSL_TRUSTSTORE_FILENAME" in image.refusal(**given)
     config = image.load(KAFKA_SSL_TRUSTSTORE_FILENAME="ca.pem", **given)
     assert config.value("ssl.truststore.location") == f"{image.root}/etc/kafka/secrets/ca.pem"
 
@@ -192,11 +192,32 @@ def test_directory_beside_the_volume_gets_warnings(image: Image) -> None:
 
 
 @pytest.mark.parametrize("mount_point", ["/var/lib/kafka", "/tmp", "/tmp/kafka-logs"])
-def test_volume_that_gets_no_records_is_named(image: Image, mount_point: str) -> None:
+def test_volume_that_gets_no_records_is_refused(image: Image, mount_point: str) -> None:
     image.format(VOLUME)
     image.mount(VOLUME, mount_point)
-    (warning,) = image.load().warnings
-    assert f"{mount_point} " in warning
+    assert f"{mount_point} does not get the records" in image.refusal()
+
+
+def test_only_a_volume_of_the_user_must_be_used(image: Image) -> None:
+    def name_volume(name: str) -> None:
+        image.write("/proc/self/mountinfo", f"2 1 8:1 /docker/volumes/{name}/_data {VOLUME} rw - ext4 disk rw\n")
+
+    elsewhere = {"KAFKA_LOG_DIRS": f"{image.root}/tmp/kraft-combined-logs"}
+    name_volume("0f" * 32)
+    assert "is not in a volume" in image.load(**elsewhere).warnings[0]
+    name_volume("data")
+    assert f"{VOLUME} does not get the records" in image.refusal(**elsewhere)
+    image.mount(VOLUME, "/tmp", "/var/lib/kafka")
+    assert image.load().warnings == image.load(KAFKA_LOG_DIRS=f"{image.root}{VOLUME}/logs").warnings == []
+
+
+@pytest.mark.parametrize("variable", ["KAFKA_LOG_DIRS", "KAFKA_LOG_DIR", "KAFKA_CFG_LOG_DIRS"])
+def test_empty_directory_is_refused(image: Image, variable: str) -> None:
+    assert image.refusal(**{variable: ""}).startswith(f"{variable}: ")
+
+
+def test_protection_without_the_prefix_is_refused(image: Image) -> None:
+    assert "write KAFKA_AUTHORIZER_CLASS_NAME" in image.refusal(AUTHORIZER_CLASS_NAME="a.B")
 
 
 def test_directory_keeps_its_cluster_id(image: Image) -> None:

@@ -1,10 +1,11 @@
-"""A setting that is probably a mistake is read as written, and causes a warning."""
+"""A setting that is probably a mistake causes a warning, or an error if records depend on it."""
 
 from pathlib import Path
 
 import pytest
 
 from kstore.cli.main import main as kstore
+from kstore.errors import ConfigError
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.main import main
 from tests.fix_broker import Broker
@@ -19,7 +20,8 @@ def write(directory: Path, *lines: str, encoding: str = "utf-8") -> str:
     listeners = (
         () if any(line.startswith("listeners=") for line in lines) else ("listeners=PLAINTEXT://localhost:9092",)
     )
-    file.write_text("\n".join((*lines, *listeners)) + "\n", encoding=encoding)
+    data = () if any(line.startswith("log.dirs=") for line in lines) else ("log.dirs=data",)
+    file.write_text("\n".join((*lines, *listeners, *data)) + "\n", encoding=encoding)
     return str(file)
 
 
@@ -29,27 +31,46 @@ def warnings(directory: Path, *lines: str, encoding: str = "utf-8") -> list[str]
 
 
 @pytest.mark.parametrize(
-    ("line", "read", "said"),
+    ("line", "said"),
     [
-        ("log.dirs=data  # the big disk", "data  # the big disk", "a comment needs a line of its own"),
-        ("log.dirs=données", "donnÃ©es", "is UTF-8, but was read as Latin-1"),
-        ('log.dirs="/data"', '"/data"', "includes its quotes"),
-        ("log.dirs='/a', '/b'", "'/a'", "includes its quotes"),
-        ("log.dirs=\\u201c/data\\u201d", "“/data”", "includes its quotes"),
-        ("log.dirs=~/data", "~/data", "without expanding a home directory or variables"),
-        ("log.dirs=/a, $HOME/data", "/a", "without expanding a home directory or variables"),
-        ("log.dirs=/data/${env:DISK}", "/data/${env:DISK}", "without expanding a home directory or variables"),
-        ("log.dirs=/a;/b", "/a;/b", "only commas separate directories"),
-        ("log.dirs=/a /b", "/a /b", "only commas separate directories"),
-        ("log.dirs=data\\topics", "data\topics", "has an invisible character"),
-        ("log.dirs=data\\\nnum.partitions=3", "datanum.partitions=3", "seems to include the next line"),
+        ("log.dirs=data  # the big disk", "a comment needs a line of its own"),
+        ("log.dirs=données", "is UTF-8, but was read as Latin-1"),
+        ('log.dirs="/data"', "includes its quotes"),
+        ("log.dirs='/a', '/b'", "includes its quotes"),
+        ("log.dirs=\\u201c/data\\u201d", "includes its quotes"),
+        ("log.dirs=~/data", "without expanding a home directory or variables"),
+        ("log.dirs=/a, $HOME/data", "without expanding a home directory or variables"),
+        ("log.dirs=/data/${env:DISK}", "without expanding a home directory or variables"),
+        ("log.dirs=/a;/b", "only commas separate directories"),
+        ("log.dirs=/a /b", "only commas separate directories"),
+        ("log.dirs=data\\topics", "has an invisible character"),
+        ("log.dirs=data\\\nnum.partitions=3", "seems to include the next line"),
     ],
 )
-def test_value_is_read_as_before_with_a_warning(tmp_path: Path, line: str, read: str, said: str) -> None:
-    (warning,) = warnings(tmp_path, line)
-    assert warning.startswith("line:1: log.dirs: ")
-    assert said in warning
-    assert ServerConfig.from_file(write(tmp_path, line)).log_dirs[0] == read
+def test_mistake_in_a_directory_is_an_error(tmp_path: Path, line: str, said: str) -> None:
+    with pytest.raises(ConfigError, match=f"properties:1: log.dirs: .*{said}"):
+        warnings(tmp_path, line)
+
+
+def test_error_says_that_the_misspelt_directory_has_data(tmp_path: Path) -> None:
+    (tmp_path / "data # big").mkdir()
+    (tmp_path / "data # big/meta.properties").touch()
+    with pytest.raises(ConfigError, match="contains a broker's data"):
+        warnings(tmp_path, f"log.dirs={tmp_path}/data # big")
+
+
+@pytest.mark.parametrize(
+    "lines",
+    [
+        ("log.retention.hours=-1", "log.retention.ms=1000"),
+        ("log.retention.minutes=5", "log.retention.hours=-1"),
+        ("log.retention.hours=-1", "log.retention.hours=168"),
+        ("log.retention.bytes=-1", "log.retention.bytes=1000"),
+    ],
+)
+def test_overruled_wish_to_keep_all_records_is_an_error(tmp_path: Path, lines: tuple[str, str]) -> None:
+    with pytest.raises(ConfigError, match="'-1' has no effect"):
+        warnings(tmp_path, *lines)
 
 
 @pytest.mark.parametrize(
@@ -59,6 +80,7 @@ def test_value_is_read_as_before_with_a_warning(tmp_path: Path, line: str, read:
         (["log.dirs=données"], "latin-1"),
         (["log.dirs=données"], "utf-8-sig"),
         (["log.dirs=donn\\u00e9es", "# 큰 디스크"], "utf-8"),
+        (["log.retention.hours=-1", "log.retention.ms=-1"], "utf-8"),
         (["num.partitions=3", "num.partitions = 3"], "utf-8"),
         (["log.retention.hours=168", "log.retention.ms=1000"], "utf-8"),
         ([*SCRAM, 'listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config=A required password="a #b";'], "utf-8"),
@@ -110,15 +132,16 @@ def test_super_user_that_no_client_can_be(tmp_path: Path, listeners: tuple[str, 
 
 def test_check_prints_values_and_warnings_without_secrets(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     lines = ("ssl.key.password=gehéim # old", "rsm.config.token='gehe'", "super.users=User:a", "broker.rack=a\\tb")
-    assert main(["--check", write(tmp_path, *CERTIFICATES, *lines)]) == 0
+    main(["--check", write(tmp_path, *CERTIFICATES, AUTHORIZER, *lines)])
     output, errors = capsys.readouterr()
-    assert output.splitlines() == [
+    assert [line for line in output.splitlines() if not line.startswith("#")] == [
+        AUTHORIZER,
         "broker.rack='a\\tb'",
         "listeners=SSL://localhost:9092",
+        "log.dirs=data",
         "rsm.config.token=(hidden)",
         "ssl.key.password=(hidden)",
         "super.users=User:a",
-        "the configuration is valid",
     ]
     assert "ssl.key.password: the value is UTF-8" in errors
     assert "ssl.key.password: the value includes the text after #" in errors

@@ -48,7 +48,7 @@ STOCK_43 = STOCK_39.replace("controller.quorum.voters=1@", "controller.quorum.bo
 
 def write(tmp_path: Path, text: str) -> str:
     path = tmp_path / "server.properties"
-    path.write_text(text, encoding="latin-1")
+    path.write_text(text if "log.dirs" in text else f"{text}\nlog.dirs=data", encoding="latin-1")
     return str(path)
 
 
@@ -204,8 +204,8 @@ def test_key_of_an_earlier_kafka_names_its_successor(tmp_path: Path, line: str, 
 
 
 def test_keys_of_kafkas_own_plugins_are_known(tmp_path: Path) -> None:
-    notes = ServerConfig.from_file(write(tmp_path, "super.users=User:me\nrsm.config.dir=/x\n")).notes
-    assert [note.partition(" ")[0] for note in notes] == ["super.users", "rsm.config.dir"]
+    notes = ServerConfig.from_file(write(tmp_path, "allow.everyone.if.no.acl.found=true\nrsm.config.dir=/x\n")).notes
+    assert [note.partition(" ")[0] for note in notes] == ["allow.everyone.if.no.acl.found", "rsm.config.dir"]
 
 
 def test_listener_prefix_is_known(tmp_path: Path) -> None:

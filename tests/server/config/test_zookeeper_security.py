@@ -31,7 +31,7 @@ def no_options(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def member(tmp_path: Path, *lines: str) -> ServerConfig:
     file = tmp_path / "server.properties"
-    file.write_text("\n".join(("zookeeper.connect=127.0.0.1:1/kafka", *lines)) + "\n")
+    file.write_text("\n".join(("zookeeper.connect=127.0.0.1:1/kafka", *lines, "log.dirs=data")) + "\n")
     return ServerConfig.from_file(str(file))
 
 
@@ -79,9 +79,8 @@ def test_zookeeper_tls_is_configured_with_pem_files(tmp_path: Path) -> None:
     assert member(tmp_path, *lines).zookeeper_security == Security(wanted, None, set_acl=True)
     careless = member(tmp_path, *lines, "zookeeper.ssl.endpoint.identification.algorithm=").zookeeper_security
     assert careless.tls == wanted._replace(check_hostname=False)
-    disabled = member(tmp_path, *lines[2:5])
-    assert disabled.zookeeper_security == NO_SECURITY
-    assert any("has no TLS without zookeeper.ssl.client.enable=true" in each for each in disabled.warnings)
+    assert "has no TLS without zookeeper.ssl.client.enable=true" in faults(tmp_path, *lines[2:5])[0]
+    assert "is empty" in faults(tmp_path, *lines, "zookeeper.ssl.truststore.location=")[0]
 
 
 def test_system_properties_stand_in_for_keys_that_are_not_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -168,7 +168,7 @@ class Connection(ConnectionHandler):  # type: ignore[misc]
 class Client(KazooClient):  # type: ignore[misc]
     def __init__(self, connect: str, security: Security, timeout_ms: int, connection_timeout_ms: int) -> None:
         """Prepares the client without connecting. Raises ConfigError if the library for the login is not installed."""
-        members, sasl_options = Members(connect), _sasl_options(security.login)
+        members, sasl_options = Members(connect), sasl_options_of(security.login)
         super().__init__(
             hosts=normalize(connect),
             timeout=timeout_ms / 1000,
@@ -193,7 +193,7 @@ class Client(KazooClient):  # type: ignore[misc]
             super()._session_callback(state)
 
 
-def _sasl_options(login: Login | None) -> dict[str, str] | None:
+def sasl_options_of(login: Login | None) -> dict[str, str] | None:
     if login is None:
         return None
     if importlib.util.find_spec("puresasl") is None:

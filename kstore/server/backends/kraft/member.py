@@ -119,6 +119,9 @@ class KraftMember:
         self.quorum.cluster_id = cluster_id
         check_features(self.image.features, self.quorum.leader or address)
         refuse_tiered(config, self.image, config.node_id)
+        others = (each for each in self.image.brokers.values() if each.id != config.node_id)
+        endpoints = (each.endpoint_of(config.inter_broker_listener) for each in others)
+        config.require_listeners_for(each.host for each in endpoints if each)
         unformatted = [each.path for each in logs.live_dirs if each.path not in logs.directory_ids]
         if unformatted or logs.has_clean_dir:
             # Other replicas lead only after the previous process is fenced. And if that process lives on, the start

@@ -12,12 +12,13 @@ from collections.abc import Callable
 from kstore._native.storage.new_files import make_log_directory
 from kstore.cluster import tiered
 from kstore.cluster.image import TRANSACTION_VERSION, ClusterImage
-from kstore.cluster.metadata_log.bootstrap import QuorumVoter
+from kstore.cluster.metadata_log.bootstrap import QuorumVoter, bootstrap_messages
 from kstore.cluster.metadata_log.metadata_load import mentions, read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION, MetadataLog
 from kstore.cluster.metadata_log.snapshot import find_snapshots
 from kstore.errors import ConfigError
 from kstore.log.dirs.dir_lock import DirLock
+from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.dirs.manager import IsStray, LogManager
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties, write_meta_properties
 from kstore.log.dirs.strays import NEW_LOG
@@ -47,14 +48,7 @@ def open_metadata(
     `check_tiered` may refuse tiered topics before any file changes. A caller that opens no partition passes None.
     Raises ConfigError for directories that are not ours, CorruptRecordError, KafkaStorageError, OSError.
     """
-    for live in logs.live_dirs:
-        refuse_zookeeper_mode(live.path, read_meta_properties(live.path))
-    path = os.path.abspath(config.metadata_dir)
-    log_dir = next((each for each in logs.dirs if os.path.realpath(each.path) == os.path.realpath(path)), None)
-    if log_dir is not None:
-        path = log_dir.path
-    if log_dir is not None and log_dir.failure is not None:
-        raise ConfigError(f"{path} holds the metadata log, but cannot be used: {log_dir.failure}")
+    path, log_dir = _find_place(config, logs)
     lock = found = None
     if log_dir is None:
         if not os.path.isdir(path):
@@ -64,10 +58,7 @@ def open_metadata(
     try:
         if lock is not None:
             found = read_meta_properties(path)
-            refuse_zookeeper_mode(path, found)
-        refuse_lost_metadata(path, logs)
-        cluster_id = logs.cluster_id or (found and found.cluster_id) or uuid_to_text(random_uuid())
-        node_id = logs.node_id if logs.node_id >= 0 else found.node_id if found else FIRST_NODE_ID
+        cluster_id, node_id = _find_owner(path, found, logs)
         directory = os.path.join(path, str(METADATA_PARTITION))
         if check_tiered is not None and os.path.isdir(directory) and mentions(directory, tiered.KEY.encode()):
             check_tiered(config, read_image(directory), node_id)
@@ -96,19 +87,56 @@ def open_metadata(
     return metadata
 
 
+def read_metadata(config: ServerConfig, logs: LogDirs) -> tuple[ClusterImage, int]:
+    """The image and the node id, without a change to any file. Raises the errors of `open_metadata`."""
+    path, log_dir = _find_place(config, logs)
+    _, node_id = _find_owner(path, read_meta_properties(path) if log_dir is None else None, logs)
+    directory = os.path.join(path, str(METADATA_PARTITION))
+    image = read_image(directory, node_id) if os.path.isdir(directory) else ClusterImage()
+    if not image.metadata_version:
+        bootstrap_messages(path, {})
+    tiered_refusals.refuse_tiered(config, image, node_id)
+    return image, node_id
+
+
+def _find_place(config: ServerConfig, logs: LogManager | LogDirs) -> tuple[str, LogDir | None]:
+    """The path of the directory for the metadata log, and the log directory if it is one. Raises ConfigError."""
+    for live in logs.live_dirs:
+        refuse_zookeeper_mode(live.path, read_meta_properties(live.path))
+    path = os.path.abspath(config.metadata_dir)
+    log_dir = next((each for each in logs.dirs if os.path.realpath(each.path) == os.path.realpath(path)), None)
+    if log_dir is not None and log_dir.failure is not None:
+        raise ConfigError(f"{log_dir.path} holds the metadata log, but cannot be used: {log_dir.failure}")
+    return path if log_dir is None else log_dir.path, log_dir
+
+
+def _find_owner(path: str, found: MetaProperties | None, logs: LogManager | LogDirs) -> tuple[str, int]:
+    """The ids of the cluster and the node. `found` is of a `path` that is no log directory. Raises ConfigError."""
+    refuse_zookeeper_mode(path, found)
+    refuse_lost_metadata(path, logs)
+    cluster_id = logs.cluster_id or (found and found.cluster_id) or uuid_to_text(random_uuid())
+    node_id = logs.node_id if logs.node_id >= 0 else found.node_id if found else FIRST_NODE_ID
+    if found is not None and (found.cluster_id, found.node_id) != (cluster_id, node_id):
+        raise ConfigError(
+            f"{path} belongs to node {found.node_id} of cluster {found.cluster_id},"
+            f" this is node {node_id} of cluster {cluster_id}"
+        )
+    return cluster_id, node_id
+
+
 def first_features(config: ServerConfig) -> dict[str, int]:
     """The levels of features that a new metadata log begins with."""
     level = config.safe_defaults.get(TRANSACTION_VERSION)
     return {} if level is None else {TRANSACTION_VERSION: int(level)}
 
 
-def refuse_lost_metadata(path: str, logs: LogManager) -> None:
+def refuse_lost_metadata(path: str, logs: LogManager | LogDirs) -> None:
     """Raises ConfigError if there are partitions but no metadata log. A new metadata log would not know their topics,
     and they would be deleted as strays."""
     directory = os.path.join(path, str(METADATA_PARTITION))
     if os.path.isdir(directory) and has_records(directory):
         return
-    for log_dir in logs.live_dirs:
+    for log_dir in filter(lambda each: os.path.isdir(each.path), logs.live_dirs):
         found = [entry.name for entry in os.scandir(log_dir.path) if entry.is_dir() and entry.path != directory]
         partitions = [name for name in found if parse_partition_dir_name(name) is not None]
         if partitions:
@@ -146,12 +174,7 @@ def refuse_zookeeper_mode(path: str, found: MetaProperties | None) -> None:
 
 
 def own_metadata_dir(path: str, found: MetaProperties | None, cluster_id: str, node_id: int) -> bytes:
-    """The id of a metadata directory that holds no partitions. Raises ConfigError, OSError."""
-    if found is not None and (found.cluster_id, found.node_id) != (cluster_id, node_id):
-        raise ConfigError(
-            f"{path} belongs to node {found.node_id} of cluster {found.cluster_id},"
-            f" this is node {node_id} of cluster {cluster_id}"
-        )
+    """The id of a metadata directory that holds no partitions. Raises OSError."""
     directory_id = (found.directory_id if found else None) or random_uuid()
     if found is None or found.directory_id is None:
         write_meta_properties(path, MetaProperties(cluster_id, node_id, directory_id))

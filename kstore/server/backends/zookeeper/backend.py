@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from kstore.cluster.access.rules import AccessRules
 from kstore.cluster.image import ClusterImage, PartitionImage
 from kstore.cluster.zk import stalled
-from kstore.cluster.zk.open_znodes import find_open_znode
+from kstore.cluster.zk.open_znodes import find_open_znode, refuse_open_secrets
 from kstore.cluster.zk.session import ZkSession
 from kstore.cluster.zk.store import ClusterStore
 from kstore.errors import SessionLostError
@@ -78,6 +78,7 @@ class ZooKeeperBackend(ClusterBackend):
             await session.with_retries(users.update)
             on_connected.append(users.update_soon)
         if context.config.zookeeper_security.set_acl:
+            await session.with_retries(lambda: refuse_open_secrets(session))
             context.start_task(_warn_of_open_znodes(session))
         quota_store = ZooKeeperQuotas(session, quotas, context.clock, context.start_task)
         await session.with_retries(quota_store.update)

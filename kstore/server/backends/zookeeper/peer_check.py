@@ -34,6 +34,7 @@ async def check_peers(brokers: Iterable[BrokerImage], config: ServerConfig, new_
     # With an authorizer, accept peers that use another of our listeners, so that brokers can move to it one by one.
     alternatives = config.protocols if config.authorizer else ()
     others = [broker for broker in brokers if broker.id != config.node_id]
+    config.require_listeners_for(each.host for broker in others if (each := broker.endpoint_of(listener)))
     for broker in others:
         if fault := endpoint_error(broker, listener, config.protocols[listener]):
             raise ConfigError(fault)

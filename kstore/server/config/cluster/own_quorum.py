@@ -37,6 +37,10 @@ def check_bootstrap_server(value: Callable[[str], KeyValue], fault: Fault, warn:
         fault(BOOTSTRAP, f"{text} is another node, and this one would not join it; {cure}")
 
 
+def is_this_machine(host: str) -> bool:
+    return any(address.startswith("127.") or address == "::1" or _is_local(address) for address in _addresses(host))
+
+
 def _is_own(server: Endpoint, own: Sequence[Endpoint], of_controller: Sequence[Endpoint]) -> bool | None:
     """None if there is no proof either way."""
     host = server.host.lower()

@@ -133,8 +133,11 @@ def _tls_if_enabled(settings: _Settings, warn: Callable[[str], None]) -> Tls | N
     if not settings.value(ENABLE):
         unused = [name for name, text in settings.given.items() if name.startswith(PREFIX) and name != ENABLE and text]
         unused += [f"-D{name}" for name in properties if name != SECURE or settings.properties[name].lower() == "true"]
-        if unused:
-            warn(f"the connection to ZooKeeper has no TLS without {ENABLE}=true; no effect: {', '.join(unused)}")
+        text = f"the connection to ZooKeeper has no TLS without {ENABLE}=true; no effect: {', '.join(unused)}"
+        if ENABLE not in settings.given and any(name.endswith(".location") for name in unused):
+            settings.fault(ENABLE, f"is not set, so {text}. Set it, or leave those out")
+        elif unused:
+            warn(text)
         return None
     for name in properties:
         if name not in SYSTEM_PROPERTIES.values():
@@ -142,7 +145,7 @@ def _tls_if_enabled(settings: _Settings, warn: Callable[[str], None]) -> Tls | N
     if settings.is_from_property(f"{PREFIX}protocol"):
         warn(f"-D{PREFIX}protocol has no effect: kstore offers TLSv1.2 and TLSv1.3")
     if settings.value(TRUSTSTORE) == "":
-        warn(f"{TRUSTSTORE} is empty, so ZooKeeper's certificate may be from any public authority")
+        settings.fault(TRUSTSTORE, "is empty; name a file, or leave the key out to trust all public authorities")
     tls = _tls(settings)
     if tls.truststore and not settings.has_faults:
         _check_authorities(tls.truststore, warn)

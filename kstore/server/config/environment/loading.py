@@ -5,14 +5,15 @@ import re
 from collections.abc import Mapping, Sequence
 
 from kstore.errors import ConfigError
+from kstore.server.config.config_keys import DEFAULTS
 from kstore.server.config.environment.secrets import check_trust_stores, read_secrets
 from kstore.server.config.environment.variables import BITNAMI_PREFIX, read_variables, unprefixed_warnings
 from kstore.server.config.environment.volume import (
     cluster_id_of,
     default_directory,
-    default_warnings,
     directory_warnings,
     is_in_image,
+    refuse_unused_volumes,
 )
 from kstore.server.config.properties_file import Property, parse_overrides, read_properties
 from kstore.server.config.server_config import ONE_BROKER_DEFAULTS, ServerConfig, with_providers
@@ -36,8 +37,11 @@ def config_from_environment(
 
     given = _values(properties)
     is_in_cluster = bool(given.get("zookeeper.connect")) or given.get("process.roles") == "broker"
-    properties += _default_listeners(given, is_in_cluster=is_in_cluster)
-    has_directory = given.get("log.dirs") or given.get("log.dir")
+    if not given.get("listeners"):
+        properties = [each for each in properties if each.key != "listeners"]
+        if given.get("advertised.listeners") or is_in_image(root) or given.get(DEFAULTS.name) == "kafka":
+            properties += _default_listeners(given, is_in_cluster=is_in_cluster)
+    has_directory = "log.dirs" in given or "log.dir" in given
     if not has_directory:
         properties.append(Property("log.dirs", default_directory(root), ORIGIN))
     config = ServerConfig(properties, defaults=None if is_in_cluster else ONE_BROKER_DEFAULTS)
@@ -53,9 +57,9 @@ def config_from_environment(
         config.cluster_id = cluster_id_of(cluster_id, directories)
     elif not config.is_in_cluster:
         config.cluster_id = cluster_id_of(None, directories)
-    config.warnings += directory_warnings(directories, root)
-    if not has_directory:
-        config.warnings += default_warnings(config.log_dirs[0], root)
+    if is_in_image(root):
+        refuse_unused_volumes(directories, root, is_default=not has_directory)
+        config.warnings += directory_warnings(directories, root)
     config.warnings += unprefixed
     if ignored:
         config.warnings.append(f"these variables have no effect: {', '.join(sorted(ignored))}")
@@ -75,8 +79,6 @@ def _values(properties: Sequence[Property]) -> dict[str, str]:
 
 
 def _default_listeners(given: Mapping[str, str], *, is_in_cluster: bool) -> list[Property]:
-    if given.get("listeners"):
-        return []
     if advertised := given.get("advertised.listeners"):
         return [Property("listeners", re.sub(r"://[^,]*:", "://0.0.0.0:", advertised), ORIGIN)]
     listeners = Property("listeners", "PLAINTEXT://:9092", ORIGIN)

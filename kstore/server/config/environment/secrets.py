@@ -25,6 +25,8 @@ TRUST_STORE = {
 def read_secrets(environment: Mapping[str, str], given: Mapping[str, str], root: str) -> list[Property]:
     """The keys that these variables set. `given` are all other keys. Raises ConfigError."""
     if not _has_tls_listener(given):
+        if environment.get(variable := "KAFKA_SSL_KEYSTORE_FILENAME"):
+            raise ConfigError(f"{variable}: no listener has TLS; give one the protocol SSL, or leave this variable out")
         return []
     checks_clients = any(base_name(key) == CLIENT_AUTH and text != "none" for key, text in given.items())
     wanted = KEY_STORE | TRUST_STORE if checks_clients else KEY_STORE

@@ -32,6 +32,8 @@ OF_A_SERVICE = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT\w*|PORT|PORT_\d+_\w+)"
 FOREIGN_KEYS = (*FOREIGN_SECURITY_KEYS, "zookeeper.sasl.client", "zookeeper.sasl.enabled")
 # Debezium's image reads these without the prefix.
 OF_DEBEZIUM = ("ADVERTISED_HOST_NAME", "ADVERTISED_PORT", "CREATE_TOPICS", "HOST_NAME", "NODE_ROLE")
+# No client has these, so without the prefix they are still meant for the broker.
+PROTECTIONS = ("AUTHORIZER_CLASS_NAME", "SASL_ENABLED_MECHANISMS", "SSL_CLIENT_AUTH")
 
 GUARDED_WORDS = ("retention", "cleanup.policy", "log.dir", "security", "authorizer", "zookeeper.ssl", ".acl")
 UNITS = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes", "hours": "hours", "bytes": "bytes"}
@@ -85,10 +87,15 @@ def read_variables(environment: Mapping[str, str]) -> Variables:
 
 
 def unprefixed_warnings(environment: Mapping[str, str], properties: Sequence[Property]) -> Iterator[str]:
-    """Names the variables that other images take as settings, unless their key is set or a value refers to them."""
+    """Names the variables that other images take as settings, unless their key is set or a value refers to them.
+
+    Raises ConfigError for one that asks for a protection.
+    """
     for name in sorted(environment):
         if name.startswith(PREFIX) or any(name in each.value or each.key == key_of(name) for each in properties):
             continue
+        if name in PROTECTIONS and environment[name].strip().lower() not in ("", "none"):
+            raise ConfigError(f"{name}: has no effect, and the broker would be less protected; write {PREFIX}{name}")
         if name in OF_DEBEZIUM:
             yield f"{name} has no effect: only the scripts of Debezium's image read it"
         elif name != "LOG_DIR" and find_broker_key(key_of(name)):  # That one is for the files of log4j.

@@ -6,7 +6,9 @@ them, and a broker that looked only at one would start empty, and lose its recor
 
 import glob
 import os
+import re
 from collections.abc import Iterator, Sequence
+from itertools import chain
 
 from kstore.errors import ConfigError
 from kstore.extras import START_SCRIPT
@@ -41,28 +43,34 @@ def default_directory(root: str) -> str:
     return path
 
 
-def default_warnings(directory: str, root: str) -> Iterator[str]:
-    """A new volume at /tmp is not chosen, because it is often scratch space beside the real volume."""
-    tmp = f"{root}/tmp"
-    if is_in_image(root) and tmp in _mount_points(root, without=IN_MEMORY) and not directory.startswith(f"{tmp}/"):
-        yield f"the volume at {tmp} does not get the records: the logs are in {directory}; choose with KAFKA_LOG_DIRS"
+def refuse_unused_volumes(directories: Sequence[str], root: str, *, is_default: bool) -> None:
+    """Raises ConfigError if the user has mounted a volume where an image keeps its records, and it does not get them.
+
+    A volume further up, such as /tmp, may serve another purpose if the records are in another volume of the user.
+    """
+    volumes = _mount_points(root, without=IN_MEMORY) - _anonymous_volumes(root) - {f"{root}/"}
+    used = sorted(set(map(os.path.realpath, directories)))
+    holders = {_mount_point_of(path, root) for path in used}
+    meant = [VOLUME, *OTHER_DEFAULTS]
+    if not holders & volumes:
+        meant += [os.path.dirname(VOLUME), *chain(*OTHER_DEFAULTS.values()), *["/tmp"] * is_default]
+    for path in (root + each for each in meant):
+        if path in volumes and path not in holders:
+            raise ConfigError(
+                f"the volume at {path} does not get the records, which are in {', '.join(used)}. Mount it there"
+                " instead, or name a directory inside it in KAFKA_LOG_DIRS, or remove the volume. First copy the"
+                " records of an earlier run"
+            )
 
 
 def directory_warnings(directories: Sequence[str], root: str) -> Iterator[str]:
-    if not is_in_image(root):
-        return
-    mounts, with_data = _mount_points(root), _defaults_with_data(root)
     used = sorted(set(map(os.path.realpath, directories)))
     for path in used:
-        if not any(f"{path}/".startswith(f"{each}/") for each in mounts):
+        if _mount_point_of(path, root) is None:
             yield f"{path} is not in a volume, so its records are lost when the container is removed or recreated"
-    for path in dict.fromkeys([*with_data, *_mounted_defaults(root)]):
+    for path in _defaults_with_data(root):
         if path not in used:
-            state = "has the data of a broker" if path in with_data else "is in a volume"
-            yield f"{path} {state}, but is not used: the logs are in {', '.join(used)}"
-    volume, parent = root + VOLUME, os.path.dirname(root + VOLUME)
-    if {volume, parent} <= mounts and any(f"{path}/".startswith(f"{volume}/") for path in used):
-        yield f"the volume at {parent} does not get the records, because {volume} is a volume of its own"
+            yield f"{path} has the data of a broker, but is not used: the logs are in {', '.join(used)}"
 
 
 def cluster_id_of(given: Property | None, directories: Sequence[str]) -> str:
@@ -96,6 +104,21 @@ def _mounted_defaults(root: str) -> list[str]:
 
 def _defaults_with_data(root: str) -> list[str]:
     return [root + path for path in (VOLUME, *OTHER_DEFAULTS) if os.path.exists(f"{root}{path}/{META_PROPERTIES}")]
+
+
+def _mount_point_of(path: str, root: str) -> str | None:
+    """None for the container's own file system."""
+    return max((each for each in _mount_points(root) if f"{path}/".startswith(f"{each}/")), key=len, default=None)
+
+
+def _anonymous_volumes(root: str) -> set[str]:
+    """The volumes that the engine has created by itself, as it does for the image's VOLUME. Their source has an id."""
+    try:
+        with open(f"{root}/proc/self/mountinfo", errors="replace") as file:
+            rows = (line.split(" ") for line in file)
+            return {root + path for _, _, _, source, path, *_ in rows if re.search(r"/[0-9a-f]{64}(/|$)", source)}
+    except OSError:
+        return {root + VOLUME}
 
 
 def _mount_points(root: str, without: Sequence[str] = ()) -> set[str]:

@@ -1,4 +1,5 @@
-"""Settings that are valid, but cannot do what was meant. They are read as Kafka reads them, and get a warning.
+"""Settings that are valid, but cannot do what was meant. They get a warning, or an error if records or a
+protection depend on them.
 
-Files in dependency order: values, super_users.
+Files in dependency order: values, protections, super_users.
 """

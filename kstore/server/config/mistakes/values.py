@@ -1,11 +1,14 @@
 """Mistakes that come from the habits of other formats and of shells.
 
-A properties file has no comment behind a value, no quotes, no variables and no UTF-8. A warning never shows a secret.
+A properties file has no comment behind a value, no quotes, no variables and no UTF-8. A message never shows a secret.
 """
 
+import os
 import re
 from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
+from kstore.log.file_table import META_PROPERTIES
 from kstore.log.topic_keys import BROKER_SYNONYMS
 from kstore.server.config.config_keys import base_name, is_shown, may_hold_secret
 from kstore.server.config.properties_file import Property
@@ -14,19 +17,46 @@ OPENING_QUOTES, CLOSING_QUOTES = "\"'\u201c\u201e\u2018", "\"'\u201d\u201c\u2019
 DIRECTORY_KEYS = ("log.dir", "log.dirs", "metadata.log.dir")
 
 
-def mistakes_in(properties: Sequence[Property]) -> list[str]:
-    """A warning for each probable mistake in the file or the arguments."""
-    warnings = []
+class Mistake(NamedTuple):
+    text: str
+    is_error: bool  # Records would go to another directory than the intended one, or be deleted.
+
+
+def mistakes_in(properties: Sequence[Property]) -> list[Mistake]:
+    """The probable mistakes in the file or the arguments."""
+    mistakes = []
     effective: dict[str, Property] = {}
     for entry in properties:
         earlier = effective.get(entry.key)
         if earlier and _source(earlier) == _source(entry) and earlier.value.strip() != entry.value.strip():
-            warnings.append(f"{earlier.origin}: {entry.key}: has no effect, because {entry.origin} sets it again")
+            mistakes.append(_overruled(earlier, f"{entry.origin} sets it again", _keeps_records(earlier)))
         effective[entry.key] = entry
     for entry in effective.values():
         shown = "the value " if may_hold_secret(entry.key, entry.value) else f"{entry.value.strip()!r} "
-        warnings += [f"{entry.origin}: {entry.key}: {shown}{mistake}" for mistake in _mistakes_of(entry)]
-    return warnings + list(_hidden_synonyms(effective))
+        for mistake in _mistakes_of(entry):
+            text, is_error = f"{entry.origin}: {entry.key}: {shown}{mistake}", _is_wrong_directory(entry)
+            if is_error and any(os.path.exists(f"{each.strip()}/{META_PROPERTIES}") for each in entry.value.split(",")):
+                text += ". A directory with exactly this name contains a broker's data, so rename that one too"
+            mistakes.append(Mistake(text, is_error))
+    return mistakes + list(_hidden_synonyms(effective))
+
+
+def _is_wrong_directory(entry: Property) -> bool:
+    """For a value with a mistake. A program's path may contain anything, but no shell has expanded such a beginning."""
+    if entry.origin == "--data-dir":
+        return entry.value.startswith(("~", "$", *OPENING_QUOTES))
+    return entry.key in DIRECTORY_KEYS
+
+
+def _keeps_records(entry: Property) -> bool:
+    return entry.key.startswith("log.retention.") and entry.value.strip() == "-1"
+
+
+def _overruled(entry: Property, reason: str, is_error: bool) -> Mistake:
+    if is_error:
+        text = f"{entry.value.strip()!r} has no effect, because {reason}; remove one of the two"
+        return Mistake(f"{entry.origin}: {entry.key}: {text}", True)
+    return Mistake(f"{entry.origin}: {entry.key}: has no effect, because {reason}", False)
 
 
 def _source(entry: Property) -> str:
@@ -34,15 +64,21 @@ def _source(entry: Property) -> str:
     return entry.origin.rpartition(":")[0] or entry.origin
 
 
-def _hidden_synonyms(effective: dict[str, Property]) -> Iterator[str]:
-    """Keys that lose against one in another unit, although they come later."""
+def _hidden_synonyms(effective: dict[str, Property]) -> Iterator[Mistake]:
+    """Keys that lose against one in another unit, although they come later or ask to keep all records."""
     order = list(effective)
     groups = [["log.dirs", "log.dir"], *([name for name, _ in each] for each in BROKER_SYNONYMS.values())]
     for group in groups:
-        given = [name for name in group if name in effective and effective[name].value.strip()]
-        for name in given[1:]:
-            if order.index(name) > order.index(given[0]):
-                yield f"{effective[name].origin}: {name}: has no effect, because {given[0]} is set too"
+        given = [effective[name] for name in group if name in effective and effective[name].value.strip()]
+        for loser in given[1:]:
+            winner = given[0]
+            if _keeps_records(loser) and not _keeps_records(winner):
+                yield _overruled(loser, f"{winner.origin} sets {winner.key}={winner.value.strip()}", True)
+            elif order.index(loser.key) > order.index(winner.key):
+                is_unused = loser.key == "log.dir" and loser.value.strip() not in map(
+                    str.strip, winner.value.split(",")
+                )
+                yield _overruled(loser, f"{winner.key} is set too", is_unused and not may_hold_secret(*loser[:2]))
 
 
 def _mistakes_of(entry: Property) -> Iterator[str]:
@@ -62,7 +98,9 @@ def _mistakes_of(entry: Property) -> Iterator[str]:
         yield "seems to include the next line, because its line ends with a backslash"
     if is_path and any(each.startswith(("~", "$", "%")) or "${" in each for each in items):
         yield "is used literally, without expanding a home directory or variables; write the full path"
-    if name == "log.dirs" and any(mark in each.partition("#")[0] for each in items for mark in (";", " /", ":/")):
+    if name in ("log.dir", "log.dirs") and any(
+        mark in each.partition("#")[0] for each in items for mark in (";", " /", ":/")
+    ):
         yield "has a directory with a separator in its name; only commas separate directories"
 
 

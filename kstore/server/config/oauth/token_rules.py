@@ -1,7 +1,8 @@
 """Reads a listener's rules for tokens from Kafka's keys (KIP-768), without I/O.
 
 Two configurations are refused because Kafka accepts forged tokens with them: without a handler class it takes unsigned
-tokens, and without the address of the keys it takes any signature (DefaultJwtValidator.java).
+tokens, and without the address of the keys it takes any signature (DefaultJwtValidator.java). Keys over http: are
+refused too, and so is a missing issuer, because a provider may sign the tokens of many issuers with the same keys.
 """
 
 import re
@@ -39,12 +40,14 @@ def read_token_rules(listener: str, settings: Settings, jaas_options: Settings, 
         return _unsigned_rules(jaas_options)
     if (validator := _value(settings, "jwt.validator.class")) not in VALIDATORS:
         raise ConfigError(f"{OAUTH_PREFIX}jwt.validator.class: kstore cannot load the Java class {validator}")
+    if jaas_options.get(scope := f"{UNSIGNED_OPTION}RequiredScope"):
+        raise ConfigError(f"the JAAS option {scope} has no effect on signed tokens; leave it out, and use ACLs")
     return SignedRules(
-        keys=_key_source(settings, jaas_options, warn),
+        keys=_key_source(settings, jaas_options),
         subject_claim=_claim_name(settings, "sub.claim.name"),
         scope_claim=_claim_name(settings, "scope.claim.name"),
         skew_ms=1000 * _duration(settings, "clock.skew.seconds"),
-        issuer=_issuer(settings, warn),
+        issuer=_issuer(settings),
         audiences=_audiences(settings, warn),
     )
 
@@ -64,12 +67,12 @@ def _unsigned_rules(jaas_options: Settings) -> UnsignedRules:
     )
 
 
-def _key_source(settings: Settings, jaas_options: Settings, warn: Warn) -> KeySource:
+def _key_source(settings: Settings, jaas_options: Settings) -> KeySource:
     url = settings.get(JWKS_URL)
     if not url:
         raise ConfigError(f"OAUTHBEARER needs {JWKS_URL}. Without it Kafka accepts tokens with any signature")
     try:
-        _check_url(url, warn)
+        _check_url(url)
     except ValueError as error:
         raise ConfigError(f"{JWKS_URL}: {error}") from None
     return KeySource(
@@ -86,7 +89,7 @@ def without_query(text: str) -> str:
     return re.sub(r"(?s)\?.+", "?...", text)
 
 
-def _check_url(url: str, warn: Warn) -> None:
+def _check_url(url: str) -> None:
     parts = urlsplit(url)
     if parts.username is not None:
         raise ValueError("the address must not have a user or a password")
@@ -94,33 +97,38 @@ def _check_url(url: str, warn: Warn) -> None:
     if not (is_file or (parts.scheme in ("http", "https") and parts.hostname and parts.port != 0)):
         raise ValueError(f"{without_query(url)!r} is not one of https://HOST/PATH, http://HOST/PATH and file:/PATH")
     if parts.scheme == "http" and parts.hostname not in ("localhost", "127.0.0.1", "::1"):
-        warn(f"{JWKS_URL} has no TLS, so the keys can be replaced in transit")
+        raise ValueError(
+            f"{without_query(url)!r} has no TLS, so the keys could be replaced in transit; use https:, or a copy of the"
+            " keys with file:"
+        )
 
 
-def _issuer(settings: Settings, warn: Warn) -> str | None:
+def _issuer(settings: Settings) -> str | None:
     issuer: str | None = _value(settings, "expected.issuer")
-    if issuer == "":
-        raise ConfigError(f"{OAUTH_PREFIX}expected.issuer is empty; set it, or leave it out to accept all issuers")
-    if issuer is None and not _may_be_unverified(settings, "issuer"):
-        warn(f"{OAUTH_PREFIX}expected.issuer is not set, so all issuers that share the keys are accepted")
+    if issuer == "" or (issuer is None and not _value(settings, "allow.unverified.issuer")):
+        raise ConfigError(
+            f"{OAUTH_PREFIX}expected.issuer is {'not set' if issuer is None else 'empty'}; set it to the `iss` of your"
+            " tokens. To accept all issuers that share the keys, leave it out, and set"
+            f" {OAUTH_PREFIX}allow.unverified.issuer=true"
+        )
     return issuer
 
 
 def _audiences(settings: Settings, warn: Warn) -> frozenset[str] | None:
     audiences = frozenset(_value(settings, "expected.audience") or ()) - {""}
     if not audiences:
-        if _may_be_unverified(settings, "audience"):
+        if _may_have_any_audience(settings):
             return None
         warn(f"{OAUTH_PREFIX}expected.audience is not set, so tokens with an audience are refused")
     return audiences
 
 
-def _may_be_unverified(settings: Settings, claim: str) -> bool:
+def _may_have_any_audience(settings: Settings) -> bool:
     """Kafka 4.4 does not start if this is false. kstore does unless the key is set, because older files lack it."""
-    name = f"allow.unverified.{claim}"
+    name = "allow.unverified.audience"
     is_allowed: bool = _value(settings, name)
     if not is_allowed and OAUTH_PREFIX + name in settings:
-        raise ConfigError(f"{OAUTH_PREFIX}{name}=false needs {OAUTH_PREFIX}expected.{claim}")
+        raise ConfigError(f"{OAUTH_PREFIX}{name}=false needs {OAUTH_PREFIX}expected.audience")
     return is_allowed
 
 

@@ -1,0 +1,130 @@
+"""`kstore-server --check`: the steps of the start that only read, in the order of `App.start`.
+
+It writes nothing, takes no lock and no port, and asks no other server. So it works while Kafka or kstore still runs
+on the directories.
+"""
+
+import asyncio
+import errno
+import logging
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+
+from kstore._native.system_clock import SystemClock
+from kstore.cluster.image import ClusterImage
+from kstore.cluster.topic_changes import TopicSize
+from kstore.errors import ConfigError, CorruptRecordError
+from kstore.log.dirs.contents import partitions_in, refuse_single_log
+from kstore.log.dirs.log_dirs import LogDirs
+from kstore.log.file_table import LOCK_FILE
+from kstore.log.storage.log_dir import LogDir
+from kstore.server.backends.choice import refuse_portable_build
+from kstore.server.backends.standalone.metadata_dir import read_metadata
+from kstore.server.config.dynamic_config import effective_config
+from kstore.server.config.server_config import ServerConfig
+from kstore.server.network.binding import WILDCARDS, addresses_of
+
+log = logging.getLogger(__name__)
+
+READ_ATTEMPTS = 3
+
+
+class UntouchedDirs(LogDirs):
+    """Checks the directories, without creating them or marking them as failed."""
+
+    def _create_directory(self, path: str) -> None:
+        check_usable(path)
+
+    def _take_offline(self, log_dir: LogDir, error: OSError) -> None:
+        log_dir.failure = str(error)
+
+
+def check_start(config: ServerConfig, metrics_at: tuple[str, int] | None, topics: Mapping[str, TopicSize]) -> None:
+    """Raises the KstoreError or OSError with which the start would fail."""
+    dirs = UntouchedDirs(config.log_dirs, cluster_id=config.cluster_id, node_id=config.node_id, takes_locks=False)
+    for log_dir in dirs.dirs:
+        if log_dir.failure is not None:
+            log.warning("%s: this log directory would be offline: %s", log_dir.path, log_dir.failure)
+    paths = [log_dir.path for log_dir in dirs.live_dirs if os.path.isdir(log_dir.path)]
+    for path in paths:
+        refuse_single_log(path, is_in_cluster=config.is_in_cluster)
+    if config.is_in_cluster:
+        _check_member(config, paths)
+    else:
+        image, node_id = _read_own_metadata(config, dirs)
+        config = effective_config(config.with_node_id(node_id), image, node_id)
+        for name, size in topics.items():
+            if size.replication_factor > 1 and name not in image.topics:
+                raise ConfigError(f"--create-topic {name}: one broker cannot hold {size.replication_factor} replicas")
+    if config.has_secured_listener:
+        asyncio.run(_check_secured_listeners(config))
+    for endpoint in config.listeners:
+        _check_host(f"listeners: cannot listen on {endpoint}", endpoint.host)
+    if metrics_at is not None:
+        _check_host(f"--metrics-port: cannot listen on {metrics_at[0]}", metrics_at[0])
+    _refuse_duplicates(paths)
+
+
+def check_usable(path: str) -> None:
+    """Raises OSError unless this user can lock the directory, or create it."""
+    existing = os.path.abspath(path)
+    while not os.path.lexists(existing):
+        existing = os.path.dirname(existing)
+    if not os.path.isdir(existing):
+        raise NotADirectoryError(errno.ENOTDIR, os.strerror(errno.ENOTDIR), existing)
+    if not os.access(existing, os.W_OK | os.X_OK | (os.R_OK if os.path.exists(path) else 0)):
+        raise PermissionError(errno.EACCES, "not a readable and writable directory", existing)
+    if os.path.exists(lock := os.path.join(path, LOCK_FILE)) and not os.access(lock, os.R_OK | os.W_OK):
+        raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), lock)
+
+
+def _check_member(config: ServerConfig, paths: list[str]) -> None:
+    refuse_portable_build(config)
+    if config.controllers is None:
+        from kstore.cluster.zk.connection.client import sasl_options_of
+        from kstore.server.backends.zookeeper.cluster_member import refuse_kraft_mode
+
+        sasl_options_of(config.zookeeper_security.login)
+        for path in paths:
+            refuse_kraft_mode(path)
+    elif config.controllers.protocol != "PLAINTEXT":
+        from kstore.server.backends.kraft.security import ControllerSecurity
+
+        ControllerSecurity(config.controllers, lambda: config, os.environ)
+
+
+def _read_own_metadata(config: ServerConfig, dirs: LogDirs) -> tuple[ClusterImage, int]:
+    check_usable(config.metadata_dir)
+    for _ in range(READ_ATTEMPTS - 1):
+        with suppress(CorruptRecordError, FileNotFoundError):  # A running broker may have changed the log meanwhile.
+            return read_metadata(config, dirs)
+    return read_metadata(config, dirs)
+
+
+async def _check_secured_listeners(config: ServerConfig) -> None:
+    from kstore.server.authentication.secured_listeners import SecuredListeners
+
+    listeners = SecuredListeners(config, SystemClock(), os.environ)
+    try:
+        for keys in listeners.provider_keys.values():
+            if keys.is_in_file:
+                await keys.start()
+    finally:
+        listeners.close()
+
+
+def _check_host(description: str, host: str) -> None:
+    try:
+        if host not in WILDCARDS:
+            addresses_of(host)
+    except OSError as error:
+        raise ConfigError(f"{description}: {error.strerror}") from None
+
+
+def _refuse_duplicates(paths: list[str]) -> None:
+    homes: dict[str, str] = {}
+    for path in paths:
+        for name in map(str, partitions_in(path)):
+            if homes.setdefault(name, path) != path:
+                raise ConfigError(f"log.dirs: {name} lies in two directories, {homes[name]} and {path}")
