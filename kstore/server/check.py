@@ -9,25 +9,20 @@ import errno
 import logging
 import os
 from collections.abc import Mapping
-from contextlib import suppress
 
 from kstore._native.system_clock import SystemClock
-from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize
-from kstore.errors import ConfigError, CorruptRecordError
+from kstore.errors import ConfigError
 from kstore.log.dirs.contents import partitions_in, refuse_single_log
 from kstore.log.dirs.log_dirs import LogDirs
 from kstore.log.file_table import LOCK_FILE
 from kstore.log.storage.log_dir import LogDir
-from kstore.server.backends.choice import refuse_portable_build
-from kstore.server.backends.standalone.metadata_dir import read_metadata
+from kstore.server.backends.choice import check_backend
 from kstore.server.config.dynamic_config import effective_config
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.network.binding import WILDCARDS, addresses_of
 
 log = logging.getLogger(__name__)
-
-READ_ATTEMPTS = 3
 
 
 class UntouchedDirs(LogDirs):
@@ -49,10 +44,10 @@ def check_start(config: ServerConfig, metrics_at: tuple[str, int] | None, topics
     paths = [log_dir.path for log_dir in dirs.live_dirs if os.path.isdir(log_dir.path)]
     for path in paths:
         refuse_single_log(path, is_in_cluster=config.is_in_cluster)
-    if config.is_in_cluster:
-        _check_member(config, paths)
-    else:
-        image, node_id = _read_own_metadata(config, dirs)
+    if not config.is_in_cluster:
+        check_usable(config.metadata_dir)
+    if stored := check_backend(config, dirs):
+        image, node_id = stored
         config = effective_config(config.with_node_id(node_id), image, node_id)
         for name, size in topics.items():
             if size.replication_factor > 1 and name not in image.topics:
@@ -77,29 +72,6 @@ def check_usable(path: str) -> None:
         raise PermissionError(errno.EACCES, "not a readable and writable directory", existing)
     if os.path.exists(lock := os.path.join(path, LOCK_FILE)) and not os.access(lock, os.R_OK | os.W_OK):
         raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), lock)
-
-
-def _check_member(config: ServerConfig, paths: list[str]) -> None:
-    refuse_portable_build(config)
-    if config.controllers is None:
-        from kstore.cluster.zk.connection.client import sasl_options_of
-        from kstore.server.backends.zookeeper.cluster_member import refuse_kraft_mode
-
-        sasl_options_of(config.zookeeper_security.login)
-        for path in paths:
-            refuse_kraft_mode(path)
-    elif config.controllers.protocol != "PLAINTEXT":
-        from kstore.server.backends.kraft.security import ControllerSecurity
-
-        ControllerSecurity(config.controllers, lambda: config, os.environ)
-
-
-def _read_own_metadata(config: ServerConfig, dirs: LogDirs) -> tuple[ClusterImage, int]:
-    check_usable(config.metadata_dir)
-    for _ in range(READ_ATTEMPTS - 1):
-        with suppress(CorruptRecordError, FileNotFoundError):  # A running broker may have changed the log meanwhile.
-            return read_metadata(config, dirs)
-    return read_metadata(config, dirs)
 
 
 async def _check_secured_listeners(config: ServerConfig) -> None:

@@ -52,7 +52,7 @@ class Scene:
             "sasl.mechanism.inter.broker.protocol": "PLAIN",
             JAAS: jaas("first"),
             "connections.max.reauth.ms": "3000",
-            "password.encoder.secret": "secret",
+            **({"password.encoder.secret": "secret"} if kind is ZooKeeperCluster else {}),
             "max.connections": str(MAX_CONNECTIONS),
             "listener.name.brokers.max.connections": str(MAX_CONNECTIONS),
             "replica.lag.time.max.ms": "30000",

@@ -58,7 +58,7 @@ def restore(broker):
 def server_config(broker):
     path = broker.log_file.with_name("operator.properties")
     path.parent.mkdir(exist_ok=True)
-    settings = {"listeners": f"PLAINTEXT://{broker.bootstrap}", **broker.overrides}
+    settings = {"listeners": f"PLAINTEXT://{broker.bootstrap}", "log.dirs": broker.log_directory, **broker.overrides}
     path.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
     return path
 

@@ -49,7 +49,7 @@ def test_restored_zookeeper_loses_no_record_and_repeats_no_producer_id(zookeeper
     settings = OVERRIDES | kstore_settings(tmp_path / "store")
     members = behind, ahead = [kstore_member(tmp_path, number, zookeeper, settings) for number in (1, 2)]
     config = tmp_path / "server.properties"
-    config.write_text(f"broker.id=1\nzookeeper.connect={zookeeper.connect}\n")
+    config.write_text(f"broker.id=1\nlog.dirs=data\nzookeeper.connect={zookeeper.connect}\n")
     after_restore = ["cluster", "after-restore", "--server-config", str(config)]
     with ExitStack() as running:
         for member in members:

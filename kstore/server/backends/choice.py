@@ -1,16 +1,22 @@
 """Chooses the back end by the configuration. A broker imports the modules of its own back end only."""
 
+import os
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from kstore._native.system import calls
-from kstore.errors import ConfigError
+from kstore.cluster.image import ClusterImage
+from kstore.errors import ConfigError, CorruptRecordError
+from kstore.log.dirs.log_dirs import LogDirs
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.context import Context
 from kstore.server.metadata.backend import MetadataBackend
 
 if TYPE_CHECKING:
     from kazoo.client import KazooClient
+
+READ_ATTEMPTS = 3
 
 
 def choose_backend(
@@ -23,7 +29,7 @@ def choose_backend(
 ) -> MetadataBackend:
     """`on_failure` stops the broker."""
     if context.config.is_in_cluster and zookeeper is None:
-        refuse_portable_build(context.config)
+        _refuse_portable_build(context.config)
     if context.config.controllers is not None:
         from kstore.server.backends.kraft.backend import KraftBackend
 
@@ -37,7 +43,34 @@ def choose_backend(
     return StandaloneBackend(context, has_all_log_dirs=has_all_log_dirs)
 
 
-def refuse_portable_build(config: ServerConfig) -> None:
+def check_backend(config: ServerConfig, dirs: LogDirs) -> tuple[ClusterImage, int] | None:
+    """Runs the back end's steps of the start that only read. Raises their errors.
+
+    Returns the metadata and the node id of a standalone broker. Those of a cluster are on other servers.
+    """
+    if not config.is_in_cluster:
+        from kstore.server.backends.standalone.metadata_dir import read_metadata
+
+        for _ in range(READ_ATTEMPTS - 1):
+            with suppress(CorruptRecordError, FileNotFoundError):  # A running broker may have changed the log.
+                return read_metadata(config, dirs)
+        return read_metadata(config, dirs)
+    _refuse_portable_build(config)
+    if config.controllers is None:
+        from kstore.cluster.zk.connection.client import sasl_options_of
+        from kstore.server.backends.zookeeper.cluster_member import refuse_kraft_mode
+
+        sasl_options_of(config.zookeeper_security.login)
+        for live in dirs.live_dirs:
+            refuse_kraft_mode(live.path)
+    elif config.controllers.protocol != "PLAINTEXT":
+        from kstore.server.backends.kraft.security import ControllerSecurity
+
+        ControllerSecurity(config.controllers, lambda: config, os.environ)
+    return None
+
+
+def _refuse_portable_build(config: ServerConfig) -> None:
     """For a broker of a real cluster. Raises ConfigError."""
     if not calls.JOINS_REAL_CLUSTERS:
         key = "zookeeper.connect" if config.controllers is None else "process.roles=broker"

@@ -194,7 +194,7 @@ class Scene(ExitStack):
         broker = self._request.getfixturevalue("start_broker")(overrides=keys)
         broker.connect().create_topic("orders")
         broker.stop()
-        write_properties(keys | {"zookeeper.set.acl": "true"})
+        write_properties(keys | {"log.dirs": "data", "zookeeper.set.acl": "true"})
         self.zookeeper = KazooClient(server.plain)
         self.zookeeper.start(30)
         self.callback(self.zookeeper.close)

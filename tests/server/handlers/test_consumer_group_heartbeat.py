@@ -58,12 +58,12 @@ def test_feature_is_set_only_by_the_first_group_that_forms(new_kstore_broker):
     ],
 )
 def test_cluster_with_zookeeper_has_to_turn_the_protocol_on(settings, is_on):
-    assert ServerConfig(parse_overrides(("broker.id=1", *settings))).has_consumer_protocol is is_on
+    assert ServerConfig(parse_overrides(("broker.id=1", "log.dirs=data", *settings))).has_consumer_protocol is is_on
 
 
 def test_settings_that_cannot_work_get_warnings():
     settings = ("group.consumer.assignors=com.example.Own,range", "group.consumer.session.timeout.ms=5000")
-    config = ServerConfig(parse_overrides(settings))
+    config = ServerConfig(parse_overrides(("log.dirs=data", *settings)))
     assert config.assignors == ("range",)
     assert [warning.partition(":")[0] for warning in config.warnings] == [each.partition("=")[0] for each in settings]
 

@@ -24,6 +24,7 @@ from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.messages import schema
 from kstore.replica.partition import Partition
+from kstore.server.config.properties_file import Property
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.handlers import share_acknowledge, share_fetch
 from kstore.server.shares.sessions import Sessions
@@ -248,7 +249,7 @@ class Model:
             backend=Fake(share_version=2, has_other_brokers=True, may_share_with_kafka=self.states.is_kafka),
             clock=SimClock(self.loop, self._process),
             cold_reads=None,
-            config=ServerConfig([]),
+            config=ServerConfig([Property("log.dirs", "unused", "model")]),
             effects=Fake(fetches=FetchPurgatory(timers)),
             loop=self.loop,
             node_id=1,

@@ -166,7 +166,7 @@ def test_partition_directories_without_a_topic_are_strays(tmp_path: Path) -> Non
 
 
 def test_the_voter_has_the_address_of_the_controller_listener(tmp_path: Path) -> None:
-    listeners = "listeners=PLAINTEXT://:9092,CTRL://:9193"
+    listeners = "log.dirs=data\nlisteners=PLAINTEXT://:9092,CTRL://:9193"
     file = tmp_path / "server.properties"
     file.write_text(f"{listeners}\ncontroller.listener.names=CTRL\nadvertised.listeners=PLAINTEXT://h:1,CTRL://c:2\n")
     controller = quorum_voter_of(ServerConfig.from_file(str(file)), 4, bytes(16))
