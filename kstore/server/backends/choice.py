@@ -57,12 +57,9 @@ def check_backend(config: ServerConfig, dirs: LogDirs) -> tuple[ClusterImage, in
         return read_metadata(config, dirs)
     _refuse_portable_build(config)
     if config.controllers is None:
-        from kstore.cluster.zk.connection.client import sasl_options_of
-        from kstore.server.backends.zookeeper.cluster_member import refuse_kraft_mode
+        from kstore.server.backends.zookeeper.cluster_member import check_member
 
-        sasl_options_of(config.zookeeper_security.login)
-        for live in dirs.live_dirs:
-            refuse_kraft_mode(live.path)
+        check_member(config, [live.path for live in dirs.live_dirs])
     elif config.controllers.protocol != "PLAINTEXT":
         from kstore.server.backends.kraft.security import ControllerSecurity
 

@@ -1,10 +1,13 @@
 """Where a broker stores its records, and where it listens, if the user has not said so."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
 
+from kstore.cluster.image import BrokerEndpoint, BrokerImage
 from kstore.errors import ConfigError
+from kstore.server.backends.zookeeper.peer_check import check_peers
 from kstore.server.config import server_config
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.main import load_config, parse_arguments
@@ -89,3 +92,10 @@ def test_port_applies_unless_the_file_overrules_it() -> None:
     for key in ("listeners", "advertised.listeners"):
         with pytest.raises(ConfigError, match=f"--port 7 has no effect, because file:2 sets {key}"):
             load(f"{DATA} {key}=PLAINTEXT://127.0.0.1:8", "--port", "7")
+
+
+def test_broker_on_loopback_does_not_join_brokers_on_other_machines() -> None:
+    config = load(f"{DATA} broker.id=1 zookeeper.connect=here:1")
+    other = BrokerImage(2, (BrokerEndpoint("PLAINTEXT", "there", 9092),), None)
+    with pytest.raises(ConfigError, match="such as there"):
+        asyncio.run(check_peers([other], config, None))

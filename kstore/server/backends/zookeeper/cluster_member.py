@@ -16,6 +16,7 @@ from kstore.cluster.tiered import tiered_topics
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.client_calls import zookeeper_call
 from kstore.cluster.zk.configs import ConfigStore
+from kstore.cluster.zk.connection.client import sasl_options_of
 from kstore.cluster.zk.session import CONNECTED, LOST, NO_CLUSTER, SUSPENDED, ZkSession
 from kstore.cluster.zk.store import ClusterStore
 from kstore.cluster.zk.znodes import LOG_DIR_EVENT_PREFIX, TopicAssignment, log_dir_event_json
@@ -397,6 +398,13 @@ class ClusterMember:
                     return
 
         self._context.start_task(notify())
+
+
+def check_member(config: ServerConfig, paths: list[str]) -> None:
+    """The steps of the start that need no ZooKeeper. Raises ConfigError."""
+    sasl_options_of(config.zookeeper_security.login)
+    for path in paths:
+        refuse_kraft_mode(path)
 
 
 def refuse_kraft_mode(path: str) -> None:
