@@ -60,7 +60,7 @@ def shown_default(key: ConfigKey) -> str:
         return "`1`"  # kstore.durable sets it
     if any(name in SAFE_DEFAULTS for name in (key.name, *(name for name, _ in BROKER_SYNONYMS.get(key.name, ())))):
         return "[a safe default](../broker/defaults.md)"
-    if key.default is None:
+    if key.default is None or key.name == "log.dir":
         return "none"
     return f"`{key.default}`" if key.default else "empty"
 
