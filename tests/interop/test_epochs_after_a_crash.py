@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.durable.real_cuts import run_kstore
-from tests.fix_broker import Client, batch
+from tests.fix_broker import LIKE_KAFKA, Client, batch
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 
@@ -19,7 +19,7 @@ def test_kafka_finds_the_epochs_that_the_file_lacks(
     start_kstore: StartKstore, start_kafka: StartKafka, tmp_path: Path
 ) -> None:
     directory = tmp_path / "data"
-    server = start_kstore(directory)
+    server = start_kstore(directory, overrides=LIKE_KAFKA)
     with Client(server.port) as client:
         client.create_topic("t", 2)
     for _ in range(2):  # A start after a kill raises the epoch.

@@ -15,6 +15,7 @@ from kstore._native.java_hash import partition_for
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.coordinator.group.classic.records import StoredGroup, group_record
 from kstore.coordinator.group.records import GroupKey, read_key
+from tests.fix_broker import LIKE_KAFKA
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.home import KAFKA_4
@@ -30,7 +31,7 @@ Broker = KafkaBroker | KstoreServer
 
 TOPIC = "orders"
 PARTITIONS = 4  # of the topic of offsets
-KSTORE = {"offsets.topic.num.partitions": str(PARTITIONS), "group.initial.rebalance.delay.ms": "0"}
+KSTORE = LIKE_KAFKA | {"offsets.topic.num.partitions": str(PARTITIONS), "group.initial.rebalance.delay.ms": "0"}
 LOADING = (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS, KafkaError.COORDINATOR_NOT_AVAILABLE)
 GROUPS = [f"group-{number}" for number in range(12)]
 

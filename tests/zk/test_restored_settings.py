@@ -17,7 +17,9 @@ pytestmark = [pytest.mark.kafka, pytest.mark.extended]
 def test_older_off_is_removed_and_older_retention_is_named(zookeeper_of_its_own, tmp_path, capsys):
     store, config = tmp_path / "store", tmp_path / "server.properties"
     settings = kstore_settings(store) | {"broker.id": "1", "zookeeper.connect": zookeeper_of_its_own.connect}
-    config.write_text("log.dirs=data\n" + "".join(f"{key}={value}\n" for key, value in settings.items()))
+    config.write_text(
+        "log.dirs=data\nlog.retention.hours=168\n" + "".join(f"{key}={value}\n" for key, value in settings.items())
+    )
     after_restore = ["cluster", "after-restore", "--server-config", str(config)]
     with kstore_member(tmp_path, 1, zookeeper_of_its_own, kstore_settings(store)) as member:
         assert main(["remote", "init", store.as_uri(), "-b", bootstrap([member])]) == 0

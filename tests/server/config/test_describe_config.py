@@ -154,7 +154,7 @@ def test_kafkas_tool_shows_the_same_of_a_broker_and_a_topic(start_kafka: StartKa
 
     alter(cluster, "--entity-default")
     alter(this, "--entity-name", "1")
-    config = ServerConfig.from_file(str(broker.properties_file), ["kstore.durable=false"]).with_dynamic(cluster, this)
+    config = ServerConfig.from_file(str(broker.properties_file), ["kstore.defaults=kafka"]).with_dynamic(cluster, this)
     everything = ("--all", "--entity-name", "1")
     wait_until(  # a broker applies a change when it reads it from the metadata log
         lambda: "=200 " in described("brokers", *everything)["max.connections"],
