@@ -135,12 +135,12 @@ static int64_t plan_record(struct ks_plan *plan, const uint8_t *header, const st
         return KS_OK;
     if (ks_batch_has(header, KS_CONTROL))
         return plan_control_record(plan, header, record);
-    bool is_hidden = plan->is_aborted || plan->offset < plan->rules.log_start_offset;
-    if (is_hidden || record->key == NULL) {
-        plan->records_without_key += !is_hidden;
+    if (plan->is_aborted || plan->offset < plan->rules.log_start_offset) {
         ks_mark(&plan->marks, plan->number);
         return KS_OK;
     }
+    if (record->key == NULL)
+        return KS_OK;
     if (plan->only_looks_up)
         ks_key_map_look_up(&plan->map, &plan->marks, key);
     else if (!ks_key_map_put(&plan->map, &plan->marks, key))

@@ -1,6 +1,7 @@
 /* The plan of a compaction: reads batches, and marks the records to remove (ks_marks.h; Cleaner.java).
  *
- * A record is removed if it lies below the log start, was aborted, has no key, or a later record has its key.
+ * A record is removed if it lies below the log start, was aborted, or a later record has its key.
+ * Unlike in Kafka, a record without a key stays, because nothing has replaced it.
  * A tombstone, and a marker whose transaction has no batch left, first get a delete horizon (KIP-534). A
  * later cleaning removes them.
  *
@@ -77,7 +78,6 @@ struct ks_plan {
     /* The results for the log. */
     int64_t next_horizon;   /* the earliest one of the tombstones and markers that stay; INT64_MAX: none */
     bool has_bound_markers; /* a later cleaning may find them free */
-    int64_t records_without_key;
 };
 
 enum { KS_MAP_FULL = 1 };

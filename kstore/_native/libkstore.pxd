@@ -303,7 +303,6 @@ cdef extern from "ks_plan.h" nogil:
         int64_t offset
         int64_t next_horizon
         bint has_bound_markers
-        int64_t records_without_key
     int64_t ks_plan_batch(ks_plan *plan, const uint8_t *header)
     int64_t ks_plan_records(ks_plan *plan, const uint8_t *header, const uint8_t **p, const uint8_t *limit)
     int64_t ks_plan_batches(ks_plan *plan, const uint8_t **p, const uint8_t *limit)

@@ -279,10 +279,6 @@ cdef class Plan:
     def has_bound_markers(self):
         return self.c.has_bound_markers
 
-    @property
-    def records_without_key(self):
-        return self.c.records_without_key
-
 
 cdef int set_rules(Plan plan, rules) except -1:
     cdef list last = sorted(rules.last_batches), aborted = sorted(rules.aborted)

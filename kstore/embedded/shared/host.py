@@ -199,8 +199,7 @@ class SharedHost(Appender):
             return
         if any(record.key is None for record in batch.records()):
             raise InvalidRecordError(
-                f'another process has opened {self.root} with cleanup_policy="compact", so each record needs a key.'
-                " Compaction would remove this one"
+                f'another process has opened {self.root} with cleanup_policy="compact", so each record needs a key'
             )
 
     def hide_finished(self, offset: int) -> bool:

@@ -395,12 +395,9 @@ class LogCleaner:
             return
         self.stats = stats
         warn_of_small_segments(log)
-        if stats.records_without_key:
-            line = "%s: compaction has removed %d records without a key, which were written under another policy"
-            logger.warning(line, log.topic_partition, stats.records_without_key)
         logger.info(
             "%s: cleaned offsets %d to %d: kept %d of %d records, %d of %d bytes, map %d%% full, %d ms,"
-            " copied_bytes=%d scratch_bytes=%d%s",
+            " copied_bytes=%d scratch_bytes=%d",
             log.topic_partition,
             task.first_dirty_offset,
             stats.end_offset,
@@ -412,7 +409,6 @@ class LogCleaner:
             stats.elapsed_ms,
             stats.bytes_written,
             stats.scratch_bytes,
-            f"; {stats.records_without_key} records without a key were dropped" if stats.records_without_key else "",
         )
 
     def run_due(self, now_ms: int, monotonic_ms: int | None = None) -> int:

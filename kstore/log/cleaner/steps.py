@@ -43,7 +43,6 @@ class CleaningStats(NamedTuple):
     scratch_bytes: int
     records_read: int
     records_kept: int
-    records_without_key: int
     map_used: float
     next_horizon: int
     has_worked: bool

@@ -120,9 +120,9 @@ def test_record_without_a_key_is_refused_while_another_member_compacts(tmp_path,
             assert script.append("job") == 1
 
 
-def test_compaction_warns_of_records_without_a_key(tmp_path, caplog):
+def test_compaction_keeps_records_without_a_key(tmp_path):
     with open_shared(tmp_path) as script:
         script.append("job")
     with open_shared(tmp_path, cleanup_policy="compact") as service:
         service.compact()
-    assert "removed 1 records without a key" in caplog.text
+        assert [record.value for record in service.read()] == [b"job"]

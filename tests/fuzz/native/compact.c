@@ -13,7 +13,7 @@
 enum { MOST = 512, MOST_PIECES = 4, NOW = 1000, ABORTING_PRODUCER = 3, NO_KEY = 255 };
 enum flag { NEW_BATCH = 1, TOMBSTONE = 2, EXPIRED = 4, MARKER = 8, PRODUCER_SHIFT = 6 };
 
-/* `key` is -1 for a marker. `counts` is false for a record that is aborted or has no key. */
+/* `key` is -1 for a marker. `counts` is false for a record that is aborted. */
 struct fact {
     int key;
     bool counts, is_expired;
@@ -39,7 +39,7 @@ static uint8_t *build(uint8_t *p, const uint8_t *pairs, size_t count, struct fac
             int32_t value_size = pairs[2 * i + 1] & TOMBSTONE ? -1 : 1;
             int64_t body = ks_record_body_size(0, header.count, key_size, value_size, 0, 0);
             end = ks_record_write(end, (int32_t)body, 0, header.count, key, key_size, key, value_size, 0);
-            facts[i++] = (struct fact){is_marker ? -1 : key[8], key_size > 0 && producer != ABORTING_PRODUCER,
+            facts[i++] = (struct fact){is_marker ? -1 : key[8], producer != ABORTING_PRODUCER,
                                        value_size < 0 && (flags & EXPIRED)};
             header.last_offset_delta = header.count++;
         } while (i < count && !is_marker && !(pairs[2 * i + 1] & NEW_BATCH));
@@ -153,6 +153,8 @@ static void compare(const struct ks_compaction *c, const struct fact *facts, siz
     for (size_t i = 0; i < count; i++) {
         if (facts[i].key < 0)
             PROMISE(is_kept[i] || i < dirty);
+        else if (facts[i].key == NO_KEY)
+            PROMISE(is_kept[i] == facts[i].counts);
         else if (facts[i].counts && last[facts[i].key] == i)
             PROMISE(is_kept[i] == !(facts[i].is_expired && i < dirty));
         else /* a clean part is trusted to have each key once */

@@ -83,14 +83,14 @@ def test_batches_keep_their_place_and_their_other_records(log: PartitionLog) -> 
     ]
 
 
-def test_compaction_removes_records_without_a_key(make_log: MakeLog) -> None:
+def test_compaction_keeps_records_without_a_key(make_log: MakeLog) -> None:
     """A compacted log can have records without a key if they were written under the delete policy."""
     log = make_log(**COMPACT._replace(cleanup_policy=("delete",))._asdict())
-    write(log, [(None, b"x"), (b"k", b"y"), (None, b"z")])
+    write(log, [(None, b"x"), (b"k", b"old"), (b"k", b"y"), (None, b"z"), (None, None)])
     roll(log)
     log.update_config(COMPACT)
     clean(log)
-    assert items_of(log) == [(1, b"k", b"y")]
+    assert items_of(log) == [(0, None, b"x"), (2, b"k", b"y"), (3, None, b"z"), (4, None, None)]
 
 
 def test_reads_continue_after_a_range_that_was_compacted_away(log: PartitionLog) -> None:

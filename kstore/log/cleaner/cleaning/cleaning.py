@@ -167,7 +167,6 @@ class Cleaning:
             scratch_bytes=self._planning.scratch_bytes,
             records_read=sum(outcome.records for outcome in outcomes.values()),
             records_kept=sum(outcome.kept for outcome in outcomes.values()),
-            records_without_key=plan.records_without_key,
             map_used=self._planning.map_used,
             next_horizon=plan.next_horizon,
             has_worked=has_worked,
