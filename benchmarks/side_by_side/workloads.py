@@ -119,7 +119,7 @@ WORKLOADS = {
     "single-requests": Workload(single_requests, "us of CPU per request", lambda run: run.cpu_us_per_record, 0.35),
     "fetch-1k": Workload(fetch, "s of CPU per GB", lambda run: run.cpu_per_gb, 0.8),
     "fetch-cubic": Workload(partial(fetch, control="cubic"), "s of CPU per GB", lambda run: run.cpu_per_gb, 0.6),
-    "fetch-disk": Workload(partial(fetch, is_cold=True), "s of CPU per GB", lambda run: run.cpu_per_gb, 0.9),
+    "fetch-disk": Workload(partial(fetch, is_cold=True), "s of CPU per GB", lambda run: run.cpu_per_gb, 1.2),
 }
 NAMES = tuple(WORKLOADS)
 

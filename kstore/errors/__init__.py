@@ -161,9 +161,8 @@ class JobLostError(KstoreError):
 class CorruptRecordError(RetriableError):
     """Data does not match its checksum or its lengths.
 
-    An append refuses such data, and the library verifies the records that it returns. If a batch is damaged after it
-    was stored, a broker sends it as it is until it has found the damage, and relies on clients to verify it
-    (`check.crcs`).
+    An append refuses such data, and the library verifies the records that it returns. A broker verifies those
+    that it reads from the disk for a consumer.
     """
 
     code = 2

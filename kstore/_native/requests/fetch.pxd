@@ -65,6 +65,8 @@ cdef class Fetch(Waiter):
     cdef int64_t number
     cdef int64_t size
     cdef int64_t archived_size
+    # The size of the records that were not fresh, including those that a thread has to read first.
+    cdef int64_t checked_size
     # The warm-ups of partitions that would have to wait for the disk, or None. These partitions have no result.
     cdef readonly list uncached
     # True after an error, a diverging epoch, or records of an old segment: these do not wait for more bytes.
@@ -105,7 +107,7 @@ cdef class Fetch(Waiter):
     cdef bint read_archive(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_accepted(self, PartitionCore partition, FetchPartition wanted) except -1
     cdef int on_out_of_range(self, PartitionCore partition, FetchPartition wanted, object error) except -1
-    cdef int on_read(self, FetchData data, int64_t room, bint wait) except -1
+    cdef int on_read(self, LogCore log, FetchData data, int64_t room, bint wait) except -1
     cdef bint is_throttled(self, PartitionCore partition) except -1
     cdef int on_timeout(self) except -1
     cdef int count(self, SessionTopic topic) except -1

@@ -1,10 +1,13 @@
 from abc import abstractmethod
 
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
+from kstore._native.log.log import FetchData
 from kstore._native.network.connection import Request
 from kstore._native.requests.fetch_session import FetchPartition
 from kstore._native.requests.grants import Grants
+from kstore._native.storage.file_records import FileSlice
 from kstore.errors import KafkaError, OffsetOutOfRangeError
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.replica.partition import Partition
 from kstore.server.context import Context
@@ -64,6 +67,12 @@ class FetchHandlerCore:
         lists_aborted: bool,
     ) -> FetchResult:
         """The result for a consumer whose offset may be in remote storage."""
+
+    @abstractmethod
+    def intact_records(
+        self, log: PartitionLog, data: FetchData, end_offset: int, is_cut: bool, is_first: bool, wait: bool
+    ) -> FileSlice | bytes:
+        """The part of a read that a consumer may get, if its records are not fresh."""
 
     @abstractmethod
     def has_archived_result(self, request: Request, partition: Partition, wanted: FetchPartition) -> bool:

@@ -2,6 +2,7 @@ from collections.abc import Iterator
 from typing import final
 
 from kstore._native.batches.batch import RecordBatch
+from kstore._native.storage.file import FileHandle
 from kstore.errors import CorruptRecordError
 
 @final
@@ -48,3 +49,7 @@ class SegmentScan(Iterator[RecordBatch]):
     @property
     def error(self) -> CorruptRecordError | None: ...
     def __next__(self) -> RecordBatch: ...
+
+def intact_size(
+    handle: FileHandle, path: str, start: int, size: int, offset: int, end_offset: int, is_cut: bool
+) -> tuple[int, bool]: ...

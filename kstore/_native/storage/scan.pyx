@@ -7,7 +7,9 @@ cimport cython
 from cpython.bytearray cimport PyByteArray_AS_STRING
 from cpython.ref cimport Py_REFCNT
 from libc.stdint cimport int64_t, uint8_t, uint32_t
+from libc.stdlib cimport free
 from libc.string cimport memcpy
+from posix.stdlib cimport posix_memalign
 
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
 
@@ -32,6 +34,7 @@ from kstore._native.libkstore cimport (
     KS_ETRUNCATED,
     ks_batch_last_offset,
     ks_batch_size,
+    ks_crc32c,
     ks_file_read,
     ks_load16,
     ks_load32,
@@ -47,6 +50,18 @@ from kstore._native.status cimport raise_status
 
 cdef enum:
     EXTENTS = 512
+    # The CRC is computed while the copied bytes are still in the processor's cache.
+    WINDOW_BYTES = 128 * 1024
+    # Some processors copy several times faster between aligned places.
+    WINDOW_ALIGNMENT = 4096
+
+# The bytes of a file from `start` to `end`, which lie in `data`. Nothing is read from `limit` on.
+cdef struct Window:
+    int fd
+    uint8_t *data
+    int64_t start
+    int64_t end
+    int64_t limit
 
 
 cdef RecordBatch read_batch(FileHandle handle, str path, int64_t position, int64_t size, bint wait):
@@ -348,3 +363,68 @@ cdef class SegmentScan:
         if status == KS_EMAGIC:
             raise self.error
         return False
+
+
+def intact_size(
+    FileHandle handle not None, str path, int64_t start, int64_t size, int64_t offset, int64_t end_offset, bint is_cut
+):
+    """(size of the intact batches at the start of a range, whether damage follows them). Raises OSError.
+
+    The range was read for `offset`, and has only offsets below `end_offset`. No CRC covers a base offset, so a batch
+    after a gap counts only if it does not overlap the next one. If the range `is_cut` by a limit on its size, such a
+    last batch is left to the next read.
+    """
+    cdef Window window = Window(handle.fd, NULL, start, start, start + size)
+    cdef int64_t status, base_offset = 0, last_offset = 0, position = start, confirmed = start
+    if posix_memalign(<void **> &window.data, WINDOW_ALIGNMENT, WINDOW_BYTES):
+        raise MemoryError
+    with nogil:
+        while True:
+            status = check_batch(&window, position, &base_offset, &last_offset)
+            if status <= 0:
+                break
+            if not 0 <= base_offset <= last_offset < end_offset or (position > start and base_offset < offset):
+                status = 0
+                break
+            confirmed = position if position > start and base_offset > offset else position + status
+            position, offset = position + status, last_offset + 1
+    free(window.data)
+    if status < 0 and status != KS_ETRUNCATED:
+        raise_status(status, path)
+    return (position if position == start + size and not is_cut else confirmed) - start, status == 0
+
+
+cdef int64_t check_batch(Window *window, int64_t start, int64_t *base_offset, int64_t *last_offset) noexcept nogil:
+    """The size of the batch at `start`. 0 if it is damaged, KS_ETRUNCATED if it ends after the limit, or -errno."""
+    cdef int64_t status = move_window(window, start, KS_BATCH_HEADER_SIZE)
+    if status < 0:
+        return status
+    cdef const uint8_t *header = window.data + (start - window.start)
+    cdef int64_t size = ks_batch_size(header, window.limit - start)
+    if size < 0:
+        return size if size == KS_ETRUNCATED else 0
+    base_offset[0], last_offset[0] = ks_load64(header + KS_BATCH_BASE_OFFSET), ks_batch_last_offset(header)
+    cdef uint32_t crc = 0, stored = <uint32_t> ks_load32(header + KS_BATCH_CRC)
+    cdef int64_t count, position = start + KS_BATCH_ATTRIBUTES
+    while position < start + size:
+        status = move_window(window, position, 1)
+        if status < 0:
+            return status
+        count = min(window.end, start + size) - position
+        crc = ks_crc32c(crc, window.data + (position - window.start), count)
+        position += count
+    return size if crc == stored else 0
+
+
+cdef int64_t move_window(Window *window, int64_t position, int64_t size) noexcept nogil:
+    """Lets the window contain `size` bytes from `position` on. Returns 0, KS_ETRUNCATED or -errno."""
+    cdef int64_t count, start = position - position % WINDOW_ALIGNMENT
+    if position + size <= window.end:
+        return 0
+    if position + size > window.limit:
+        return KS_ETRUNCATED
+    count = ks_file_read(window.fd, window.data, min(<int64_t> WINDOW_BYTES, window.limit - start), start, True)
+    if count < 0:
+        return count
+    window.start, window.end = start, start + count
+    return 0 if position + size <= window.end else <int64_t> KS_ETRUNCATED

@@ -114,7 +114,7 @@ def check_gap(log: LogState, segment: Segment, offset: int, found: BatchPosition
     """
     try:
         if not segment.damaged_ranges:  # Otherwise all its other batches were checked.
-            _check_before(segment, offset, segment.size if found is None else found.position, wait)
+            check_before(segment, offset, segment.size if found is None else found.position, wait)
             _check_after(log, segment, found, wait)
     except (CorruptRecordError, UnsupportedForMessageFormatError) as error:
         raise on_failed_read(log, segment.base_offset, segment.corruption_error(error)) from error
@@ -150,7 +150,8 @@ def _check_after(log: LogState, segment: Segment, found: BatchPosition | None, w
             raise CorruptRecordError(f"the batch at offset {found.base_offset} overlaps the next one")
 
 
-def _check_before(segment: Segment, offset: int, end: int, wait: bool) -> None:
+def check_before(segment: Segment, offset: int, end: int, wait: bool) -> None:
+    """Raises CorruptRecordError unless the last batches before the position `end` are intact and below `offset`."""
     _, start = segment._offsets(wait).lookup(offset - 1, wait)
     if not 0 < end - start <= MAX_CHECKED_BYTES:
         return

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from kstore._native.log.log import FetchData
+from kstore._native.storage.file_records import FileRecords
 from kstore.errors import CorruptRecordError, NotCachedError
 from kstore.log.partition.log_state import LogState
 from kstore.log.segment.page_cache_warmup import DetachedLogDir, WarmupSegments
@@ -103,6 +104,9 @@ def _offset_of_max_timestamp(log: LogState, wait: bool) -> TimestampAndOffset | 
 
 def attach_warmup(log: LogState, error: NotCachedError, read: Callable[..., object], *arguments: int) -> None:
     """Sets `error.warmup` to a call of `read` on a view of this log, for another thread."""
+    for segment in log.segments:
+        if isinstance(records := segment._records, FileRecords):
+            records.end_freshness()
     error.warmup = partial(_read_view, warmup_view(log), read, *arguments)
 
 

@@ -8,10 +8,12 @@ current leader. Kafka: KafkaApis.handleFetchRequest, ReplicaManager.readFromLog,
 """
 
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
+from kstore._native.log.log import FetchData
 from kstore._native.network.connection import PENDING, Request
 from kstore._native.requests.fetch import Fetch, FetchHandlerCore
 from kstore._native.requests.fetch_session import FULL_CHECK_MS, FetchPartition
 from kstore._native.requests.grants import Grants
+from kstore._native.storage.file_records import FileSlice
 from kstore.cluster.access.acl import CLUSTER_NAME
 from kstore.errors import (
     NONE,
@@ -21,6 +23,8 @@ from kstore.errors import (
     OffsetOutOfRangeError,
     UnknownTopicIdError,
 )
+from kstore.log.partition.intact_reads import intact_records
+from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.segment.damaged_range import AwaitsRepairError, UnjudgedGapError
 from kstore.log.segment.page_cache_warmup import Warmup
 from kstore.model import BEYOND_LOG_END
@@ -110,6 +114,13 @@ class FetchHandler(FetchHandlerCore):
         fail_request(request, error)
 
     # --- old records ---
+
+    def intact_records(
+        self, log: PartitionLog, data: FetchData, end_offset: int, is_cut: bool, is_first: bool, wait: bool
+    ) -> FileSlice | bytes:
+        return intact_records(
+            log, data, end_offset, self.context.cold_reads.load, is_cut=is_cut, is_first=is_first, wait=wait
+        )
 
     def respond_when_cached(self, fetch: Fetch, max_wait_ms: int) -> object:
         """Lets a thread read the missing data into the page cache (`waiting/cold_reads.py`). Returns PENDING."""

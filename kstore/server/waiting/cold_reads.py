@@ -7,6 +7,7 @@ handler tries again. These threads only read. Fsyncs, which producers wait for, 
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
 
+from kstore._native.storage.file_records import FileSlice
 from kstore.log.segment.page_cache_warmup import Warmup, warm_page_cache
 from kstore.server.lazy_threads import LazyThreads
 
@@ -24,6 +25,11 @@ class ColdReads(LazyThreads):
     def __init__(self, loop: AbstractEventLoop) -> None:
         super().__init__("cold-read", THREADS)
         self._loop = loop
+
+    def load(self, records: FileSlice) -> None:
+        """Runs in one of the threads. Another one reads ahead while the loop checks and sends these records."""
+        if records.warm(0, records.size):
+            self._loop.call_soon_threadsafe(self.submit, records.read_ahead)
 
     async def until_found(
         self, missing: Sequence[Warmup | None], attempt: Attempt, *, is_wanted: Callable[[], bool]
