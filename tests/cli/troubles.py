@@ -63,6 +63,7 @@ def hang_transaction(cluster, _monkeypatch):
 def delay_deletion(cluster, _monkeypatch):
     for node in cluster.all:
         first = cluster.log(node).segments.first
+        cluster.log(node).opened_ms -= YEAR_MS
         first.was_loaded, first._rolling_timestamp = True, node.context.clock.now_ms() - YEAR_MS
 
 

@@ -82,9 +82,14 @@ def cleaner_class() -> "type[LogCleaner]":
 
 
 def _take_unlinks(log_dir: LogDir, is_due: Callable[[DeletedFiles], bool]) -> list[Work]:
-    work: list[Work] = [UnlinkWork(log_dir, files) for files in log_dir.files_to_unlink if is_due(files)]
-    if work:
-        log_dir.files_to_unlink[:] = [files for files in log_dir.files_to_unlink if not is_due(files)]
+    work: list[Work] = []
+    kept = []
+    for files in log_dir.files_to_unlink:
+        if is_due(files) and not files.is_needed():
+            work.append(UnlinkWork(log_dir, files))
+        else:
+            kept.append(files)
+    log_dir.files_to_unlink[:] = kept
     return work
 
 
@@ -124,6 +129,7 @@ class LogManager(LogTable):
         node_id: int = -1,
         recovery_threads: int = 0,
         retention_check_ms: int = 300_000,
+        first_retention_ms: int | None = None,
         flush_check_ms: int = 0,
         flush_checkpoint_ms: int = 60_000,
         start_offset_checkpoint_ms: int = 60_000,
@@ -180,6 +186,7 @@ class LogManager(LogTable):
             "idle_segments": IDLE_SEGMENTS_MS,
             "full_disk": FULL_DISK_RETENTION_MS,
         }
+        self.first_retention_ms = retention_check_ms if first_retention_ms is None else first_retention_ms
         self._due: dict[str, int] = {}
 
     def add_cleaner(self) -> None:
@@ -201,6 +208,7 @@ class LogManager(LogTable):
         work: list[Work] = []
         if not self._due:
             self._due = {name: monotonic_ms + interval for name, interval in self._intervals.items()}
+            self._due["retention"] = monotonic_ms + self.first_retention_ms
         if self._is_due("producers", monotonic_ms):
             for log in self._producer_agenda.due_logs(now_ms, monotonic_ms):
                 with isolated("%s: expiring producers", log.topic_partition):

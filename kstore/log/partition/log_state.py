@@ -37,6 +37,7 @@ class LogState(LogCore):
         "gap_offset",
         "generation",
         "last_flush_ms",
+        "opened_ms",
         "partial_ms",
         "recovered_from_crash",
         "retention_due_ms",
@@ -53,6 +54,8 @@ class LogState(LogCore):
         self.topic_partition = options.topic_partition
         # None until a topic id is assigned, then never changed.
         self.topic_id = loaded.topic_id
+        # When this process loaded or created the log.
+        self.opened_ms = options.now_ms
 
         # --- contents: appended to by LogCore, removed from by partition_log ---
         # Never empty. Base offsets increase.

@@ -75,11 +75,12 @@ DISK_FAILURE_ERRNOS = (
 
 
 class DeletedFiles(NamedTuple):
-    """Renamed files that are to be unlinked after `delay`."""
+    """Renamed files that are to be unlinked after `delay`, but not while `is_needed` returns true."""
 
     directory: Directory
     names: list[str]
     delay: Delay
+    is_needed: Callable[[], bool] = lambda: False
 
     @property
     def due_ms(self) -> int:
@@ -125,8 +126,10 @@ class LogDir(LogDirCore):
         "has_lost_batches",
         "has_remote_storage",
         "has_single_log",
+        "has_stored_starts",
         "is_in_cluster",
         "is_of_library",
+        "journaled_offsets",
         "keeps_segments",
         "may_have_lost_pages",
         "measured_round",
@@ -134,6 +137,7 @@ class LogDir(LogDirCore):
         "partition_dirs_created",
         "partition_dirs_synced",
         "path",
+        "refuses_losses",
         "replayed_segments",
         "to_check",
         "unflushed_partitions",
@@ -146,6 +150,10 @@ class LogDir(LogDirCore):
         self.has_lost_batches = False
         # True if a broker in a cluster cannot prove that its machine has kept the unflushed data.
         self.may_have_lost_pages = False
+        # True if the last process kept rule start-before-unlink, so that retention explains no higher log start.
+        self.has_stored_starts = False
+        # True in a standalone broker, which loads no log that is known to lack records (`partition/known_loss.py`).
+        self.refuses_losses = False
         # True if other brokers may have copies that repair damage.
         self.is_in_cluster = False
         # True in a broker that can read the archives of its tiered logs.
@@ -177,6 +185,8 @@ class LogDir(LogDirCore):
         self.journal: DirectoryJournal | None = None
         # The paths of the segments that a replay of the journal has synced at this start.
         self.replayed_segments: set[str] = set()
+        # For each partition in that journal, an offset below which all records were durable.
+        self.journaled_offsets: dict[TopicPartition, int] = {}
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}

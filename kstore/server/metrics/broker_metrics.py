@@ -28,7 +28,7 @@ from kstore.server.metrics.share_metrics import share_metrics
 from kstore.server.metrics.stall_metrics import stall_metrics
 from kstore.server.metrics.transaction_metrics import partition_transactions, transaction_metrics
 from kstore.server.network.listener import Listeners
-from kstore.server.responses.problems import deletion_grace_ms
+from kstore.server.responses.problems import late_from_ms
 from kstore.server.topic_stats import TopicTraffic
 
 TRAFFIC: tuple[tuple[str, str, Callable[[TopicTraffic], int]], ...] = (
@@ -220,7 +220,7 @@ def cleaner(context: Context) -> Iterator[Metric]:
 
 def late_logs(context: Context) -> Metrics:
     """The logs that still have data after its deadline, and the intervals of the checks (guarantees, section 7)."""
-    manager, now_ms, grace_ms = context.replicas.logs, context.clock.now_ms(), deletion_grace_ms(context)
+    manager, now_ms = context.replicas.logs, context.clock.now_ms()
     text = "Time since a partition should have removed data; only for late partitions"
     delays = Series("kstore_deletion_delay_seconds", text)
     late, compaction_ms = 0, now_ms
@@ -230,13 +230,13 @@ def late_logs(context: Context) -> Metrics:
             continue
         deadlines = manager.cleaner.deadlines(log)
         compaction_ms = min(compaction_ms, deadlines.compaction)
-        if min(deadlines) + grace_ms >= now_ms:
+        if late_from_ms(context, log, min(deadlines)) >= now_ms:
             continue
         late += 1
         for kind, deadline_ms in deadlines._asdict().items():
-            if deadline_ms + grace_ms < now_ms:
+            if (late_ms := late_from_ms(context, log, deadline_ms)) < now_ms:
                 labels = labels_of(topic=key.topic, partition=key.partition, kind=kind)
-                delays.add(labels, (now_ms - deadline_ms - grace_ms) / 1000)
+                delays.add(labels, (now_ms - late_ms) / 1000)
     yield gauge("kstore_late_deletion_partitions", "Partitions with data that should be removed by now", late)
     yield delays
     yield gauge(

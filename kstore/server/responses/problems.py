@@ -177,13 +177,18 @@ def hanging_transactions(context: Context, log: PartitionLog) -> Iterator[Proble
             yield problem
 
 
-def deletion_grace_ms(context: Context) -> int:
-    """The intervals of the checks, which section 7 of the guarantees adds to each deadline."""
-    return context.config.log_retention_check_interval_ms + context.config.log_cleaner_backoff_ms
+def late_from_ms(context: Context, log: PartitionLog, deadline_ms: int) -> int:
+    """Adds the intervals of the checks to a deadline (section 7 of the guarantees).
+
+    They count only while this broker has the log, because it could delete nothing before.
+    """
+    interval_ms = context.config.log_retention_check_interval_ms
+    first_check_ms = log.opened_ms + max(interval_ms, context.replicas.logs.first_retention_ms)
+    return max(deadline_ms + interval_ms, first_check_ms) + context.config.log_cleaner_backoff_ms
 
 
 def _late_deletions(context: Context, log: PartitionLog) -> Iterator[Problem]:
     deadlines = context.replicas.logs.cleaner.deadlines(log)
-    if (due_ms := min(deadlines) + deletion_grace_ms(context)) < context.clock.now_ms():
+    if (due_ms := late_from_ms(context, log, min(deadlines))) < context.clock.now_ms():
         name = deadlines._fields[deadlines.index(min(deadlines))]
         yield _in_log(ProblemKind.LATE_DELETION, log, due_ms, name.replace("_", " "))

@@ -184,6 +184,21 @@ def test_late_log_is_counted_and_named(start_broker, kind, config):
     broker.wait_for(lambda app: late_after(app, 15) == (0, None))
 
 
+def test_time_in_which_the_broker_was_off_makes_no_deletion_late(start_broker):
+    clock = ManualClock()
+    with (broker := start_broker(clock=clock)).connect() as client:
+        client.create_topic("old", retention_ms="1000", segment_ms="1000")
+        client.produce("old", batch(b"x", timestamp=clock.now_ms()))
+    broker.stop()
+    clock.advance(seconds=30 * 86_400)
+    broker = start_broker(clock=clock)
+    samples = broker.call(lambda app: by_name(collect(app.context, app.listeners)))
+    assert samples["kstore_late_deletion_partitions", ()] == 0
+    broker.wait_for(lambda app: bool(app.logs._due))
+    clock.advance(seconds=30)  # log.initial.task.delay.ms
+    broker.wait_for(lambda app: app.logs.logs["old", 0].log_start_offset == 1)
+
+
 def test_metrics_count_partitions_by_state(broker, client, ask):
     before = ask("kafka_server_replicamanager_partitioncount") or 0
     client.create_topic("three", 3)
