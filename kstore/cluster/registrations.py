@@ -21,6 +21,7 @@ class Registration(NamedTuple):
     is_fenced: bool
     is_shutting_down: bool
     log_dirs: frozenset[bytes]  # the ones that are online
+    id: bytes = b""  # chosen by the broker
 
     @property
     def is_active(self) -> bool:
@@ -51,7 +52,8 @@ def _registered(record: RegisterBrokerRecord) -> Registration:
         for each in record.end_points
     )
     broker = BrokerImage(record.broker_id, endpoints, record.rack, record.broker_epoch)
-    return Registration(broker, record.fenced, record.in_controlled_shutdown, frozenset(record.log_dirs))
+    log_dirs = frozenset(record.log_dirs)
+    return Registration(broker, record.fenced, record.in_controlled_shutdown, log_dirs, record.incarnation_id)
 
 
 def _changed(before: Registration, change: BrokerRegistrationChangeRecord) -> Registration:
@@ -61,4 +63,5 @@ def _changed(before: Registration, change: BrokerRegistrationChangeRecord) -> Re
         change.fenced > 0 if change.fenced else before.is_fenced,
         before.is_shutting_down or change.in_controlled_shutdown > 0,
         frozenset(change.log_dirs) or before.log_dirs,
+        before.id,
     )

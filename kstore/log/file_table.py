@@ -16,6 +16,8 @@ LOG_START_OFFSET_CHECKPOINT = "log-start-offset-checkpoint"
 HIGH_WATERMARK_CHECKPOINT = "replication-offset-checkpoint"
 CLEANER_OFFSET_CHECKPOINT = "cleaner-offset-checkpoint"
 INCARNATION_FILE = ".kstore_incarnation"
+STAMP_FILE = ".kstore_stamp"
+LOST_FILE = ".kstore_lost"
 KEEP_FILE = ".kstore_keep"
 DEFAULTS_FILE = ".kstore_defaults"
 RESERVE_FILE = ".kstore_reserve"
@@ -110,6 +112,17 @@ FILES = {
             "in a cluster, proves that the broker has lost no records since it last registered",
             "the broker is treated as after a crash of the machine. Under KRaft controllers, `.kafka_cleanshutdown`"
             " also serves as proof",
+        ),
+        KnownFile(
+            STAMP_FILE,
+            "in a cluster, a number that shows whether the directory is [an old copy](../cluster/restore.md"
+            "#restore-one-broker-of-a-cluster)",
+            "the broker is treated as one that has lost data",
+        ),
+        KnownFile(
+            LOST_FILE,
+            "the partitions that a standalone broker [has not found](startup-checks.md#a-standalone-broker)",
+            "the next startup may create them again, without their records",
         ),
         KnownFile(
             KEEP_FILE,

@@ -193,8 +193,9 @@ class ReplicaManager:
         return partition
 
     def _go_offline(self, topic_partition: TopicPartition, error: Exception) -> tuple[Effect, ...]:
-        logger.error("%s: offline: %s", topic_partition, error)
-        return self.take_offline([topic_partition], str(error))
+        reason = self.logs.offline.get(topic_partition, str(error))
+        logger.error("%s: offline: %s", topic_partition, reason)
+        return self.take_offline([topic_partition], reason)
 
     def stop(self, topic_partition: TopicPartition) -> tuple[Effect, ...]:
         """Ends the role of this replica and keeps the log."""

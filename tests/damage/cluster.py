@@ -15,6 +15,7 @@ from unittest.mock import patch
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from kstore.errors import KafkaError
+from kstore.log.file_table import STAMP_FILE
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.repair.patch import SegmentWriter
 from kstore.log.storage.directory import DiskDirectory
@@ -206,7 +207,9 @@ class Cluster(ExitStack):
             yield images
 
     def start_from(self, node: Node, image: Path) -> None:
+        """As if the broker had been killed then, so that the cluster would know no later stamp."""
         node.stop()
+        shutil.copy(Path(node.path, STAMP_FILE), image)
         shutil.rmtree(node.path)
         shutil.copytree(image, node.path)
         self.nodes.start(node)

@@ -62,6 +62,7 @@ LOSSES: dict[str, Slip] = {
     "partition and checkpoints removed": remove_partition_and_checkpoints,
     "partition emptied": remove("*"),
     "first segment removed": lambda partition: segments(partition)[0].unlink(),
+    "first segment removed with its indexes": lambda partition: remove(f"{segments(partition)[0].stem}.*")(partition),
     "middle segment removed": remove_middle_segment,
     "last segment removed": lambda partition: segments(partition)[-1].unlink(),
     "last segment removed with its indexes": lambda partition: remove(f"{segments(partition)[-1].stem}.*")(partition),

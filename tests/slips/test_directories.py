@@ -167,7 +167,16 @@ def test_replica_that_has_lost_records_does_not_lead(site, name):
     assert_others_repair_it(site)
 
 
-@cases(CLUSTERS, ["partition removed", "middle segment removed", "last segment removed", "directory emptied"])
+@cases(
+    CLUSTERS,
+    [
+        "partition removed",
+        "first segment removed with its indexes",
+        "middle segment removed",
+        "last segment removed",
+        "directory emptied",
+    ],
+)
 def test_killed_replica_that_has_lost_records_does_not_lead(site, name):
     site.stop_at_the_worst_moment(is_killed=True)
     LOSING[name](site)
@@ -207,9 +216,15 @@ def test_directory_that_looks_whole_does_not_lead(site, name):
         if name == "crash of the machine":
             (disk.with_name(f"{disk.name}.copy") / ".kafka_cleanshutdown").unlink()
             shutil.copy(disk / ".kstore_incarnation", copy)
+            shutil.copy(disk / ".kstore_stamp", copy)
         swap(disk, disk.with_name(f"{disk.name}.copy"))
     if name == "crash of the machine":
         victim.reboot()
+    else:
+        assert not victim.tries_to_start()
+        assert "after-snapshot" in victim.log_tail(1)
+        for disk in victim.disks:
+            (disk / ".kstore_stamp").unlink()
     victim.start(90)
     assert_others_repair_it(site)
 

@@ -24,7 +24,7 @@ from kstore.embedded.verifying.files import directory_names
 from kstore.errors import UnknownTopicOrPartitionError
 from kstore.log.dirs.dir_lock import DirLock
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
-from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
+from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES, STAMP_FILE
 from kstore.log.partition.leader_epoch import EpochEndOffset
 from kstore.log.producers.producer_snapshots import CorruptSnapshotError, decode_snapshot
 from kstore.log.segment.gap_verdict import stored_facts
@@ -257,6 +257,10 @@ def _carry_out(roots: Sequence[str], steps: Sequence[Step]) -> None:
             if step.action is Action.REMOVE:
                 removed.append(target)
     for root in roots:
+        fsync_directory(root)
+    for root in roots:  # Only now may the broker start.
+        with suppress(FileNotFoundError):
+            os.remove(os.path.join(root, STAMP_FILE))
         fsync_directory(root)
     for path in removed:
         shutil.rmtree(path)

@@ -106,6 +106,12 @@ class StoredLog:
         names = [name for name in self.directory.names() if not name.endswith(TXN_INDEX_SUFFIX)]
         return removed_segments(names, self.start_offset)
 
+    def lost_head(self) -> range:
+        """The offsets of oldest segments that were removed with their indexes. Only a clean stop proves that."""
+        if self._writer is not Writer.CLOSED or not self.segments or not (first := self.segments[0]).epochs:
+            return range(0)
+        return range(max(first.epochs[0].start_offset, self.start_offset), first.base_offset)
+
     def records_at(self, offsets: Sequence[int]) -> dict[int, set[object]]:
         """For sorted offsets. One of them has several records if a base offset is damaged."""
         found: dict[int, set[object]] = {}

@@ -36,6 +36,8 @@ CHANGE_PREFIX = "/config/changes/config_change_"
 HANDOVER = "/kstore_handover_"
 # Only kstore has this: the id of the broker that has left the cluster because of a hung disk.
 STALLED = "/kstore_stalled"
+# Only kstore has these: a child for each broker, with the stamp of its log directories (kstore/log/dirs/stamp.py).
+STAMPS = "/kstore_stamps"
 
 # Each broker creates the missing ones of these (ZkData.PersistentZkPaths).
 PERSISTENT = (

@@ -24,6 +24,7 @@ Each log directory has `.kstore_incarnation`, which Kafka ignores:
     closed=true          no record was written since a clean shutdown; it replaces `.kafka_cleanshutdown` in a start
     registration=...     the id that the process sent to KRaft controllers
     pending=true         the response to that registration is not stored yet
+    stores.starts=true   the process stores a log's start before it unlinks segments (rule start-before-unlink)
 """
 
 import logging
@@ -33,6 +34,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from kstore.log.dirs.meta_properties import parse_properties
+from kstore.log.dirs.stamp import NO_STAMP, begin_stamps, registration_id
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, INCARNATION_FILE, META_PROPERTIES
 from kstore.log.storage.checkpoint_file import read_file, replace_file
 from kstore.log.storage.log_dir import TRANSIENT_ERRNOS, LogDir
@@ -74,12 +76,12 @@ class Incarnation:
         self._boot_id = boot_id
         self._lock_ids = lock_ids
         self._proofs: dict[LogDir, Proof] = {}
-        # The ids after a loss. They are the same for each attempt to register.
-        self._fresh = Claim(uuid_to_text(random_uuid()), NO_EPOCH, uuid_to_text(random_uuid()))
-        self._registration = uuid_to_text(random_uuid())
 
-    def keep(self) -> None:
-        """Reads the proofs, and stores those of a clean shutdown, because loading removes Kafka's file."""
+    def keep(self, known_stamp: int = NO_STAMP) -> None:
+        """Reads the proofs, and stores those of a clean shutdown, because loading removes Kafka's file.
+
+        Raises ConfigError if the directories are older than the stamp that the cluster knows.
+        """
         for log_dir in self._log_dirs:
             try:
                 is_formatted = log_dir.failure is None and os.path.exists(f"{log_dir.path}/{META_PROPERTIES}")
@@ -89,6 +91,10 @@ class Incarnation:
             except OSError as error:
                 self._proofs[log_dir] = Proof()
                 log_dir.fail("reading its incarnation", error)
+        self.stamp = begin_stamps(self._log_dirs, known_stamp)
+        # The ids after a loss. They are the same for each attempt to register.
+        self._fresh = Claim(uuid_to_text(random_uuid()), NO_EPOCH, registration_id(self.stamp))
+        self._registration = registration_id(self.stamp)
 
     def _keep(self, log_dir: LogDir) -> Proof:
         marker = read_file(os.path.join(log_dir.path, CLEAN_SHUTDOWN_FILE))
@@ -138,6 +144,7 @@ class Incarnation:
             )
         proof = Proof(claim.incarnation, len(self._log_dirs), broker_epoch, registration=claim.registration)
         for log_dir in self._log_dirs:
+            log_dir.has_stored_starts = not log_dir.space.was_refused  # Loading has stored them.
             self._write(log_dir, proof)
 
     def _read(self, log_dir: LogDir, *, has_marker: bool) -> Proof:
@@ -147,6 +154,7 @@ class Incarnation:
         if content is None:
             return Proof()
         found = parse_properties(content.decode("latin-1"))
+        log_dir.has_stored_starts = found.get("stores.starts") == "true"
         try:
             proof = _parse(found)
         except ValueError as error:
@@ -168,6 +176,7 @@ class Incarnation:
             "closed": str(proof.is_closed).lower(),
             "registration": proof.registration,
             "pending": str(proof.is_pending).lower(),
+            "stores.starts": str(log_dir.has_stored_starts).lower(),
         }
         if log_dir.failure is None:
             _replace(log_dir, "".join(f"{key}={value}\n" for key, value in values.items()).encode())

@@ -236,6 +236,7 @@ class LogDirLoader:
             is_durable=found.clean_shutdown,
             marks_gap=marks_gap,
             first_dirty_offset=found.first_dirty_offset,
+            durable_offset=found.high_watermark if found.config.flush_messages == 1 else 0,
         )
 
     def _open_and_check(self, found: PartitionDir) -> PartitionLog:

@@ -45,6 +45,7 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
         if fit.misfit is not None:
             misfits.add(f"{log.name}: {fit.misfit}")
         if not contents.is_outdated:
+            log_dir.journaled_offsets[log.name] = max((run.first_offset for run in log.runs), default=0)
             for path, runs in groupby(fit.runs, log.segment_path):
                 if fit.is_lacking or not is_on_disk:
                     _rewrite(path, list(runs))

@@ -1,2 +1,2 @@
 """The log of one partition, in dependency order: append, leader_epoch, retention, durability, load_options, gaps,
-recovery, loading, log_state, flush_job, flush, rolling, log_reader, damage, partition_log."""
+known_loss, recovery, loading, log_state, flush_job, flush, rolling, log_reader, damage, intact_reads, partition_log."""

@@ -4,14 +4,20 @@ The end of such a log is right, so replication would never fetch the missing rec
 of the segment into `.kstore_gap`. A follower truncates its log there, and fetches the rest again. It fetches a
 compacted log as a whole, because the leader may have removed the tombstones of earlier values (rule one-source). A
 leader keeps its log, because no better one was elected (rule complete-data).
+
+The oldest segment may have been removed with its indexes. The first leader epoch still has the old start of the log
+then (rule start-before-unlink). An empty segment keeps that start, or the followers of this log would delete those
+records too.
 """
 
 import logging
+from contextlib import closing, suppress
 
+from kstore.errors import KafkaError
 from kstore.log.file_table import COPY_FILE, GAP_FILE
-from kstore.log.partition.leader_epoch import EpochEntry
+from kstore.log.partition.leader_epoch import EpochEntry, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
-from kstore.log.storage.checkpoint_file import INT_MAX
+from kstore.log.storage.checkpoint_file import INT_MAX, CorruptCheckpointError
 from kstore.log.storage.copy_mark import CopyMark
 from kstore.log.storage.directory import (
     DELETED_SUFFIX,
@@ -76,12 +82,40 @@ def mark_gap(directory: Directory, names: list[str], removed: list[int]) -> int:
 def removed_head(options: LoadOptions, epochs: list[EpochEntry], first_base_offset: int) -> list[int]:
     """The former start of a log whose oldest segments were removed with their indexes, or nothing.
 
-    A clean stop stores the start as that of the first epoch. After a crash, retention may explain the difference.
+    The first epoch has the stored start. After a crash of a process that stored it only at a clean stop, retention may
+    explain the difference.
     """
-    if not options.clean_shutdown or not epochs:
+    if not (options.clean_shutdown or options.log_dir.has_stored_starts) or not epochs:
         return []
     start_offset = max(epochs[0].start_offset, options.log_start_offset)
     return [start_offset] if start_offset < first_base_offset else []
+
+
+def store_interrupted_start(directory: Directory, names: list[str]) -> None:
+    """Stores the log start if a crash came between the renames of a deletion and that step.
+
+    To be called before loading unlinks the renamed files, which show that the broker itself has deleted those records.
+    Raises OSError.
+    """
+    deleted = [name for name in names if name.endswith(LOG_SUFFIX + DELETED_SUFFIX)]
+    bases = [offset_of(name) for name in names if name.endswith((LOG_SUFFIX, LOG_SUFFIX + SWAP_SUFFIX))]
+    first_base_offset = min(bases, default=0)
+    last = max((name for name in deleted if offset_of(name) < first_base_offset), default=None)
+    if last is None:
+        return
+    epochs = LeaderEpochCache(directory)
+    with suppress(CorruptCheckpointError):  # Loading rebuilds the file.
+        epochs.load()
+    if epochs.may_start_below(first_base_offset) and _reaches(directory, last, epochs.entries[0].start_offset):
+        epochs.truncate_from_start(first_base_offset)
+        epochs.flush_if_space()
+
+
+def _reaches(directory: Directory, name: str, offset: int) -> bool:
+    """False if all records of the segment file lie below `offset`."""
+    with suppress(KafkaError), closing(directory.open_records(name, writable=False)) as records:
+        return offset_of(name) >= offset or records.search_for_offset(offset) is not None
+    return True
 
 
 def find_gap(options: LoadOptions, names: list[str], removed: list[int]) -> int:

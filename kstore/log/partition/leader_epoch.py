@@ -211,6 +211,10 @@ class LeaderEpochCache(LeaderEpochCacheCore):
         """All contents that the file may have after a crash."""
         return [self._stored, *(write.entries for write in self._writes)]
 
+    def may_start_below(self, offset: int) -> bool:
+        """True if the file may have a log start below `offset` after a crash."""
+        return any(each[0].start_offset < offset for each in self._contents() if each)
+
     def has_stale_entries(self, log_end_offset: int) -> bool:
         """True if the file may have an entry that contradicts records of the latest epoch at the log end."""
         if not self.dirty and not self._writes:

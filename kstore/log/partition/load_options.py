@@ -31,3 +31,5 @@ class LoadOptions(NamedTuple):
     marks_gap: bool = False
     # The entry in the cleaner's checkpoint, or -1.
     first_dirty_offset: int = -1
+    # The records below it were durable, although the recovery point may be lower.
+    durable_offset: int = 0

@@ -5,7 +5,8 @@
 3. After an unclean shutdown, recover everything from the recovery point on (rule recovery-bounds).
 4. Rebuild leader epochs and producer state where their files do not cover the log.
 
-A log that was closed cleanly costs one look at its last segment (LogLoader.scala).
+A log that was closed cleanly costs one look at its last segment (LogLoader.scala). A standalone broker also reads the
+end of each other one (`known_loss`).
 """
 
 import logging
@@ -22,7 +23,8 @@ from kstore.log.file_table import (
     TIERED_FILE,
     TRUNCATION_MARK,
 )
-from kstore.log.partition.gaps import find_gap, lost_segments, removed_head
+from kstore.log.partition.gaps import find_gap, lost_segments, removed_head, store_interrupted_start
+from kstore.log.partition.known_loss import refuse_missing_offsets, refuse_removed_files
 from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.partition.recovery import Recovery, SegmentOverflowError
@@ -99,7 +101,10 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     directory, now_ms = options.directory, options.now_ms
     found = directory.names()
     removed = lost_segments(directory, found, options.log_start_offset)
+    refuse_removed_files(options, found, removed)
     gap_offset = find_gap(options, found, removed)
+    if options.marks_gap and not options.clean_shutdown:
+        store_interrupted_start(directory, found)
     names = finish_interrupted_work(directory, found)
     segments, damaged = _load_segments(options, names)
     if reindexed := to_reindex(directory, names):
@@ -121,7 +126,9 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         mark_partial()
     log_start_offset = log_end_offset = options.log_start_offset if is_new else _check_log_start(options, segments)
     epochs = _load_leader_epochs(options, segments, log_start_offset)
-    if not (removed or is_new) and (head := removed_head(options, epochs.entries, segments.first.base_offset)):
+    head = [] if is_new else removed_head(options, epochs.entries, segments.first.base_offset)
+    refuse_missing_offsets(options, segments, head)
+    if head and not removed:
         gap_offset = find_gap(options, found, head)
     notes = read_notes(directory) if CLEANER_NOTES_FILE in names else NO_NOTES
     recovery = Recovery(options, segments, state, epochs, notes, log_start_offset)
@@ -151,9 +158,14 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     active.load_max_timestamp()
     active.roll_jitter_ms = roll_jitter(options.config)
 
+    if options.marks_gap and head and head[0] < segments.first.base_offset:
+        _keep_start(options, segments, head[0])
+
     epochs.truncate_from_end(log_end_offset)
     log_start_offset = max(log_start_offset, segments.first.base_offset)
     epochs.truncate_from_start(log_start_offset)
+    if options.marks_gap and epochs.may_start_below(segments.first.base_offset):
+        epochs.flush_if_space()  # rule start-before-unlink
     is_emptied = log_start_offset > 0 and not (epochs.entries or options.marks_gap)
     if is_emptied and (last_epoch := _last_epoch(segments)) >= 0:
         # No controller knows the epoch of the deleted records, and the next batch must not get a lower one.
@@ -188,6 +200,17 @@ def _load_once(options: LoadOptions) -> LoadedLog:
         partial_ms,
         decode_tiered_note(directory.read_file(TIERED_FILE)) if TIERED_FILE in names else None,
     )
+
+
+def _keep_start(options: LoadOptions, segments: Segments, start_offset: int) -> None:
+    """Puts an empty segment in the place of the removed oldest ones. If this replica leads, the repair fills it."""
+    segment = create_segment(
+        options.directory, start_offset, options.config._replace(preallocate=False), options.now_ms
+    )
+    segment.flush_indexes()
+    segment.become_sealed()
+    segments.add(segment)
+    options.log_dir.request_check(options.topic_partition, start_offset)
 
 
 def _rebuild_without_snapshot(

@@ -121,6 +121,7 @@ class PartitionLog(LogState):
         is_durable: bool = False,
         marks_gap: bool = False,
         first_dirty_offset: int = -1,
+        durable_offset: int = 0,
     ) -> "PartitionLog":
         """Loads the log in `directory`, with recovery unless `clean_shutdown`. An empty directory becomes an empty log.
 
@@ -145,6 +146,7 @@ class PartitionLog(LogState):
             is_durable,
             marks_gap,
             first_dirty_offset,
+            durable_offset,
         )
         loaded = load(options)
         log = cls(options, loaded)
@@ -535,6 +537,9 @@ class PartitionLog(LogState):
     def _remove_segments(self, segments: list[Segment], now_ms: int, *, keep_snapshot_at: int = -1) -> None:
         """Removes segments. Their files are renamed now and unlinked later, because readers may use them."""
         names: list[str] = []
+        moves_start = self.segments.first in segments and self.segments.first.base_offset != keep_snapshot_at
+        if moves_start and self.log_dir.is_in_cluster:
+            self.sync_soon(rewrites_epochs=True)
         self.note_change()
         self.on_names_changed()
         try:
@@ -554,9 +559,22 @@ class PartitionLog(LogState):
             raise self.log_dir.fail(f"deleting segments of {self.topic_partition}", error) from error
         finally:
             if names:
+                files = DeletedFiles(self.directory, names, Delay(now_ms, self.config.file_delete_delay_ms))
                 self.log_dir.files_to_unlink.append(
-                    DeletedFiles(self.directory, names, Delay(now_ms, self.config.file_delete_delay_ms))
+                    files._replace(is_needed=self._awaits_start) if moves_start else files
                 )
+
+    def _awaits_start(self) -> bool:
+        """True while only the renamed files show that the oldest segments were deleted (rule start-before-unlink).
+
+        A full disk cannot wait for that.
+        """
+        log_dir, epochs = self.log_dir, self.leader_epoch_cache
+        if not log_dir.is_in_cluster or log_dir.space.is_full or self.directory.is_deleted:
+            return False
+        if is_waiting := epochs.may_start_below(min(self.segments.first.base_offset, self.log_start_offset)):
+            self.sync_soon(rewrites_epochs=True)
+        return is_waiting
 
     def _mark_deleted(self, name: str) -> bool:
         """Gives a file its `.deleted` name, and returns true if it has it. Raises OSError."""

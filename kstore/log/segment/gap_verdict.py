@@ -107,7 +107,7 @@ def judge_stored_gap(
     with suppress(OSError, ValueError):  # The segment may have been deleted meanwhile.
         own = paths[max(base_offset for base_offset in paths if base_offset <= offset)]
         is_rewritten = is_rewritten or _has_time_of_a_cleaner(own, paths[max(paths)])
-        has_inner_gaps = has_inner_gaps or (facts.is_compacted is None and _has_inner_gaps(own))
+        has_inner_gaps = has_inner_gaps or (facts.is_compacted is None and has_inner_gaps_in(own))
     is_single = not os.path.exists(f"{directory}/../{META_PROPERTIES}")
     is_known = is_single and any(first.end_offset <= offset for first in read_recoveries(directory)[:1])
     facts = facts._replace(has_inner_gaps=has_inner_gaps, is_rewritten=is_rewritten, has_known_history=is_known)
@@ -123,7 +123,7 @@ def _has_time_of_a_cleaner(segment: str, last_segment: str) -> bool:
     return own_ns > 0 and own_ns % 10**6 == 0 and (last_ns == 0 or last_ns % 10**6 != 0)
 
 
-def _has_inner_gaps(segment: str) -> bool:
+def has_inner_gaps_in(segment: str) -> bool:
     """False if a damaged offset explains them, because the batch after it then begins too early."""
     next_offset, has_gaps = offset_of(os.path.basename(segment)), False
     with suppress(KafkaError), closing(FileRecords(segment, writable=False)) as records:

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from kstore.cli.commands.log.repair import repair
 from kstore.clock import ManualClock
 from kstore.errors import CorruptRecordError, KafkaStorageError
 from kstore.log.file_table import DELETED_TOPICS_FILE
@@ -123,6 +124,12 @@ def test_new_topic_takes_records_while_the_store_is_down(tiered):
     assert tiered.settle().local_start == 20
 
 
+def give_up_log(tiered):
+    shutil.rmtree(tiered.directory / "t-0")
+    tiered.start().broker.stop()
+    assert repair(str(tiered.directory), None, may_give_up=True, executes=True) == 0
+
+
 @pytest.mark.parametrize("loses_log", [False, True])
 def test_retry_of_a_released_batch_is_not_appended_again(tiered, loses_log):
     tiered.clock = ManualClock()
@@ -132,7 +139,7 @@ def test_retry_of_a_released_batch_is_not_appended_again(tiered, loses_log):
     assert tiered.settle().local_start == 1
     tiered.broker.stop()
     if loses_log:
-        shutil.rmtree(tiered.directory / "t-0")
+        give_up_log(tiered)
     for _ in range(2):
         result = tiered.start().settle().client.produce("t", first)
         assert (result.error_code, result.base_offset, tiered.list_offset(-1)) == (0, 0, (0, 1))
@@ -140,7 +147,7 @@ def test_retry_of_a_released_batch_is_not_appended_again(tiered, loses_log):
 
 def test_broker_that_has_lost_its_log_waits_for_the_archive_and_continues_it(tiered):
     tiered.create().fill(23).settle().broker.stop()
-    shutil.rmtree(tiered.directory / "t-0")
+    give_up_log(tiered)
     tiered.store.go_down()
     tiered.start().settle()
     assert tiered.client.produce("t", batch(b"x")).error_code == tiered.fetch(7).error_code == KafkaStorageError.code

@@ -3,6 +3,7 @@
 import os
 from contextlib import ExitStack
 
+from kstore.cli.repair.lost_files import lost_files, lost_partitions
 from kstore.cli.repair.plan import Action, Planner, SegmentPlan
 from kstore.cli.repair.rewrite import carry_out
 from kstore.cli.repair.stored import StoredLog, root_of, stored_logs
@@ -17,9 +18,12 @@ from kstore.log.file_table import LOCK_FILE
 from kstore.log.journal.readers import unreplayed
 from kstore.log.storage.directory import SWAP_SUFFIX
 from kstore.log.storage.log_dir import LogDir
-from kstore.log.stored_end import has_log_dir_files, loss_of_all_segments
+from kstore.log.stored_end import has_log_dir_files
 from kstore.model import METADATA_TOPIC
 from kstore.units import size_text
+
+METADATA_LOG = f"{METADATA_TOPIC}-0"
+REMEDY = "try --from, restore the whole partition, or use --give-up without --from"
 
 
 def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: bool) -> int:
@@ -54,34 +58,32 @@ def repair(path: str, backup_path: str | None, *, may_give_up: bool, executes: b
                     f"{backup_path} lacks {plan.log.name}; to give up its damaged records, name that partition without"
                     " --from"
                 )
-        lost = [
-            f"{name}, segment {base_offset}: its file is lost; try --from, or restore the whole partition"
-            for name, log in logs.items()
-            for base_offset in log.lost_segments()
-            if not any(plan.log is log and plan.covers(base_offset) for plan in plans)
-        ]
-        lost += [
-            f"{name}: {loss}; restore the whole partition"
-            for name, log in logs.items()
-            if not log.segments and (loss := loss_of_all_segments(log.directory.path))
-        ]
+        missing = list(lost_partitions(root)) if root == path else []
+        for log in logs.values():
+            missing += lost_files(log, [plan for plan in plans if plan.log is log])
+        given_up = [each for each in missing if may_give_up and backup_path is None and each.name != METADATA_LOG]
+        lost = [f"{each.text}; {REMEDY}" for each in missing if each not in given_up]
         if log_dir.has_lost_batches:
             lost.append(f"{root}: the journal is not replayed in full, so acknowledged records may be lost")
         for plan in plans:
             _show(plan)
+        for files in given_up:
+            print(f"{files.text}: {Action.GIVE_UP.value}", flush=True)
         possible = [plan for plan in plans if plan.changes or (plan.has_index_fault and not plan.steps)]
         for plan in possible if executes else ():
             carry_out(plan)
+        for files in given_up if executes else ():
+            files.give_up()
     left = sum(step.action is Action.NONE for plan in plans for step in plan.steps)
-    if lost or not plans:
+    if lost or not (plans or given_up):
         print("\n".join(lost) or "nothing to repair")
     if possible and executes:
         print(f"{count_text(len(possible), 'segment')} rewritten; damaged bytes are kept in *.log.damaged")
-    elif possible:
+    elif (possible or given_up) and not executes:
         print("nothing was changed; add --execute to do so")
     if left:
         print(f"still damaged: {count_text(left, 'range')}; give a backup with --from, or use --give-up")
-    return FAILED if left or lost or (possible and not executes) else 0
+    return FAILED if left or lost or ((possible or given_up) and not executes) else 0
 
 
 def _plan(
@@ -94,7 +96,7 @@ def _plan(
             backup is not None and None not in (log.topic_id, backup.topic_id) and log.topic_id != backup.topic_id
         )
         # A broker that lacks a record of its metadata would set the partitions of a topic aside.
-        gives_up = may_give_up and name != f"{METADATA_TOPIC}-0"
+        gives_up = may_give_up and name != METADATA_LOG
         planner = Planner(log, None if is_foreign else backup, patches, may_give_up=gives_up)
         for segment in log.segments:
             plan = planner.plan(segment, lambda _: None)

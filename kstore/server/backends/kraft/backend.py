@@ -25,6 +25,7 @@ from kstore.error_names import error_name
 from kstore.errors import BrokerUnreachableError, CoordinatorLoadInProgressError, NotControllerError
 from kstore.log.dirs.incarnation import Incarnation
 from kstore.log.dirs.manager import IsStray, LogManager
+from kstore.log.dirs.stamp import NO_STAMP, stamp_in
 from kstore.model import TopicPartition
 from kstore.protocol.api_keys import Api
 from kstore.protocol.messages.allocate_producer_ids import AllocateProducerIdsRequest
@@ -113,7 +114,8 @@ class KraftBackend(ClusterBackend):
 
     async def load_logs(self, load: Callable[[], None]) -> None:
         """In a thread, because the metadata is followed during a long recovery."""
-        self._incarnation.keep()
+        previous = self.member.registrations.get(self._context.node_id)
+        self._incarnation.keep(NO_STAMP if previous is None else stamp_in(previous.id))
         await asyncio.to_thread(load)
 
     def attach(self, reconfigure: Reconfigure) -> None:

@@ -26,6 +26,7 @@ from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
 from kstore.server.backends.standalone.keep_mark import set_keep_mark
+from kstore.server.backends.standalone.lost_partitions import LostPartitions
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.one_directory import leave_other_directories
@@ -44,7 +45,6 @@ from kstore.server.metadata.backend import (
     Targets,
 )
 from kstore.server.metadata.dialect import KRAFT
-from kstore.server.metadata.lost_logs import log_lost, lost_logs
 from kstore.server.metadata.producer_ids import ProducerIds
 from kstore.server.quotas.client_quotas import ClientQuotas
 
@@ -74,6 +74,8 @@ class StandaloneBackend(MetadataBackend):
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
         self.metadata = open_metadata(self._context.config, logs, now_ms=self._context.clock.now_ms())
         undo.callback(self.metadata.close_handles)
+        for log_dir in logs.dirs:
+            log_dir.refuses_losses = True
         if not self._has_all_log_dirs:
             self._elsewhere = leave_other_directories(logs, self.metadata.image)
         self._snapshots = SnapshotService(logs, self.metadata.log_dir)
@@ -106,10 +108,12 @@ class StandaloneBackend(MetadataBackend):
     async def join(self, accept_connections: Callable[[], None]) -> None:
         """Becomes the leader of all partitions. A partition that may have lost its tail gets a new leader epoch."""
         logs = self._context.replicas.logs
-        log_lost(lost_logs(logs, self.metadata.image.topics.values()))
+        lost = LostPartitions(logs, self.metadata.image)
+        lost.take_offline()
         logs.delete_strays(self.metadata.deleted_topic_ids, now_ms=self._context.clock.now_ms())
         logs.set_aside_strays()
         await self._topics.start(self._topics.first_records)
+        lost.forget_found()
         for log_dir in logs.live_dirs:
             set_keep_mark(log_dir.path, keeps=not self._context.config.default_log_config.delete)
         accept_connections()

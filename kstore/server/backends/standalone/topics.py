@@ -225,10 +225,10 @@ class Topics(Catalog):
         written = self.metadata.append(records, now_ms=self._clock.now_ms())
         # The logs of new partitions are created afterwards, and must find no checkpoints of deleted ones.
         cleanup = self._replicas.logs.prepare_creation(_new_partitions(self.metadata.image, written.image))
-        await loop.run_in_executor(None, written.run)
         for work in cleanup:
             await loop.run_in_executor(None, work.run)
             work.complete(self._clock.now_ms())
+        await loop.run_in_executor(None, written.run)
         self.metadata.complete(written, now_ms=self._clock.now_ms())
 
     async def _tell_directories(self) -> None:

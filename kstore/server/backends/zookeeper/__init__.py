@@ -2,5 +2,5 @@
 
 Files in dependency order: interfaces, stores, controller, metadata_cache, peer_check, config_listener, leftover_logs,
 controller_request_handler, first_metadata, full_disk_handover, controlled_shutdown, controller_contact, cluster_topics,
-cluster_member, backend, handlers.
+stamp_keeper, cluster_member, backend, handlers.
 """

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -22,6 +22,7 @@ from kstore.server.backends.in_cluster import ClusterBackend
 from kstore.server.backends.zookeeper.cluster_member import ClusterMember
 from kstore.server.backends.zookeeper.cluster_topics import ClusterTopics
 from kstore.server.backends.zookeeper.controller_contact import ASK_MS, ControllerContact
+from kstore.server.backends.zookeeper.stamp_keeper import LAST_STAMP_S, RAISE_MS
 from kstore.server.backends.zookeeper.stores.access import ZooKeeperAcls, ZooKeeperUsers
 from kstore.server.backends.zookeeper.stores.quotas import ZooKeeperQuotas
 from kstore.server.config.server_config import GROUP_PROTOCOLS
@@ -89,7 +90,7 @@ class ZooKeeperBackend(ClusterBackend):
         return self.member.first_metadata.before(dispatch)
 
     async def load_logs(self, load: Callable[[], None]) -> None:
-        self.member.incarnation.keep()
+        self.member.incarnation.keep(await self.member.session.with_retries(self.member.stamps.read))
         load()
         self.member.config_listener.on_logs_loaded()
 
@@ -97,6 +98,7 @@ class ZooKeeperBackend(ClusterBackend):
         """Registers before it accepts connections. Requests of the controller for an earlier registration, which may
         still exist, must not reach this broker, because its logs may have lost records since."""
         await self.member.session.with_retries(self.member.register)
+        await self.member.session.with_retries(lambda: self.member.stamps.publish(self.member.incarnation.stamp))
         accept_connections()
         await self.member.session.with_retries(self.member.join)
 
@@ -106,6 +108,9 @@ class ZooKeeperBackend(ClusterBackend):
         self.member.stop()
 
     async def leave(self) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(LAST_STAMP_S):
+                await self.member.raise_stamp()
         await self.member.close()
 
     # --- events ---
@@ -113,6 +118,7 @@ class ZooKeeperBackend(ClusterBackend):
     def periodic_tasks(self) -> Iterable[Periodic]:
         yield from super().periodic_tasks()
         yield ASK_MS, self._controller_contact.ask
+        yield RAISE_MS, self.member.raise_stamp
 
     async def on_space_checked(self, *, has_space_again: bool) -> None:
         self.member.full_disk_handover.check(has_space_again=has_space_again)

@@ -40,6 +40,7 @@ from kstore.server.backends.zookeeper.first_metadata import FirstMetadata
 from kstore.server.backends.zookeeper.full_disk_handover import FullDiskHandover
 from kstore.server.backends.zookeeper.leftover_logs import set_aside_at_startup
 from kstore.server.backends.zookeeper.peer_check import check_peers
+from kstore.server.backends.zookeeper.stamp_keeper import StampKeeper
 from kstore.server.config.control_plane import control_plane_endpoint, inter_broker_endpoint
 from kstore.server.config.server_config import ServerConfig
 from kstore.server.config.stored_passwords import with_new_secret
@@ -108,6 +109,7 @@ class ClusterMember:
         )
         self.store = ClusterStore(self.session)
         self.configs = ConfigStore(self.session)
+        self.stamps = StampKeeper(context, self.session)
         self.admin_znodes = AdminZnodes(self.session)
         self.controller = ControllerElection(context, self)
         self.first_metadata = FirstMetadata(context.loop, lambda: context.effects.end_turn())
@@ -255,6 +257,10 @@ class ClusterMember:
         for client in self._clients.values():
             client.close()
         self._clients.clear()
+
+    async def raise_stamp(self) -> None:
+        if self.is_registered and self._is_connected:
+            await self.stamps.raise_if_changed()
 
     async def close(self) -> None:
         """Closes the session, and with it the registration."""

@@ -1,0 +1,108 @@
+"""A standalone broker keeps a partition offline that is known to lack records, until they are given up."""
+
+import shlex
+import shutil
+import time
+from functools import partial
+
+import pytest
+
+from kstore.errors import KafkaStorageError
+from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
+from tests.fix_broker import batch
+from tests.slips.slips import LOSSES, remove, segments
+
+RECORDS = 8
+
+
+SLIPS = LOSSES | {
+    "middle segment removed with its indexes": lambda partition: remove(f"{segments(partition)[1].stem}.*")(partition),
+}
+
+
+@pytest.fixture
+def start(start_broker, tmp_path):
+    return lambda: start_broker(overrides={"log.dirs": f"{tmp_path}/data,{tmp_path}/disk"})
+
+
+def write(broker, tmp_path, *, stops=True, **config):
+    """Returns the directory of the partition on the second disk, whose segments have two records each."""
+    with broker.connect() as client:
+        client.create_topic("t", 2, segment_bytes="1000", **config)
+        (partition,) = tmp_path.glob("disk/t-*")
+        for number in range(2 * RECORDS):
+            record = batch(bytes(400), key=b"%d" % number, timestamp=int(1000 * time.time()))
+            client.produce("t", record, partition=number % 2)
+    if stops:
+        broker.stop()
+    return partition, int(partition.name[-1])
+
+
+def assert_offline(broker, index):
+    """Returns the words of the command that the reason names."""
+    with broker.connect() as client:
+        assert client.fetch("t", 0, partition=index).error_code == KafkaStorageError.code
+        assert len(client.read("t", partition=1 - index)) == RECORDS
+    reason = broker.call(lambda app: app.context.replicas.offline["t", index])
+    broker.stop()
+    return shlex.split(reason.split("`")[1])[1:]
+
+
+def assert_served(broker, index):
+    with broker.connect() as client:
+        client.produce("t", batch(b"new", key=b"k"), partition=index)
+    log = broker.call(lambda app: app.logs.logs["t", index])
+    assert log.log_end_offset > log.log_start_offset
+    return log
+
+
+@pytest.mark.parametrize("name", SLIPS)
+def test_partition_is_offline_until_its_records_are_given_up(start, kstore, tmp_path, name):
+    partition, index = write(start(), tmp_path)
+    SLIPS[name](partition)
+    assert_offline(start(), index)
+    command = assert_offline(start(), index)
+    assert kstore(*command[:-1]).status == 1
+    assert kstore(*command).status == 0
+    log = assert_served(start(), index)
+    assert log.log_end_offset == RECORDS + 1 or log.latest_epoch > 0
+
+
+def test_segment_of_a_compacted_log_can_be_given_up(start, kstore, tmp_path):
+    partition, index = write(start(), tmp_path, cleanup_policy="compact")
+    LOSSES["middle segment removed"](partition)
+    assert kstore(*assert_offline(start(), index)).status == 0
+    assert_served(start(), index)
+
+
+def test_middle_segment_that_is_removed_after_a_kill_costs_no_other_records(start_broker, kstore, tmp_path):
+    """No checkpoint has these records yet. Only the journal shows that they were flushed."""
+    broker = start_broker(overrides={"log.dirs": f"{tmp_path}/data,{tmp_path}/disk", "kstore.durable": "true"})
+    partition, index = write(broker, tmp_path, stops=False)
+    broker.call(lambda app: [shutil.copytree(tmp_path / each, tmp_path / "killed" / each) for each in ("data", "disk")])
+    SLIPS["middle segment removed with its indexes"](tmp_path / "killed/disk" / partition.name)
+    start = partial(start_broker, overrides={"log.dirs": f"{tmp_path}/killed/data,{tmp_path}/killed/disk"})
+    assert_offline(start(), index)
+    assert kstore(*assert_offline(start(), index)).status == 0
+    assert assert_served(start(), index).log_end_offset == RECORDS + 1
+
+
+def test_partition_returns_with_its_disk(start, tmp_path):
+    partition, index = write(start(), tmp_path)
+    partition.parent.rename(tmp_path / "unmounted")
+    assert_offline(start(), index)
+    shutil.rmtree(partition.parent)
+    (tmp_path / "unmounted").rename(partition.parent)
+    with start().connect() as client:
+        assert len(client.read("t", partition=index)) == RECORDS
+
+
+def test_topic_with_a_lost_partition_can_be_deleted_and_created_again(start, tmp_path):
+    partition, index = write(start(), tmp_path)
+    shutil.rmtree(partition)
+    with (broker := start()).connect() as client:
+        client.ask(DeleteTopicsRequest(topic_names=["t"], timeout_ms=30_000), 5)
+        client.create_topic("t", 2)
+    broker.stop()
+    assert_served(start(), index)
+    assert not list(tmp_path.glob("*/.kstore_lost"))
