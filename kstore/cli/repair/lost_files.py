@@ -12,7 +12,9 @@ from typing import NamedTuple
 from kstore.cli.repair.plan import SegmentPlan
 from kstore.cli.repair.stored import StoredLog
 from kstore.log.dirs.lost_list import read_lost
+from kstore.log.file_table import RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.storage.cached_file import stored_offset
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, fsync_directory
 from kstore.log.storage.directory import INDEX_SUFFIXES, LOG_SUFFIX, DiskDirectory, file_name, partition_dir_name
 from kstore.log.stored_end import loss_of_all_segments
@@ -49,7 +51,10 @@ def lost_files(log: StoredLog, plans: Sequence[SegmentPlan]) -> Iterator[LostFil
 
 
 def _create_partition(path: str) -> None:
-    DiskDirectory(path).create()
+    (directory := DiskDirectory(path)).create()
+    if (flushed_offset := stored_offset(path, RECOVERY_POINT_CHECKPOINT)) > 0:  # A killed broker leaves the entry.
+        directory.write_file(file_name(flushed_offset, LOG_SUFFIX), b"")
+        directory.sync()
     fsync_directory(os.path.dirname(path))
 
 

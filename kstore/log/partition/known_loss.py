@@ -10,10 +10,12 @@ from itertools import pairwise
 from operator import attrgetter
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, KafkaStorageError, UnsupportedForMessageFormatError
+from kstore.log.file_table import PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.segment.gap_verdict import Gap, has_inner_gaps_in, judge_stored_gap
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
+from kstore.log.storage.cached_file import changed_ns
 from kstore.log.storage.directory import (
     FUTURE_DIR_SUFFIX,
     LOG_SUFFIX,
@@ -61,7 +63,7 @@ def refuse_missing_offsets(options: LoadOptions, segments: Segments, head: list[
 
 
 def _is_only_copy(options: LoadOptions) -> bool:
-    """False for an unfinished copy of a log. The metadata log is loaded before the broker sets `refuses_losses`."""
+    """False for an unfinished copy of a log."""
     return options.log_dir.refuses_losses and not options.directory.path.endswith(FUTURE_DIR_SUFFIX)
 
 
@@ -106,7 +108,14 @@ def _lost_end(options: LoadOptions, active: Segment) -> range | None:
     if flushed_offset <= max(active.base_offset, options.log_start_offset):
         return None
     last = _last_batch(options, active, flushed_offset)
-    return range(active.base_offset if last is None else last.last_offset + 1, flushed_offset)
+    missing = range(active.base_offset if last is None else last.last_offset + 1, flushed_offset)
+    return None if not missing or _is_restored(options) else missing
+
+
+def _is_restored(options: LoadOptions) -> bool:
+    """True if the operator has put an older copy of the whole partition in its place, and so has chosen the loss."""
+    checkpoint = options.log_dir.checkpoints[RECOVERY_POINT_CHECKPOINT]
+    return changed_ns(f"{options.directory.path}/{PARTITION_METADATA}") > changed_ns(checkpoint.path)
 
 
 def _last_batch(options: LoadOptions, segment: Segment, end_offset: int) -> Header | None:

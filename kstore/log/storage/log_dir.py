@@ -152,7 +152,7 @@ class LogDir(LogDirCore):
         self.may_have_lost_pages = False
         # True if the last process kept rule start-before-unlink, so that retention explains no higher log start.
         self.has_stored_starts = False
-        # True in a standalone broker, which loads no log that is known to lack records (`partition/known_loss.py`).
+        # True while a standalone broker loads its logs (rule known-loss).
         self.refuses_losses = False
         # True if other brokers may have copies that repair damage.
         self.is_in_cluster = False

@@ -133,6 +133,7 @@ def test_moved_replica_keeps_its_end_offset_after_compaction(start: Any, tmp_pat
         log = app.context.replicas.get("t", 0).log
         log.skip_to(5, now_ms=app.context.clock.now_ms())
         log.update_high_watermark(5)
+        log.store_cleaner_notes(log.cleaner_notes.with_clean_offset(5))
 
     def ends(app: Any) -> tuple[int, int]:
         log = app.context.replicas.get("t", 0).log

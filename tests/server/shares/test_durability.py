@@ -6,6 +6,7 @@ import shutil
 import pytest
 from confluent_kafka import Producer
 
+from kstore.cli.commands.log.repair import repair
 from kstore.errors import UnknownServerError
 from kstore.server.shares import dead_letters, state_client
 from kstore.server.shares.letter_batches import OMISSION, UNREADABLE
@@ -250,6 +251,9 @@ def test_records_return_after_the_loss_of_their_state(server, new_queue, slip):
     server.stop()
     if slip == "removed":
         shutil.rmtree(file.parent)
+        server.start()
+        server.stop()
+        assert repair(str(file.parent.parent), None, may_give_up=True, executes=True) == 0
     else:
         data = bytearray(file.read_bytes())
         data[size - 9] ^= 1

@@ -74,8 +74,6 @@ class StandaloneBackend(MetadataBackend):
     async def open(self, logs: LogManager, undo: ExitStack) -> ClusterImage:
         self.metadata = open_metadata(self._context.config, logs, now_ms=self._context.clock.now_ms())
         undo.callback(self.metadata.close_handles)
-        for log_dir in logs.dirs:
-            log_dir.refuses_losses = True
         if not self._has_all_log_dirs:
             self._elsewhere = leave_other_directories(logs, self.metadata.image)
         self._snapshots = SnapshotService(logs, self.metadata.log_dir)
@@ -99,6 +97,14 @@ class StandaloneBackend(MetadataBackend):
             elsewhere=self._elsewhere,
         )
         context.producer_ids = ProducerIds(self._claim_producer_ids)
+
+    async def load_logs(self, load: Callable[[], None]) -> None:
+        log_dirs = self._context.replicas.logs.dirs
+        for log_dir in log_dirs:
+            log_dir.refuses_losses = True
+        await super().load_logs(load)
+        for log_dir in log_dirs:
+            log_dir.refuses_losses = False  # A move opens its log again.
 
     async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
         acls = None if rules is None else MetadataAcls(self._topics, rules)
