@@ -14,9 +14,11 @@ BATCHES = 6
 VALUE = b"x" * 70_000
 
 
-def write(broker, partitions=1):
+def write(broker, partitions=1, *, has_reader=False):
     with broker.connect() as client:
         client.create_topic("t", partitions)
+        if has_reader:
+            client.fetch("t", 0)  # From now on the log remembers the positions of its appends.
         for number in range(BATCHES * partitions):
             client.produce("t", batch(VALUE, VALUE), partition=number % partitions)
 
@@ -55,6 +57,15 @@ def test_consumer_gets_the_batches_before_the_damage_and_then_an_error(start_bro
     assert read_until_error(broker) == (list(range(2 * number)), CorruptRecordError.code)
     broker.wait_for(lambda app: app.context.damage.found)
     assert read_until_error(broker, 2 * number + 2) == (list(range(2 * number + 2, 2 * BATCHES)), 0)
+
+
+@pytest.mark.parametrize("mask", [3, 1], ids=["lowered", "raised"])
+@pytest.mark.parametrize("is_position_known", [False, True])
+def test_first_batch_of_a_fetch_is_not_sent_with_a_wrong_offset(start_broker, cold_path, mask, is_position_known):
+    write(broker := start_broker(), has_reader=is_position_known)
+    damage(cold_path / "data", 3, "base offset", mask)
+    evict(cold_path / "data/t-0")
+    assert read_until_error(broker, 6) == ([], CorruptRecordError.code)
 
 
 def test_fresh_records_are_checked_only_once_they_have_left_the_page_cache(start_broker, cold_path):

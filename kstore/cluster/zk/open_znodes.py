@@ -18,7 +18,7 @@ from kstore.cluster.zk.session import ZkSession, ZnodeAcl
 from kstore.errors import ConfigError, CorruptMetadataError
 
 ROOT = "/"
-# ZkData.SecureRootPaths.
+# ZkData.SecureRootPaths, and the persistent root that only kstore has.
 CLUSTER_ROOTS = (
     "/admin",
     "/brokers",
@@ -36,6 +36,7 @@ CLUSTER_ROOTS = (
     "/latest_producer_id_block",
     "/log_dir_event_notification",
     "/migration",
+    znodes.STAMPS,
 )
 # Parts of a password's hash, and of an encrypted password. Quotas and other settings are no secrets.
 SECRET_MARKS = (b"stored_key", b"encryptedPassword")
