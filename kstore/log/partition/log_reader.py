@@ -127,9 +127,9 @@ def warmup_view(log: LogState) -> LogState:
     return view
 
 
-def _read_view(view: LogState, read: Callable[..., object], *arguments: int) -> None:
+def _read_view(view: LogState, read: Callable[..., object], *arguments: int) -> object:
     try:
-        read(view, *arguments)
+        return read(view, *arguments)
     finally:
         assert isinstance(view.segments, WarmupSegments)
         # Close now: a request may have warm-ups for thousands of partitions and keeps all until the last has run.

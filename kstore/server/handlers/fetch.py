@@ -7,6 +7,8 @@ current leader. Kafka: KafkaApis.handleFetchRequest, ReplicaManager.readFromLog,
 `_native/requests/fetch.pyx` has the path of every fetch, and calls this module for the rare steps.
 """
 
+from functools import partial
+
 from kstore._native.codec.produce_fetch import FetchPayload, FetchResult
 from kstore._native.log.log import FetchData
 from kstore._native.network.connection import PENDING, Request
@@ -44,6 +46,8 @@ from kstore.server.responses.respond import run_for
 FETCH_SLACK_MS = 1_000
 # A check of a segment answers the questions of other brokers for this long, besides their pause.
 FRESH_CHECK_MS = 5_000
+# The search in so many cold partitions of a fetch also loads their first bytes. The others may find no room.
+LOADED_AT_ONCE, LOADED_BYTES = 8, 2 << 20
 
 
 def create_handler(context: Context) -> "FetchHandler":
@@ -128,6 +132,12 @@ class FetchHandler(FetchHandlerCore):
         run_for(self.context, fetch.request, self._read_cold(fetch, deadline_ms))
         return PENDING
 
+    def _find_and_load(self, warmup: Warmup | None) -> None:
+        """Runs in a thread. The records that a search finds are needed next, which would take another thread call."""
+        found = None if warmup is None else warmup()
+        if isinstance(found, FetchData) and isinstance(found.records, FileSlice):
+            self.context.cold_reads.load(found.records.first_bytes(LOADED_BYTES))
+
     async def _read_cold(self, fetch: Fetch, deadline_ms: int) -> None:
         def attempt(wait: bool) -> list[Warmup | None]:
             fetch.read(wait)
@@ -136,7 +146,8 @@ class FetchHandler(FetchHandlerCore):
         request, response = fetch.request, None
         connection, clock = request.connection, self.context.clock
         try:
-            missing = fetch.uncached or []
+            missing = list(fetch.uncached or [])
+            missing[:LOADED_AT_ONCE] = [partial(self._find_and_load, each) for each in missing[:LOADED_AT_ONCE]]
             await self.context.cold_reads.until_found(missing, attempt, is_wanted=lambda: not connection.closed)
             if not connection.closed:
                 response = fetch.respond_or_wait(deadline_ms - clock.monotonic_ms())
