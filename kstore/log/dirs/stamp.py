@@ -59,15 +59,15 @@ def begin_stamps(log_dirs: Sequence[LogDir], known: int) -> int:
             " or run `kstore cluster after-snapshot` first. If no other broker has newer data, delete"
             f" {STAMP_FILE} in each directory instead"
         )
-    stamp = max(highest, known) + 1
+    stamp, is_written = max(highest, known) + 1, False
     for log_dir, own in found.items():
         try:
             if own < known:
                 log_dir.record_lost_batches()
-            _write_or_remove(log_dir, stamp)
+            is_written |= _write_or_remove(log_dir, stamp)
         except OSError as error:
             log_dir.fail("writing its stamp", error)
-    return stamp
+    return stamp if is_written else known  # The cluster must not get a stamp that no directory has.
 
 
 def write_stamp(log_dir: LogDir, stamp: int) -> None:
@@ -75,8 +75,8 @@ def write_stamp(log_dir: LogDir, stamp: int) -> None:
     replace_file(_path_in(log_dir), b"%d\n" % stamp)
 
 
-def _write_or_remove(log_dir: LogDir, stamp: int) -> None:
-    """A broker must start on a full disk, so that retention can free space. Raises OSError."""
+def _write_or_remove(log_dir: LogDir, stamp: int) -> bool:
+    """False on a full disk, on which a broker must start, so that retention can free space. Raises OSError."""
     try:
         with log_dir.space.loan():
             write_stamp(log_dir, stamp)
@@ -87,6 +87,8 @@ def _write_or_remove(log_dir: LogDir, stamp: int) -> None:
         with suppress(FileNotFoundError):
             os.unlink(_path_in(log_dir))
         fsync_directory(log_dir.path)
+        return False
+    return True
 
 
 def _path_in(log_dir: LogDir) -> str:

@@ -39,6 +39,12 @@ def test_other_directories_get_a_higher_stamp(tmp_path, stamps, known, losses, n
     assert [each.has_lost_batches for each in log_dirs] == losses
 
 
+def test_stamp_that_no_directory_has_taken_is_not_given_to_the_cluster(tmp_path):
+    log_dirs = directories(tmp_path, 5)
+    log_dirs[0].failure = "its disk has failed"
+    assert begin_stamps(log_dirs, 5) == 5
+
+
 def test_registration_with_kraft_controllers_carries_the_stamp():
     assert stamp_in(uuid_from_text(registration_id(7))) == 7
     assert stamp_in(random_uuid()) == NO_STAMP
