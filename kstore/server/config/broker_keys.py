@@ -12,7 +12,6 @@ real ones.
 REASONS = {
     "cluster": "it applies only in a cluster (zookeeper.connect)",
     "cores": "kstore always uses all cores to recover partitions",
-    "delay": "each background task of kstore first runs when its own interval has passed",
     "formats": "kstore detects from a store's first bytes whether it is PEM, PKCS12 or JKS",
     "kraft": "it applies only under KRaft controllers (process.roles=broker)",
     "later": "kstore does not do this yet",
@@ -134,6 +133,7 @@ log.flush.scheduler.interval.ms long 9223372036854775807 ro
 log.flush.start.offset.checkpoint.interval.ms int 60000 ro 0..
 log.index.interval.bytes int 4096 cluster 0..
 log.index.size.max.bytes int 10485760 cluster 4..
+log.initial.task.delay.ms long 30000 ro,i 0..
 log.message.timestamp.after.max.ms long 9223372036854775807 cluster 0..
 log.message.timestamp.before.max.ms long 9223372036854775807 cluster 0..
 log.message.timestamp.difference.max.ms long 9223372036854775807 cluster,3 0..
@@ -278,9 +278,6 @@ ssl.engine.factory.class class - broker
 """,
     "cores": """
 num.recovery.threads.per.data.dir int 1 cluster 1..
-""",
-    "delay": """
-log.initial.task.delay.ms long 30000 ro,i 0..
 """,
     "later": """
 cordoned.log.dirs list '' broker,4

@@ -150,6 +150,7 @@ class ServerConfig:
     log_flush_offset_checkpoint_interval_ms: int
     log_flush_scheduler_interval_ms: int
     log_flush_start_offset_checkpoint_interval_ms: int
+    log_initial_task_delay_ms: int
     log_retention_check_interval_ms: int
     max_connections: int
     max_connections_per_ip: int

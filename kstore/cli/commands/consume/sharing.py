@@ -1,7 +1,7 @@
 """`kstore consume --share-group`: prints records as a member of a share group, and accepts them afterwards.
 
-All acquired records are printed, also beyond -n. Returning them would count as a failed delivery, and the group would
-drop them after a few runs.
+All acquired records are printed, also beyond -n. Returning them would count as a failed delivery, which delays
+them, and brings them closer to a delivery limit.
 """
 
 import argparse
@@ -55,16 +55,7 @@ def consume_shared(options: argparse.Namespace, print_record: "Callable[[Message
             try:
                 count = print_next(connection, consumer, print_record)
             except BrokenPipeError:
-                warn(
-                    "the pipe is closed: the records that were written to it are accepted, and those still held count"
-                    " as failed deliveries. Use -n instead of head"
-                )
-                raise
-            except OSError:
-                warn(
-                    "the records that were not printed count as failed deliveries, and the group drops a record after a"
-                    " few of those. So repair the output before you repeat the command"
-                )
+                warn("the pipe is closed, and the records that were written to it are accepted. Use -n instead of head")
                 raise
             left -= count
             if not commit_acknowledgements(connection, consumer):
