@@ -9,13 +9,17 @@ import errno
 import logging
 import os
 from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
 
 from kstore._native.system_clock import SystemClock
 from kstore.cluster.topic_changes import TopicSize
 from kstore.errors import ConfigError
 from kstore.log.dirs.contents import partitions_in, refuse_single_log
 from kstore.log.dirs.log_dirs import LogDirs
-from kstore.log.file_table import LOCK_FILE
+from kstore.log.file_table import LOCK_FILE, PARTITION_METADATA
+from kstore.log.storage.checkpoint_file import read_file
+from kstore.log.storage.directory import LOG_SUFFIX
 from kstore.log.storage.log_dir import LogDir
 from kstore.server.backends.choice import check_backend
 from kstore.server.config.dynamic_config import effective_config
@@ -33,6 +37,9 @@ class UntouchedDirs(LogDirs):
 
     def _take_offline(self, log_dir: LogDir, error: OSError) -> None:
         log_dir.failure = str(error)
+
+
+BLOCK_BYTES = 1 << 20
 
 
 def check_start(config: ServerConfig, metrics_at: tuple[str, int] | None, topics: Mapping[str, TopicSize]) -> None:
@@ -98,5 +105,18 @@ def _refuse_duplicates(paths: list[str]) -> None:
     homes: dict[str, str] = {}
     for path in paths:
         for name in map(str, partitions_in(path)):
-            if homes.setdefault(name, path) != path:
-                raise ConfigError(f"log.dirs: {name} lies in two directories, {homes[name]} and {path}")
+            home = homes.setdefault(name, path)
+            if home != path and _have_diverged(Path(home, name), Path(path, name)):
+                raise ConfigError(f"log.dirs: {name} lies in two directories, {home} and {path}")
+
+
+def _have_diverged(one: Path, other: Path) -> bool:
+    """The start sets a copy aside if it belongs to another topic, or if the other copy has all its records."""
+    if read_file(str(one / PARTITION_METADATA)) != read_file(str(other / PARTITION_METADATA)):
+        return False
+    for segment in one.glob(f"*{LOG_SUFFIX}"):
+        with suppress(FileNotFoundError), segment.open("rb") as ours, (other / segment.name).open("rb") as theirs:
+            while (left := ours.read(BLOCK_BYTES).rstrip(b"\0")) and (right := theirs.read(BLOCK_BYTES).rstrip(b"\0")):
+                if not (left.startswith(right) or right.startswith(left)):
+                    return True
+    return False

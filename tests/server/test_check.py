@@ -140,4 +140,9 @@ def test_partition_in_two_directories_and_too_many_replicas_fail(check: Check) -
     assert "cannot hold 3 replicas" in check({}, "--create-topic", "orders:1:3")
     for name in ("a", "b"):
         os.makedirs(f"{name}/orders-0")
+        Path(f"{name}/orders-0/{0:020}.log").write_bytes(b"the same records")
+    with open(f"b/orders-0/{0:020}.log", "ab") as longer:
+        longer.write(b", and more")
+    assert check(ZOOKEEPER | {"log.dirs": "a,b"}) == ""
+    Path(f"a/orders-0/{0:020}.log").write_bytes(b"other records")
     assert "orders-0 lies in two directories" in check(ZOOKEEPER | {"log.dirs": "a,b"})

@@ -131,7 +131,7 @@ class LogCore:
         """The aborted transactions that a consumer needs for these records (`log_reader.py`)."""
 
     @abstractmethod
-    def attach_read_warmup(self, error: NotCachedError, *arguments: Any) -> None:
+    def attach_read_warmup(self, error: NotCachedError, offset: int, *arguments: Any) -> None:
         """Tells `error` how a thread can bring this read into the page cache (`log_reader.py`)."""
 
     @abstractmethod

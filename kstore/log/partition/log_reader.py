@@ -5,7 +5,7 @@ The event loop reads with `wait=False`: NotCachedError is raised if the disk wou
 another thread (`page_cache_warmup`).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
@@ -14,6 +14,7 @@ from kstore._native.storage.file_records import FileRecords
 from kstore.errors import CorruptRecordError, NotCachedError
 from kstore.log.partition.log_state import LogState
 from kstore.log.segment.page_cache_warmup import DetachedLogDir, WarmupSegments
+from kstore.log.segment.segment import Segment
 from kstore.log.segment.segment_reader import TimestampAndOffset
 from kstore.log.segment.transaction_index import AbortedTxn
 from kstore.model import (
@@ -104,15 +105,20 @@ def _offset_of_max_timestamp(log: LogState, wait: bool) -> TimestampAndOffset | 
 
 def attach_warmup(log: LogState, error: NotCachedError, read: Callable[..., object], *arguments: int) -> None:
     """Sets `error.warmup` to a call of `read` on a view of this log, for another thread."""
-    for segment in log.segments:
-        if isinstance(records := segment._records, FileRecords):
-            records.end_freshness()
+    _end_freshness(log.segments)
     error.warmup = partial(_read_view, warmup_view(log), read, *arguments)
 
 
-def attach_read_warmup(log: LogState, error: NotCachedError, *arguments: Any) -> None:
-    """`attach_warmup` for `log.read` with these arguments."""
-    attach_warmup(log, error, LogState.read, *arguments)
+def attach_read_warmup(log: LogState, error: NotCachedError, offset: int, *arguments: Any) -> None:
+    """`attach_warmup` for `log.read` with these arguments. A reader of old records leaves the later segments fresh."""
+    _end_freshness(log.segments.starting_from(offset)[:2])
+    error.warmup = partial(_read_view, warmup_view(log), LogState.read, offset, *arguments)
+
+
+def _end_freshness(segments: Iterable[Segment]) -> None:
+    for segment in segments:
+        if isinstance(records := segment._records, FileRecords):
+            records.end_freshness()
 
 
 def warmup_view(log: LogState) -> LogState:
