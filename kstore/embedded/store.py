@@ -42,6 +42,7 @@ from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
 from kstore.replica.partition import Partition
+from kstore.server.backends.standalone.lost_partitions import LostPartitions, refusing_losses
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.one_directory import leave_other_directories
 from kstore.server.backends.standalone.topics import Topics
@@ -76,7 +77,10 @@ class StoreHost(LocalHost):
         self.config = with_broker_defaults(self.config, image, logs.node_id)
         logs.reconfigure(log_config(self.config, {}), producer_id_expiration_ms=self.config.producer_id_expiration_ms)
         elsewhere = leave_other_directories(logs, image)
-        logs.load(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
+        with refusing_losses(logs):
+            logs.load(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
+        lost = LostPartitions(logs, image)
+        lost.take_offline()
         logs.delete_strays(self.metadata.deleted_topic_ids, now_ms=now_ms)
         logs.set_aside_strays()
         log_lost(lost_logs(logs, image.topics.values()))
@@ -99,6 +103,7 @@ class StoreHost(LocalHost):
             elsewhere=elsewhere,
         )
         self.topics.change_now(self.topics.first_records, starting=True)
+        lost.forget_found()
         super().__init__(name, logs, clock, background=background, is_store=True)
         undo.callback(self.abandon)
         self.partitions = self.replicas.partitions

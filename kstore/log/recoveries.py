@@ -126,6 +126,14 @@ def read_flushed_offset(directory: str) -> int:
     return int(flushed) if flushed.isdigit() else 0
 
 
+def raise_flushed_offset(directory: str, end_offset: int) -> None:
+    """Keeps the proof that a log has lost its end, for later starts and for the tools. Raises OSError."""
+    if end_offset > read_flushed_offset(directory):
+        os.close(open_file(f"{directory}/{RECOVERIES_FILE}", os.O_WRONLY | os.O_CREAT))
+        _overwrite(directory, FLUSHED % end_offset, 0)
+        fsync_directory(directory)
+
+
 def note_recovery(directory: str, end_offset: int, latest_epoch: int, *, has_lost_flushed: bool) -> None:
     has_lost_flushed |= end_offset < read_flushed_offset(directory)
     known = read_recoveries(directory)

@@ -17,6 +17,7 @@ from kstore.log.file_table import JOURNAL_DIR
 from kstore.log.journal.contents import Contents, Run
 from kstore.log.journal.fit import IN_A_COPY, JournaledLog, find_logs
 from kstore.log.journal.layout import decode_header
+from kstore.log.journal.losses import note_losses
 from kstore.log.journal.presence import remove_journal
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import DAMAGED_SUFFIX
@@ -37,6 +38,7 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
     """
     root = log_dir.path
     misfits: set[str] = set()
+    misfit_logs: list[JournaledLog] = []
     restored: set[str] = set()
 
     def replay_log(log: JournaledLog, *, is_full: bool = False) -> None:
@@ -44,6 +46,7 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
         fit = log.fit()
         if fit.misfit is not None:
             misfits.add(f"{log.name}: {fit.misfit}")
+            misfit_logs.append(log)
         if not contents.is_outdated:
             log_dir.journaled_offsets[log.name] = max((run.first_offset for run in log.runs), default=0)
             for path, runs in groupby(fit.runs, log.segment_path):
@@ -67,6 +70,10 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
             _cut_unused(contents)
             with log_dir.space.loan(None):
                 run_all([partial(replay_log, log, is_full=True) for log in logs])
+    if not has_other_replicas:
+        log_dir.journaled_logs = set() if contents.is_copy or contents.is_outdated else set(contents.runs)
+        with log_dir.space.loan(None):
+            note_losses(root, contents, misfit_logs)
     for doubt in contents.doubts:
         logger.warning("%s: replaying the journal: %s", root, doubt)
     if restored:

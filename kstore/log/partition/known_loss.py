@@ -8,10 +8,17 @@ Nor do those of a tiered log, whose readers wait for the repair from its archive
 from contextlib import closing, suppress
 from itertools import pairwise
 from operator import attrgetter
+from typing import NoReturn
 
 from kstore.errors import CorruptIndexError, CorruptRecordError, KafkaStorageError, UnsupportedForMessageFormatError
-from kstore.log.file_table import PARTITION_METADATA, RECOVERY_POINT_CHECKPOINT
+from kstore.log.file_table import (
+    HIGH_WATERMARK_CHECKPOINT,
+    PARTITION_METADATA,
+    RECOVERIES_FILE,
+    RECOVERY_POINT_CHECKPOINT,
+)
 from kstore.log.partition.load_options import LoadOptions
+from kstore.log.recoveries import raise_flushed_offset, read_flushed_offset
 from kstore.log.segment.gap_verdict import Gap, has_inner_gaps_in, judge_stored_gap
 from kstore.log.segment.segment import Segment
 from kstore.log.segment.segments import Segments
@@ -25,7 +32,7 @@ from kstore.log.storage.directory import (
     offset_of,
     shell_word,
 )
-from kstore.log.storage.files import Header
+from kstore.log.storage.files import Directory, Header
 from kstore.model import LONG_MAX
 
 
@@ -40,12 +47,15 @@ def refuse_removed_files(options: LoadOptions, names: list[str], removed: list[i
         return
     bases = [offset_of(name) for name in names if name.endswith((LOG_SUFFIX, LOG_SUFFIX + SWAP_SUFFIX))]
     # A crash may leave only the indexes of a new segment.
-    end_offset = max([options.recovery_point, *bases])
+    if bases and not removed:
+        return
+    flushed_offset = _flushed_offset(options)
+    end_offset = max([options.recovery_point, flushed_offset, *bases])
     lost = [base for base in removed if base < end_offset and file_name(base, OFFSET_INDEX_SUFFIX) in names]
     if lost and not options.config.remote_storage_enable:
-        raise _refusal(options, f"the segment {file_name(lost[0], LOG_SUFFIX)} was removed")
-    if not bases and options.recovery_point > options.log_start_offset:
-        raise _refusal(options, "all segments were removed")
+        _refuse(options, f"the segment {file_name(lost[0], LOG_SUFFIX)} was removed")
+    if not bases and max(options.recovery_point, flushed_offset) > options.log_start_offset:
+        _refuse(options, "all segments were removed")
 
 
 def refuse_missing_offsets(options: LoadOptions, segments: Segments, head: list[int]) -> None:
@@ -59,7 +69,19 @@ def refuse_missing_offsets(options: LoadOptions, segments: Segments, head: list[
     else:
         missing = _first_gap(options, segments) or _lost_end(options, segments.active)
     if missing:
-        raise _refusal(options, f"offsets {missing.start} to {missing.stop - 1} are missing")
+        _refuse(options, f"offsets {missing.start} to {missing.stop - 1} are missing")
+
+
+def refuse_cut(options: LoadOptions, end_offset: int) -> None:
+    """To be called before recovery ends a log at a damaged batch. Raises KafkaStorageError, OSError."""
+    if _is_only_copy(options) and max(end_offset, options.log_start_offset) < _flushed_offset(options):
+        _refuse(options, f"the flushed batch at offset {end_offset} is damaged")
+
+
+def mark_removed(directory: Directory, base_offset: int) -> None:
+    """An index without its segment shows the loss to later starts, when the journal is gone. Raises OSError."""
+    directory.append_file(file_name(base_offset, OFFSET_INDEX_SUFFIX), b"", 0)
+    directory.sync()
 
 
 def _is_only_copy(options: LoadOptions) -> bool:
@@ -72,7 +94,7 @@ def _first_gap(options: LoadOptions, segments: Segments) -> range | None:
         return None
     path = options.directory.path
     journaled_offset = options.log_dir.journaled_offsets.get(options.topic_partition, 0)
-    checkpointed_offset = LONG_MAX if options.clean_shutdown else max(options.recovery_point, options.durable_offset)
+    checkpointed_offset = LONG_MAX if options.clean_shutdown else max(options.recovery_point, _flushed_offset(options))
     for segment, following in pairwise(segments):
         end_offset = min(following.base_offset, max(checkpointed_offset, journaled_offset))
         if end_offset <= max(segment.base_offset, options.log_start_offset, options.first_dirty_offset):
@@ -87,9 +109,7 @@ def _first_gap(options: LoadOptions, segments: Segments) -> range | None:
         if gap not in (Gap.UNEXPLAINED, Gap.LOST):
             return None
         if next_offset >= checkpointed_offset:
-            # The journal is gone by the next start, to which an index without its segment shows the loss.
-            options.directory.append_file(file_name(next_offset, OFFSET_INDEX_SUFFIX), b"", 0)
-            options.directory.sync()
+            mark_removed(options.directory, next_offset)
         return range(next_offset, following.base_offset)
     return None
 
@@ -104,18 +124,27 @@ def _ends_intact(segment: Segment, last: Header | None) -> bool:
 
 def _lost_end(options: LoadOptions, active: Segment) -> range | None:
     """Recovery would cut the log there, and new records would get the offsets of flushed ones."""
-    flushed_offset = options.recovery_point
+    flushed_offset = _flushed_offset(options)
     if flushed_offset <= max(active.base_offset, options.log_start_offset):
         return None
     last = _last_batch(options, active, flushed_offset)
-    missing = range(active.base_offset if last is None else last.last_offset + 1, flushed_offset)
-    return None if not missing or _is_restored(options) else missing
+    return range(active.base_offset if last is None else last.last_offset + 1, flushed_offset)
 
 
-def _is_restored(options: LoadOptions) -> bool:
+def _flushed_offset(options: LoadOptions) -> int:
+    """The highest offset that a file proves. After a crash the recovery point may be a minute old."""
+    path, checkpoints = options.directory.path, options.log_dir.checkpoints
+    proofs = {checkpoints[RECOVERY_POINT_CHECKPOINT].path: options.recovery_point}
+    if not options.clean_shutdown:
+        proofs[checkpoints[HIGH_WATERMARK_CHECKPOINT].path] = options.durable_offset
+        proofs[f"{path}/{RECOVERIES_FILE}"] = read_flushed_offset(path)
+    valid = (offset for proof, offset in proofs.items() if offset and not is_restored(path, changed_ns(proof)))
+    return max(valid, default=0)
+
+
+def is_restored(path: str, since_ns: int) -> bool:
     """True if the operator has put an older copy of the whole partition in its place, and so has chosen the loss."""
-    checkpoint = options.log_dir.checkpoints[RECOVERY_POINT_CHECKPOINT]
-    return changed_ns(f"{options.directory.path}/{PARTITION_METADATA}") > changed_ns(checkpoint.path)
+    return changed_ns(f"{path}/{PARTITION_METADATA}") > since_ns
 
 
 def _last_batch(options: LoadOptions, segment: Segment, end_offset: int) -> Header | None:
@@ -144,5 +173,7 @@ def _indexed_position(options: LoadOptions, segment: Segment, end_offset: int) -
     return 0
 
 
-def _refusal(options: LoadOptions, loss: str) -> KafkaStorageError:
-    return KafkaStorageError(f"records are lost, because {loss}. {remedy(options.directory.path)}")
+def _refuse(options: LoadOptions, loss: str) -> NoReturn:
+    if (flushed_offset := _flushed_offset(options)) > options.recovery_point:
+        raise_flushed_offset(options.directory.path, flushed_offset)  # `kstore log repair` reads no high watermark.
+    raise KafkaStorageError(f"records are lost, because {loss}. {remedy(options.directory.path)}")

@@ -103,7 +103,8 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     removed = lost_segments(directory, found, options.log_start_offset)
     refuse_removed_files(options, found, removed)
     gap_offset = find_gap(options, found, removed)
-    if options.marks_gap and not options.clean_shutdown:
+    stores_start = options.marks_gap or options.log_dir.refuses_losses
+    if stores_start and not options.clean_shutdown:
         store_interrupted_start(directory, found)
     names = finish_interrupted_work(directory, found)
     segments, damaged = _load_segments(options, names)
@@ -164,7 +165,7 @@ def _load_once(options: LoadOptions) -> LoadedLog:
     epochs.truncate_from_end(log_end_offset)
     log_start_offset = max(log_start_offset, segments.first.base_offset)
     epochs.truncate_from_start(log_start_offset)
-    if options.marks_gap and epochs.may_start_below(segments.first.base_offset):
+    if stores_start and epochs.may_start_below(segments.first.base_offset):
         epochs.flush_if_space()  # rule start-before-unlink
     is_emptied = log_start_offset > 0 and not (epochs.entries or options.marks_gap)
     if is_emptied and (last_epoch := _last_epoch(segments)) >= 0:

@@ -538,7 +538,7 @@ class PartitionLog(LogState):
         """Removes segments. Their files are renamed now and unlinked later, because readers may use them."""
         names: list[str] = []
         moves_start = self.segments.first in segments and self.segments.first.base_offset != keep_snapshot_at
-        if moves_start and self.log_dir.is_in_cluster:
+        if moves_start and self.log_dir.stores_starts:
             self.sync_soon(rewrites_epochs=True)
         self.note_change()
         self.on_names_changed()
@@ -570,7 +570,7 @@ class PartitionLog(LogState):
         A full disk cannot wait for that.
         """
         log_dir, epochs = self.log_dir, self.leader_epoch_cache
-        if not log_dir.is_in_cluster or log_dir.space.is_full or self.directory.is_deleted:
+        if not log_dir.stores_starts or log_dir.space.is_full or self.directory.is_deleted:
             return False
         if is_waiting := epochs.may_start_below(min(self.segments.first.base_offset, self.log_start_offset)):
             self.sync_soon(rewrites_epochs=True)

@@ -17,6 +17,7 @@ from functools import cached_property
 
 from kstore._native.log.replay import SegmentRecovery
 from kstore.errors import CorruptRecordError, UnsupportedForMessageFormatError
+from kstore.log.partition.known_loss import refuse_cut
 from kstore.log.partition.leader_epoch import FoundEpochs, LeaderEpochCache
 from kstore.log.partition.load_options import LoadOptions
 from kstore.log.producers.producer_replay import load_state, take_snapshot
@@ -66,6 +67,7 @@ class Recovery:
         notes: CleanerNotes,
         log_start_offset: int,
     ) -> None:
+        self._options = options
         self.directory = options.directory
         self.log_dir = options.log_dir
         self.topic_partition = options.topic_partition
@@ -269,6 +271,8 @@ class Recovery:
             segment.is_time_confirmed = False
             self.log_dir.request_check(self.topic_partition, segment.base_offset)
             return size
+        if following is None or following.base_offset > max(next_offset, self._log_start_offset):
+            refuse_cut(self._options, next_offset)
         # No checksum covers wrong offsets, so they do not show whether the batch had been flushed.
         if not is_torn and (verdict.lost_until or wrong_offsets or self._writer is Writer.CLOSED):
             keep_damaged_end(self.directory, segment, position)

@@ -129,6 +129,7 @@ class LogDir(LogDirCore):
         "has_stored_starts",
         "is_in_cluster",
         "is_of_library",
+        "journaled_logs",
         "journaled_offsets",
         "keeps_segments",
         "may_have_lost_pages",
@@ -152,7 +153,7 @@ class LogDir(LogDirCore):
         self.may_have_lost_pages = False
         # True if the last process kept rule start-before-unlink, so that retention explains no higher log start.
         self.has_stored_starts = False
-        # True while a standalone broker loads its logs (rule known-loss).
+        # True while a standalone broker or a store loads its logs (rule known-loss).
         self.refuses_losses = False
         # True if other brokers may have copies that repair damage.
         self.is_in_cluster = False
@@ -187,9 +188,16 @@ class LogDir(LogDirCore):
         self.replayed_segments: set[str] = set()
         # For each partition in that journal, an offset below which all records were durable.
         self.journaled_offsets: dict[TopicPartition, int] = {}
+        # The topic id and the number of each partition with records in that journal.
+        self.journaled_logs: set[tuple[bytes, int]] = set()
         self._rarely = RateLimitedLogger(logger)
         self._deletions = RateLimitedLogger(logger, seconds=600)
         self.checkpoints = {name: OffsetCheckpoint(path, name) for name in CHECKPOINTS}
+
+    @property
+    def stores_starts(self) -> bool:
+        """True if the next start can know that this process has kept rule start-before-unlink."""
+        return self.is_in_cluster or self.journal is not None
 
     def collect_changes(self) -> int:
         """Passes the changed partitions on. Returns a number that stays the same as long as no log changes."""

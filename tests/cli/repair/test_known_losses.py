@@ -7,10 +7,12 @@ from functools import partial
 
 import pytest
 
+from kstore import LogStore
 from kstore.errors import KafkaStorageError
+from kstore.log.journal.layout import decode_header
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from tests.fix_broker import batch
-from tests.slips.slips import LOSSES, remove, segments
+from tests.slips.slips import LOSSES, damage_last_batch, remove, segments
 
 RECORDS = 8
 
@@ -85,6 +87,90 @@ def test_middle_segment_that_is_removed_after_a_kill_costs_no_other_records(star
     assert_offline(start(), index)
     assert kstore(*assert_offline(start(), index)).status == 0
     assert assert_served(start(), index).log_end_offset == RECORDS + 1
+
+
+class Kill:
+    """Starts a durable broker, and later brokers on the files that its kill has left."""
+
+    def __init__(self, start_broker, tmp_path):
+        self._start_broker, self._root = start_broker, tmp_path
+        self.broker = self._start(tmp_path, {"log.retention.check.interval.ms": "10"})
+        partition, self.index = write(self.broker, tmp_path, stops=False, file_delete_delay_ms="0")
+        self.partition = tmp_path / "killed/disk" / partition.name
+
+    def _start(self, root, overrides):
+        return self._start_broker(
+            overrides={"log.dirs": f"{root}/data,{root}/disk", "kstore.durable": "true", **overrides}
+        )
+
+    def start(self):
+        return self._start(self._root / "killed", {})
+
+    def now(self):
+        killed = self._root / "killed"
+        self.broker.call(lambda app: [shutil.copytree(self._root / each, killed / each) for each in ("data", "disk")])
+        for path in killed.glob("*/kstore_journal/*"):  # It must not look like a copy.
+            if (header := decode_header(path.read_bytes())) is not None:
+                with path.open("r+b") as file:
+                    file.write(header._replace(inode=path.stat().st_ino).encode())
+        for path in killed.glob("*/*-checkpoint"):
+            path.touch()
+
+    def without_journal_entries(self):
+        """As 15 seconds after the last append, when only the high watermark shows what was flushed."""
+        self.now()
+        shutil.rmtree(self.partition.parent / "kstore_journal")
+        remove("recovery-point-*")(self.partition.parent)
+        checkpoint = self.partition.parent / "replication-offset-checkpoint"
+        checkpoint.write_text(f"0\n1\nt {self.index} {RECORDS}\n")
+
+    def assert_offline_until_given_up(self, kstore):
+        assert_offline(self.start(), self.index)
+        assert kstore(*assert_offline(self.start(), self.index)).status == 0
+        log = assert_served(self.start(), self.index)
+        assert log.log_end_offset == RECORDS + 1 or log.latest_epoch > 0
+
+
+@pytest.fixture
+def kill(start_broker, tmp_path):
+    return Kill(start_broker, tmp_path)
+
+
+SEGMENT_SLIPS = [name for name in SLIPS if "segment" in name]
+
+
+@pytest.mark.parametrize("name", ["partition removed", *(name for name in SEGMENT_SLIPS if "cut" not in name)])
+def test_journal_proves_a_loss_after_a_kill(kill, kstore, name):
+    """A segment that was only cut gets its records back from the journal."""
+    kill.now()
+    SLIPS[name](kill.partition)
+    kill.assert_offline_until_given_up(kstore)
+
+
+@pytest.mark.parametrize("name", [*(name for name in SLIPS if name.startswith("last")), "partition emptied", "damage"])
+def test_high_watermark_proves_a_lost_end_after_a_kill(kill, kstore, name):
+    kill.without_journal_entries()
+    SLIPS.get(name, damage_last_batch)(kill.partition)
+    kill.assert_offline_until_given_up(kstore)
+
+
+def test_retention_before_a_kill_is_no_loss(kill, tmp_path):
+    first = segments(tmp_path / "disk" / kill.partition.name)[0]
+    kill.broker.call(lambda app: app.logs.logs["t", kill.index].maybe_increment_log_start_offset(4))
+    kill.broker.call(lambda app: app.logs.begin_retention(app.logs.logs.values()))
+    kill.broker.wait_for(lambda app: not first.exists() and not list(first.parent.glob("*.deleted")))
+    kill.now()
+    assert assert_served(kill.start(), kill.index).log_start_offset == 4
+
+
+@pytest.mark.parametrize("name", ["partition emptied", *SEGMENT_SLIPS])
+def test_store_refuses_a_loss_and_keeps_its_signs(start, tmp_path, name):
+    partition, index = write(start(), tmp_path)
+    (partition,) = (tmp_path / "data").glob("t-*")
+    SLIPS[name](partition)
+    with LogStore.open(tmp_path / "data") as store, pytest.raises(KafkaStorageError, match="records are lost"):
+        store.log("t", 1 - index)
+    assert_offline(start(), 1 - index)
 
 
 def test_partition_returns_with_its_disk(start, tmp_path):

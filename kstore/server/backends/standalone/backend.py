@@ -26,7 +26,7 @@ from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
 from kstore.server.backends.standalone.keep_mark import set_keep_mark
-from kstore.server.backends.standalone.lost_partitions import LostPartitions
+from kstore.server.backends.standalone.lost_partitions import LostPartitions, refusing_losses
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
 from kstore.server.backends.standalone.one_directory import leave_other_directories
@@ -99,12 +99,8 @@ class StandaloneBackend(MetadataBackend):
         context.producer_ids = ProducerIds(self._claim_producer_ids)
 
     async def load_logs(self, load: Callable[[], None]) -> None:
-        log_dirs = self._context.replicas.logs.dirs
-        for log_dir in log_dirs:
-            log_dir.refuses_losses = True
-        await super().load_logs(load)
-        for log_dir in log_dirs:
-            log_dir.refuses_losses = False  # A move opens its log again.
+        with refusing_losses(self._context.replicas.logs):
+            await super().load_logs(load)
 
     async def load_stores(self, rules: AccessRules | None, quotas: ClientQuotas) -> Stores:
         acls = None if rules is None else MetadataAcls(self._topics, rules)

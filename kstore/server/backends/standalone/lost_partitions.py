@@ -4,6 +4,8 @@ A crash or a full disk may also have kept a new partition from getting its direc
 """
 
 import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from kstore.cluster.image import ClusterImage
 from kstore.cluster.other_directories import listed
@@ -17,6 +19,16 @@ from kstore.model import TopicPartition
 from kstore.server.metadata.lost_logs import lost_logs
 
 log = logging.getLogger(__name__)
+
+
+@contextmanager
+def refusing_losses(logs: LogManager) -> Iterator[None]:
+    """To be used around the loading of the logs. It has to end, because a move opens its log again."""
+    for log_dir in logs.dirs:
+        log_dir.refuses_losses = True
+    yield
+    for log_dir in logs.dirs:
+        log_dir.refuses_losses = False
 
 
 class LostPartitions:
@@ -66,6 +78,8 @@ class LostPartitions:
         for log_dir, keys in self._listed.items():
             has_entry = log_dir.checkpoints[HIGH_WATERMARK_CHECKPOINT].has_entry(key)
             if keys.get(key) == self._short_id_of(key) or (has_entry and key in logs.vanished):
+                return log_dir
+            if (self._image.topics[key.topic].id, key.partition) in log_dir.journaled_logs:
                 return log_dir
         directory_id = partition.directory_of(logs.node_id)
         if directory_id in (None, MIGRATING, UNASSIGNED) or len(self._listed) < len(logs.dirs):
