@@ -172,6 +172,14 @@ def test_second_pass_after_a_kill_copies_the_journal_whose_size_has_not_changed(
     assert (values(copy), errors(caplog), leftovers(copy)) == (VALUES, "", [])
 
 
+def values_after_giving_up(path):
+    """A loss that the journal proves keeps the partition offline until then."""
+    with pytest.raises(KafkaStorageError, match="records are lost"):
+        values(path)
+    assert main(["log", "repair", str(path), "--give-up", "--execute"]) == 0
+    return values(path)
+
+
 def use_without_journal(path, *, ends_cleanly):
     """Does what release 0.7 does: it ignores the journal, and gives the offsets to other records."""
     (path / JOURNAL_DIR).rename(hidden := path.with_name("hidden"))
@@ -186,7 +194,7 @@ def use_without_journal(path, *, ends_cleanly):
 def test_outdated_journal_is_reported_and_kept_and_changes_no_record(crashed, caplog, ends_cleanly):
     use_without_journal(crashed, ends_cleanly=ends_cleanly)
     assert damage(crashed) == {"journal"}
-    assert values(crashed) == [*IN_SEGMENT, b"other"]
+    assert (values if ends_cleanly else values_after_giving_up)(crashed) == [*IN_SEGMENT, b"other"]
     assert "acknowledged records may be lost: t-0" in errors(caplog)
     assert (leftovers(crashed), damage(crashed), values(crashed, 1)) == (KEPT, set(), VALUES)
 
@@ -200,7 +208,7 @@ def test_replay_would_overwrite_a_record_without_its_rule(crashed, monkeypatch):
 def test_replay_leaves_no_hole(crashed, caplog):
     """A copy of a directory in use may have an older segment than journal."""
     os.truncate(crashed / "t-0" / FIRST, 0)
-    assert (values(crashed), leftovers(crashed)) == ([], KEPT)
+    assert (values_after_giving_up(crashed), leftovers(crashed)) == ([], KEPT)
     assert "ends before the records that were flushed earlier" in errors(caplog)
 
 
@@ -255,7 +263,7 @@ LOSSES = {
 def test_other_damage_is_reported_as_a_loss(crashed, caplog, loss, is_copy):
     LOSSES[loss](path := shutil.copytree(crashed, crashed.with_name("copy")) if is_copy else crashed)
     assert "journal" in damage(path)
-    found = values(path)
+    found = values_after_giving_up(path) if loss == "earlier round" and not is_copy else values(path)
     assert found == VALUES[: len(found)]
     assert "acknowledged records may be lost" in errors(caplog)
     assert KEPT[0] in leftovers(path)
@@ -402,7 +410,7 @@ def test_entry_with_a_wrong_position_does_not_replace_the_first_batch(crashed, c
     *place, _, size = ENTRY.unpack_from(content, at + ROUND.size)
     ENTRY.pack_into(content, at + ROUND.size, *place, 0, size)
     write_round(file, content, at)
-    assert values(crashed) == IN_SEGMENT
+    assert values_after_giving_up(crashed) == IN_SEGMENT
     assert "the batches before it end elsewhere" in errors(caplog)
 
 

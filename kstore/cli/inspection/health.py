@@ -132,6 +132,8 @@ def _cause(row: JsonObject, down: Set[int]) -> str:
         for ids, state in ((absent, "down"), (behind, "out of sync"), (copying, "being added"))
         if ids
     ]
+    if not causes and len(row["replicas"]) == 1:
+        return f"its log may be offline; see the output of {brokers_text(row['replicas'])}"
     return "; ".join(causes) or "no leader is elected"
 
 

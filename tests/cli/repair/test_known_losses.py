@@ -9,7 +9,7 @@ import pytest
 
 from kstore import LogStore
 from kstore.errors import KafkaStorageError
-from kstore.log.journal.layout import decode_header
+from tests.durable.crashed import copy_as_original
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
 from tests.fix_broker import batch
 from tests.slips.slips import LOSSES, damage_last_batch, remove, segments
@@ -108,11 +108,7 @@ class Kill:
 
     def now(self):
         killed = self._root / "killed"
-        self.broker.call(lambda app: [shutil.copytree(self._root / each, killed / each) for each in ("data", "disk")])
-        for path in killed.glob("*/kstore_journal/*"):  # It must not look like a copy.
-            if (header := decode_header(path.read_bytes())) is not None:
-                with path.open("r+b") as file:
-                    file.write(header._replace(inode=path.stat().st_ino).encode())
+        self.broker.call(lambda app: [copy_as_original(self._root / each, killed / each) for each in ("data", "disk")])
         for path in killed.glob("*/*-checkpoint"):
             path.touch()
 
@@ -171,6 +167,12 @@ def test_store_refuses_a_loss_and_keeps_its_signs(start, tmp_path, name):
     with LogStore.open(tmp_path / "data") as store, pytest.raises(KafkaStorageError, match="records are lost"):
         store.log("t", 1 - index)
     assert_offline(start(), 1 - index)
+
+
+def test_status_points_to_the_reason(start, kstore, tmp_path):
+    partition, _ = write(start(), tmp_path)
+    shutil.rmtree(partition)
+    assert "see the output of broker 1" in kstore("cluster", "status", "-b", f"127.0.0.1:{start().port}").out
 
 
 def test_partition_returns_with_its_disk(start, tmp_path):
