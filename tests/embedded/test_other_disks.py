@@ -7,6 +7,7 @@ import pytest
 
 import kstore
 from kstore.cli.main import main
+from kstore.errors import KafkaStorageError
 from tests.fix_broker import batch
 from tests.ordinary import clients
 
@@ -125,13 +126,15 @@ def test_backup_of_both_disks_opens_with_all_partitions(disks, tmp_path, caplog)
     assert not warnings_in(caplog)
 
 
-def test_store_still_creates_a_lost_partition_of_its_only_disk(tmp_path, caplog):
+def test_store_creates_a_lost_partition_of_its_only_disk_once_it_is_given_up(tmp_path):
     with kstore.LogStore.open(tmp_path / "data") as store:
         store.create("orders", partitions=2)
     shutil.rmtree(tmp_path / "data/orders-1")
+    with kstore.LogStore.open(tmp_path / "data") as store, pytest.raises(KafkaStorageError, match="records are lost"):
+        store.log("orders", 1)
+    assert main(["log", "repair", str(tmp_path / "data"), "--give-up", "--execute"]) == 0
     with kstore.LogStore.open(tmp_path / "data") as store:
         assert store.log("orders", 1).append(b"value") == 0
-    assert "their records are lost here, count=1: orders-1" in caplog.text
 
 
 @pytest.mark.parametrize(("disk", "absent"), [("a", 1), ("b", 0)])
