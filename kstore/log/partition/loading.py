@@ -237,6 +237,11 @@ def _recover_segments(options: LoadOptions, recovery: Recovery, damaged: list[Se
         recovery.rebuild_indexes(segment)
     if not options.clean_shutdown:
         recovery.recover(options.recovery_point)
+        if recovery.doubtful_gaps and options.log_dir.refuses_losses and not options.config.compact:
+            # The offset of the last batch is raised, and no leader will correct it.
+            end_offset = max(options.recovery_point, options.durable_offset)
+            restore_last_offset(options.directory, recovery.segments.active, end_offset)
+            recovery.recover(max(options.recovery_point - 1, 0))
 
     segments = recovery.segments
     segments.active.become_writable()  # before its indexes are opened read-only

@@ -239,6 +239,8 @@ class Recovery:
             position = recovered.position
         state.map_end_offset = max(state.map_end_offset, next_offset)
         removed = 0
+        if last_gap and error and truncate and not had_gaps:
+            refuse_cut(self._options, last_gap.start)  # The batch before the cut has a raised offset.
         if position < segment.size:
             removed = self._end_segment(segment, position, next_offset, error, checked.error, truncate=truncate)
         is_log_end = truncate and (removed or segment is self.segments.active)

@@ -150,6 +150,33 @@ def test_high_watermark_proves_a_lost_end_after_a_kill(kill, kstore, name):
     kill.assert_offline_until_given_up(kstore)
 
 
+def raise_offset(segment, position):
+    """No CRC covers the offset of a batch."""
+    content = bytearray(segment.read_bytes())
+    content[position + 6] ^= 1
+    segment.write_bytes(content)
+
+
+def offsets_in(broker, index):
+    with broker.connect() as client:
+        return [record.offset for record in client.read("t", partition=index)]
+
+
+@pytest.mark.parametrize("number", [1, -1])
+def test_raised_offset_after_a_kill_costs_no_record(kill, kstore, number):
+    kill.without_journal_entries()
+    raise_offset(segments(kill.partition)[number], 0)
+    assert kstore(*assert_offline(kill.start(), kill.index)).status == 0
+    assert offsets_in(kill.start(), kill.index) == list(range(RECORDS))
+
+
+def test_raised_offset_of_the_last_batch_is_restored_after_a_kill(kill):
+    kill.without_journal_entries()
+    last = segments(kill.partition)[-1]
+    raise_offset(last, last.stat().st_size // 2)
+    assert offsets_in(kill.start(), kill.index) == list(range(RECORDS))
+
+
 def test_retention_before_a_kill_is_no_loss(kill, tmp_path):
     first = segments(tmp_path / "disk" / kill.partition.name)[0]
     kill.broker.call(lambda app: app.logs.logs["t", kill.index].maybe_increment_log_start_offset(4))

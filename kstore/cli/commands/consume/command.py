@@ -90,9 +90,9 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--share-group",
         metavar="GROUP",
-        help="consume as a member of this share group, and accept the records. A new group starts at the end of"
-        " the topic, unless --from-beginning sets its share.auto.offset.reset. -n is rounded up to whole"
-        " batches",
+        help="consume as a member of this share group, and accept the records. A new group starts at the earliest"
+        " record. With Kafka's defaults it starts at the end, unless --from-beginning sets its"
+        " share.auto.offset.reset. -n is rounded up to whole batches",
     )
     parser.add_argument("--keys", action="store_true", help="print the key and the value, separated by a tab")
     parser.add_argument(
