@@ -47,7 +47,7 @@ from kstore.log.storage.disk_space import NO_SPACE
 from kstore.log.storage.files import Directory
 from kstore.log.storage.log_dir import OUT_OF_DESCRIPTORS, LogDir
 from kstore.log.storage.lost_pages import unmark_failed
-from kstore.model import METADATA_TOPIC, TopicPartition
+from kstore.model import LONG_MAX, METADATA_TOPIC, TopicPartition
 
 logger = logging.getLogger(__name__)
 
@@ -69,6 +69,13 @@ class PartitionDir(NamedTuple):
     # True after a crash if the checkpoint of the log starts has a valid checksum. The log may then end below its start.
     trusts_start: bool = False
     may_be_restored: bool = False
+
+    @property
+    def durable_offset(self) -> int:
+        """The high watermark if it counts only flushed records. A store lacks the broker's setting for that."""
+        flush_messages = self.config.flush_messages
+        is_flushed = flush_messages == 1 or (flush_messages == LONG_MAX and self.log_dir.was_durable)
+        return self.high_watermark if is_flushed else 0
 
     def is_new(self) -> bool:
         """True after a crash if neither the files nor the checkpoints show that it has had records. Raises OSError."""
@@ -236,7 +243,7 @@ class LogDirLoader:
             is_durable=found.clean_shutdown,
             marks_gap=marks_gap,
             first_dirty_offset=found.first_dirty_offset,
-            durable_offset=found.high_watermark if found.config.flush_messages == 1 else 0,
+            durable_offset=found.durable_offset,
         )
 
     def _open_and_check(self, found: PartitionDir) -> PartitionLog:

@@ -71,7 +71,8 @@ def replay(log_dir: LogDir, other_roots: Sequence[str], run_all: RunAll, *, has_
             with log_dir.space.loan(None):
                 run_all([partial(replay_log, log, is_full=True) for log in logs])
     if not has_other_replicas:
-        log_dir.journaled_logs = set() if contents.is_copy or contents.is_outdated else set(contents.runs)
+        log_dir.was_durable = not (contents.is_copy or contents.is_outdated)
+        log_dir.journaled_logs = set(contents.runs) if log_dir.was_durable else set()
         with log_dir.space.loan(None):
             note_losses(root, contents, misfit_logs)
     for doubt in contents.doubts:

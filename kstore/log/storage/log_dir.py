@@ -142,6 +142,7 @@ class LogDir(LogDirCore):
         "replayed_segments",
         "to_check",
         "unflushed_partitions",
+        "was_durable",
     )
 
     def __init__(self, path: str) -> None:
@@ -188,6 +189,8 @@ class LogDir(LogDirCore):
         self.replayed_segments: set[str] = set()
         # For each partition in that journal, an offset below which all records were durable.
         self.journaled_offsets: dict[TopicPartition, int] = {}
+        # True if that journal shows that the last process flushed every record before it acknowledged it.
+        self.was_durable = False
         # The topic id and the number of each partition with records in that journal.
         self.journaled_logs: set[tuple[bytes, int]] = set()
         self._rarely = RateLimitedLogger(logger)

@@ -9,8 +9,8 @@ import pytest
 
 from kstore import LogStore
 from kstore.errors import KafkaStorageError
-from tests.durable.crashed import copy_as_original
 from kstore.protocol.messages.delete_topics import DeleteTopicsRequest
+from tests.durable.crashed import copy_as_original
 from tests.fix_broker import batch
 from tests.slips.slips import LOSSES, damage_last_batch, remove, segments
 
@@ -148,6 +148,15 @@ def test_high_watermark_proves_a_lost_end_after_a_kill(kill, kstore, name):
     kill.without_journal_entries()
     SLIPS.get(name, damage_last_batch)(kill.partition)
     kill.assert_offline_until_given_up(kstore)
+
+
+def test_store_takes_the_high_watermark_of_a_killed_broker_as_proof(kill, tmp_path):
+    kill.now()
+    data, index = tmp_path / "killed/data", 1 - kill.index
+    (data / "replication-offset-checkpoint").write_text(f"0\n1\nt {index} {RECORDS + 1}\n")
+    with LogStore.open(data) as store, pytest.raises(KafkaStorageError, match="records are lost"):
+        store.log("t", index)
+    assert_offline(kill.start(), index)
 
 
 def raise_offset(segment, position):
