@@ -13,7 +13,8 @@ incarnation in which each replica joined the ISR:
 
 A replica that does not respond may have the only copy of an acknowledged record. Each of these is in at least
 min.insync.replicas logs. While fewer logs than that may have lost records, no leader is elected before all replicas
-have responded. Live replicas get several queries in any case, because they may only be slow.
+have responded. A silent ISR member is always waited for, because it had them all. Live replicas get several queries in
+any case, because they may only be slow.
 
 See rule last-replica-standing. Kafka has this with KRaft only (KIP-966).
 """
@@ -125,6 +126,8 @@ def must_wait_for_silent_replicas(
     """
     if all(replica in ends for replica in partition.replicas):
         return False
+    if min_isr and 0 < suspects < len(partition.isr) and any(member not in ends for member in partition.isr):
+        return True
     return is_restored(partition) or 0 < suspects < effective_min_isr(min_isr, len(partition.replicas))
 
 

@@ -106,6 +106,12 @@ def test_possible_only_holder_is_waited_for(
     )
 
 
+@pytest.mark.parametrize(("min_in_sync", "waits"), [(2, True), (1, True), (0, False)])
+def test_silent_isr_member_is_waited_for_however_many_have_lost_data(min_in_sync: int, waits: bool) -> None:
+    state = LOST._replace(isr=(1, 2, 3))
+    assert must_wait_for_silent_replicas(state, {1: END, 2: END}, suspects=2, min_isr=min_in_sync) is waits
+
+
 def test_two_replicas_cannot_have_three_copies() -> None:
     state = LOST._replace(replicas=(1, 2), isr=(1, 2))
     assert not must_wait_for_silent_replicas(state, {1: END}, suspects=2, min_isr=3)
