@@ -6,17 +6,19 @@ from typing import TYPE_CHECKING
 from kstore.cluster.image import ClusterImage
 from kstore.embedded.verifying.files import OFFSETS, describe_file, directory_names, file_names
 from kstore.embedded.verifying.findings import Findings
-from kstore.embedded.verifying.metadata_check import METADATA_DIR, MetadataCheck, is_compacted
+from kstore.embedded.verifying.metadata_check import METADATA_DIR, MetadataCheck, is_compacted, is_tiered
 from kstore.embedded.verifying.partition_check import PartitionCheck, check_partition
 from kstore.embedded.verifying.progress import Progress
 from kstore.embedded.verifying.segment_check import Situation
 from kstore.errors import ConfigError, CorruptRecordError
+from kstore.log.dirs.lost_list import read_lost
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     HIGH_WATERMARK_CHECKPOINT,
     JOURNAL_DIR,
     LOG_START_OFFSET_CHECKPOINT,
+    LOST_FILE,
     META_PROPERTIES,
     PARTITION_METADATA,
     RECOVERY_POINT_CHECKPOINT,
@@ -99,6 +101,10 @@ class DirectoriesCheck:
             checks[partition] = check
             self._check_place(partition, label)
             self._check_topic(partition, check)
+            self._check_start(partition, check)
+        for partition in sorted(read_lost(path).keys() - checks.keys()):
+            text = f"the broker has found no directory of {partition}: records are lost"
+            self._findings.damaged(os.path.join(path, LOST_FILE), "checkpoint", text)
         self._check_checkpoints(path, checks, deleted, is_live=is_live, is_clean=is_clean)
         self.read_offsets(path, CLEANER_OFFSET_CHECKPOINT)  # reports damage
         self._check_root_files(path)
@@ -161,6 +167,16 @@ class DirectoriesCheck:
                 f"belongs to another topic with this name: its id is {check.topic_id_text}, the metadata log has"
                 f" {uuid_to_text(known.id)}; the next start renames it",
             )
+
+    def _check_start(self, partition: TopicPartition, check: PartitionCheck) -> None:
+        """A clean stop stores the start of the log. Only the archive of a tiered topic lies before the segments."""
+        image = self.image
+        if image is None or partition.topic not in image.topics or is_tiered(image, partition.topic):
+            return
+        start_offset = max(check.first_epoch_offset, check.situation.log_start_offset)
+        if check.situation.is_clean and check.first_epoch_offset >= 0 and start_offset < check.first_base_offset:
+            text = f"offsets {start_offset} to {check.first_base_offset - 1} before the first segment are missing"
+            self._findings.damaged(check.label, "hole", text)
 
     # --- checkpoints ---
 

@@ -89,3 +89,7 @@ def is_compacted(image: ClusterImage | None, topic: str) -> bool | None:
     if image is None or topic not in image.topics:
         return None
     return "compact" in image.configs.get((TOPIC_RESOURCE, topic), {}).get("cleanup.policy", "delete")
+
+
+def is_tiered(image: ClusterImage, topic: str) -> bool:
+    return image.configs.get((TOPIC_RESOURCE, topic), {}).get("remote.storage.enable", "").lower() == "true"

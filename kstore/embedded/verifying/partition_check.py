@@ -73,6 +73,8 @@ class PartitionCheck:
         self.log = LogCheck(findings, progress, situation)
         self.topic_id: bytes | None = None
         self.first_base_offset = -1
+        # The offset at which the leader epoch checkpoint begins, or -1.
+        self.first_epoch_offset = -1
         self._files: dict[str, dict[int, LogFile]] = {}
 
     @property
@@ -262,6 +264,7 @@ class PartitionCheck:
 
     def _compare_epochs(self, label: str, entries: list[EpochEntry]) -> None:
         findings = self.findings
+        self.first_epoch_offset = entries[0].start_offset if entries else -1
         for before, after in pairwise(entries):
             if after[0] <= before[0] or after[1] <= before[1]:
                 text = f"epoch {after[0]} from offset {after[1]} is not above {before[0]} from {before[1]}"

@@ -62,8 +62,12 @@ def assert_served(broker, index):
 def test_partition_is_offline_until_its_records_are_given_up(start, kstore, tmp_path, name):
     partition, index = write(start(), tmp_path)
     SLIPS[name](partition)
+    verify = ("log", "verify", str(tmp_path / "data"), str(tmp_path / "disk"))
+    if "segment" in name:
+        assert kstore(*verify).status == 1
     assert_offline(start(), index)
     command = assert_offline(start(), index)
+    assert kstore(*verify).status == 1
     assert kstore(*command[:-1]).status == 1
     assert kstore(*command).status == 0
     log = assert_served(start(), index)
