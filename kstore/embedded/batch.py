@@ -7,6 +7,9 @@ busy, the next batch fills. Records keep the order of their appends. The size of
 then waits for the writer. At the exit the writer ends, and each later append writes its own record, unless a `with`
 block will do that. Under gevent each append does, because the locks cannot tell green threads apart.
 
+In a durable log the writer flushes when it has caught up, so the batches that piled up during one fsync share the
+next. A batch is done only after its flush.
+
 A waiting batch refers to its large values, and the writer copies them just before the write. So each batch passes
 through the same memory. While batches pile up in front of a codec, a helper thread compresses too. It never writes.
 
@@ -34,7 +37,7 @@ from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
 from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.guard import Guard
-from kstore.embedded.process.threads import is_exiting, join, note_progress, start_thread
+from kstore.embedded.process.threads import fail_exit, is_exiting, join, note_progress, start_thread
 from kstore.errors import KstoreError, MessageTooLargeError, ReentrantCallError
 from kstore.log.partition.append import AppendRules
 from kstore.replica.partition import Partition
@@ -56,6 +59,9 @@ HELPER_BACKLOG = 16
 HELPER_LEAD = 8
 # A smaller batch takes less time to compress than two threads need to pass the GIL back and forth.
 HELPER_BATCH_BYTES = 64 * 1024
+
+# A writer that never catches up still flushes after this time.
+LONGEST_UNFLUSHED_S = 0.05
 
 # (batch, its builder) -> its first offset
 WriteBatch = Callable[[bytearray, BatchBuilder], int]
@@ -81,6 +87,7 @@ class Pending(PendingCore):
         if not self._filling.done:
             self._batch._wait_for(self._filling, seconds_of("timeout_s", timeout_s))
         if self._filling.error is not None:
+            self._batch._is_error_reported = True
             raise self._filling.error
         return self._filling.first_offset + self._index
 
@@ -114,6 +121,7 @@ class Batch(BatchCore):
         self,
         encoder: Encoder,
         write: WriteBatch,
+        flush_to: Callable[[int], None] | None,
         name: str,
         host: Monitor,
         rules_source: Partition | AppendRules,
@@ -125,8 +133,8 @@ class Batch(BatchCore):
     ) -> None:
         """Creates an empty batch.
 
-        `host` is the lock that `write` needs. `largest_batch` is the maximum size of a batch in the log, after
-        compression.
+        `flush_to` makes the records below an offset durable, if `write` leaves that to its caller. `host` is the lock
+        that both need. `largest_batch` is the maximum size of a batch in the log, after compression.
         """
         self._guard = Guard(f"the batch of {name}")
         self._guard.outer = self._host = host
@@ -134,6 +142,10 @@ class Batch(BatchCore):
         self._pending_type = Pending
         self._rules_source = rules_source
         self._write = write
+        self._flush_to = flush_to
+        # The batches that are written and wait for their flush, and its latest time. A full batch follows them.
+        self._unflushed: list[Filling] = []
+        self._flush_due = 0.0
         self._linger_s = linger_ms / 1000
         self._largest_batch = largest_batch
         self._surely_fits = _before_compression(largest_batch)
@@ -220,7 +232,7 @@ class Batch(BatchCore):
         return self._guard.refusal is not None
 
     def flush(self) -> None:
-        """Waits until all earlier appends are in the log. To make them durable too, call `Log.flush` afterwards.
+        """Waits until all earlier appends are in the log, and on the disk unless the log has `durable=False`.
 
         Raises KstoreError if a batch could not be written.
         """
@@ -272,6 +284,8 @@ class Batch(BatchCore):
         """The program may never call the batch again, and the exit hook has no caller that could get the error."""
         if self._error is not None and not self._is_error_reported and self._has_no_writer():
             logger.error("%s", self._report_error())
+            if is_exiting():
+                fail_exit()
 
     # --- the writer ---
 
@@ -313,8 +327,26 @@ class Batch(BatchCore):
                 filling.first_offset = self._write(self._data_of(filling), filling.builder)
             except BaseException as error:
                 filling.error = error
-            self._guard.run_locked(self._finish, filling)
+            done = [filling] if self._flush_to is None else self._flush_if_due(filling, self._flush_to)
+            self._guard.run_locked(self._finish, filling, done)
         return filling
+
+    def _flush_if_due(self, written: Filling, flush_to: Callable[[int], None]) -> list[Filling]:
+        """Returns the batches that are done."""
+        if not self._unflushed:
+            self._flush_due = time.monotonic() + LONGEST_UNFLUSHED_S
+        self._unflushed.append(written)
+        has_more = len(self._unwritten) > 1 and self._unwritten[1] is not self._filling
+        if has_more and written.error is None and time.monotonic() < self._flush_due and not self._has_no_writer():
+            return []
+        done, self._unflushed = self._unflushed, []
+        if stored := [each for each in done if each.error is None]:
+            try:
+                flush_to(stored[-1].first_offset + stored[-1].builder.count)
+            except BaseException as error:
+                for each in stored:
+                    each.error = error
+        return done
 
     def _next(self) -> Filling | None:
         """Waits for the next batch to write. None after `close` and at the exit. The lock is held."""
@@ -336,25 +368,27 @@ class Batch(BatchCore):
             filling.due - time.monotonic(),
         )
 
-    def _finish(self, filling: Filling) -> None:
-        if filling.error is not None and self._error is None:
-            self._error = filling.error
+    def _finish(self, written: Filling, done: list[Filling]) -> None:
+        if written.error is not None and self._error is None:
+            self._error = written.error
             self._unbuilt.clear()
         self._drop_first()
-        self._writing = filling.data = None
-        filling.done = True
+        self._writing = written.data = None
+        for filling in done:
+            filling.done = True
         if self._awaited_by_exit:
             self._awaited_by_exit -= 1
             note_progress()
         self._progress.notify_all()
         # A thread that wakes up in vain takes the GIL from the writer.
-        is_awaited = filling.is_awaited or self._full_bytes <= self._awaited_bytes
+        is_awaited = any(each.is_awaited for each in done) or self._full_bytes <= self._awaited_bytes
         if is_awaited or self._error is not None or not self._unwritten or self._has_no_writer():
             self._awaited_bytes = -1
             self._guard.notify_all()
-        callbacks, filling.callbacks = filling.callbacks, {}
-        for callback in list(callbacks):
-            _call(callback)
+        for filling in done:
+            callbacks, filling.callbacks = filling.callbacks, {}
+            for callback in list(callbacks):
+                _call(callback)
 
     def _wait_for(self, filling: Filling, timeout_s: float | None) -> None:
         if self._guard.is_forked:

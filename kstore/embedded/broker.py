@@ -16,7 +16,7 @@ from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.options import OptionValue, codec, topic_configs
 from kstore.embedded.partitioner import partition_of
-from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.home import MEMORY, check_path, expand_home
 from kstore.embedded.paths.memory_directory import discard, memory_directory
 from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.process.exiting import call_at_exit
@@ -46,7 +46,7 @@ class Broker(Closable):
 
     def __init__(
         self,
-        directory: str | os.PathLike[str] | None = None,
+        directory: str | os.PathLike[str] = MEMORY,
         *,
         host: str = "127.0.0.1",
         port: int = 0,
@@ -56,9 +56,9 @@ class Broker(Closable):
     ) -> None:
         """Starts a broker that listens on `host` and `port`, and keeps its data in `directory`.
 
-        With `port=0`, the system chooses a free port. With `directory=None`, the data is kept in memory until the
-        broker is closed. `config` contains Kafka's broker keys and their values. `clock` provides the time for
-        timestamps and retention.
+        With `port=0`, the system chooses a free port. Without a directory, or with ":memory:", the data is kept in
+        memory until the broker is closed. `config` contains Kafka's broker keys and their values. `clock` provides the
+        time for timestamps and retention.
 
         A broker with a directory acknowledges nothing before it is on the disk. With `durable=False` it flushes in the
         background, like `kstore-server --no-durable`, and a power cut can lose acknowledged records.
@@ -66,8 +66,9 @@ class Broker(Closable):
         Raises DirectoryInUseError if another writer is using the directory, and ConfigError for an invalid
         configuration. It can also raise OSError.
         """
+        check_path(directory)
         overrides = [
-            *durable_override(False if directory is None else None),  # A flush protects nothing in memory.
+            *durable_override(False if directory == MEMORY else None),  # A flush protects nothing in memory.
             *(f"{key}={value}" for key, value in (config or {}).items()),
             *durable_override(durable),
         ]
@@ -76,10 +77,10 @@ class Broker(Closable):
         """The directory that contains the broker's data."""
 
         def start(undo: ExitStack) -> None:
-            path = self.path = take(undo, memory_directory, discard) if directory is None else expand_home(directory)
+            path = self.path = take(undo, memory_directory, discard) if directory == MEMORY else expand_home(directory)
             app = App(config_of(path, overrides, host=host, port=port), clock=clock, has_all_log_dirs=False)
             self._host = take(undo, lambda: BrokerHost(f"the broker over {path}", app), BrokerHost.close)
-            self._on_closed = partial(discard, path) if directory is None else None
+            self._on_closed = partial(discard, path) if directory == MEMORY else None
             _open.add(self)
 
         open_or_undo(start)

@@ -172,6 +172,8 @@ class LocalHost(HostCore, Tending):
         self._watchers = {}
         # Blocks of offset indexes that `find_record` has read.
         self._index_blocks = {}
+        # The locks that hide unflushed records from other processes (`readonly/flushed_end.py`).
+        self._unflushed_marks = {}
         self._background = background
         self._maintenance: MaintenanceThread | None = None
         self._has_warned = False
@@ -325,7 +327,11 @@ class LocalHost(HostCore, Tending):
                     log.log_dir.sync_error(f"noting the flushes of {log.topic_partition}", error)
         self._flush_notes.note(log.directory, log.recovery_point, create=is_store)
         partition = self.partitions.get(log.topic_partition)
-        if partition is not None and partition.on_flush():
+        if partition is None:
+            return
+        if log.recovery_point >= log.log_end_offset:
+            self._unflushed_marks.pop(partition, None)
+        if partition.on_flush():
             self.wake(partition)
 
     def wait(
@@ -504,6 +510,7 @@ class LocalHost(HostCore, Tending):
     def close_handles(self) -> None:
         """Unlocks the directory without closing the logs, as in a crash."""
         self._flush_notes.close()
+        self._unflushed_marks.clear()
         self.logs.close_handles()
         self._is_unlocked = True
 

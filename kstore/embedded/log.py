@@ -1,7 +1,7 @@
 """A log: any thread can append records at its end, and read from any offset.
 
-    append    writes to the page cache: the record survives a crash of the process, and after a flush one of the machine
-    flush     makes earlier appends durable; threads that flush at the same time share one fsync
+    append    returns when the record is on the disk; threads that append at the same time share one fsync
+    flush     makes earlier appends durable, in a log with `durable=False`
     read      iterates over the existing records; `follow` also waits for new ones
 
 Each log has a host: `Log.open` creates one for a single log, a LogStore and a Broker have many logs. Records that
@@ -15,6 +15,7 @@ the program has given up its permissions. The imports that remain use `kstore.la
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
+from functools import partial
 from typing import TYPE_CHECKING, Literal, NoReturn, cast, overload
 from weakref import ref
 
@@ -26,12 +27,12 @@ from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
 from kstore.clock import Clock
-from kstore.embedded.batch import Batch, WriteBatch
+from kstore.embedded.batch import Batch
 from kstore.embedded.compacting import import_cleaner
 from kstore.embedded.host import Host, LocalHost, has_too_many_rolled, read_with_warmup
 from kstore.embedded.message import Message
 from kstore.embedded.options import OptionValue, Reader, codec
-from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.home import MEMORY, check_path, expand_home
 from kstore.embedded.process.closing import Parts, close_all
 from kstore.embedded.process.waiting_line import open_when_free
 from kstore.embedded.queues.queue_source import QueueSource
@@ -41,7 +42,7 @@ from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
 from kstore.embedded.single import open_single
 from kstore.embedded.truncating import Truncation
-from kstore.embedded.writable import WritableLog, has_ended
+from kstore.embedded.writable import AppendBatch, UnflushedWrites, WritableLog, has_ended
 from kstore.errors import ClosedError, DirectoryInUseError, KafkaStorageError, NotCachedError
 from kstore.late_imports import load
 from kstore.log.cleaner import deleted_head
@@ -93,10 +94,11 @@ class Log(WritableLog):
     @classmethod
     def open(
         cls,
-        path: str | os.PathLike[str] | None,
+        path: str | os.PathLike[str],
         *,
         readonly: Literal[False] = False,
         shared: Literal[False] = False,
+        durable: bool = True,
         compression: str = "none",
         compression_level: int | None = None,
         clock: Clock | None = None,
@@ -113,6 +115,7 @@ class Log(WritableLog):
         *,
         readonly: Literal[False] = False,
         shared: Literal[True],
+        durable: bool = True,
         compression: str = "none",
         compression_level: int | None = None,
         clock: Clock | None = None,
@@ -128,10 +131,11 @@ class Log(WritableLog):
     @classmethod
     def open(
         cls,
-        path: str | os.PathLike[str] | None,
+        path: str | os.PathLike[str],
         *,
         readonly: bool = False,
         shared: bool = False,
+        durable: bool = True,
         compression: str = "none",
         compression_level: int | None = None,
         clock: Clock | None = None,
@@ -140,8 +144,11 @@ class Log(WritableLog):
         delete_finished: Reader | Iterable[Reader] | None = None,
         **options: "Unpack[LogOptions]",
     ) -> "Log | SharedLog | ReadonlyLog":
-        """Opens the log in the directory `path`, and creates it if it does not exist. With `path=None`, the log is kept
-        in memory until it is closed.
+        """Opens the log in the directory `path`, and creates it if it does not exist. With the path ":memory:", the log
+        is kept in memory until it is closed.
+
+        A write returns when its records are on the disk. With `durable=False` it returns at once, and a power cut can
+        lose the records since the last `flush`. That choice is not stored.
 
         `options` are Kafka's topic keys, with `_` in place of `.`; see `LogOptions`. By default, records are never
         deleted. `compression` is "none", "gzip", "snappy", "lz4" or "zstd". With `background=False`, the log starts no
@@ -160,13 +167,14 @@ class Log(WritableLog):
         option, ConfigError if the directory contains something other than a single log, and KafkaStorageError if the
         log is damaged. It can also raise OSError.
         """
+        check_path(path)
         if readonly:
             if shared or delete_finished is not None:
                 raise ValueError(
                     "readonly=True cannot be combined with shared or delete_finished. It can read a shared log without"
                     " shared=True"
                 )
-            if path is None:
+            if path == MEMORY:
                 raise ValueError("there is nothing to read in a new log in memory")
             load("kstore.embedded.readonly.log")
             from kstore.embedded.readonly.log import open_readonly
@@ -174,6 +182,8 @@ class Log(WritableLog):
             return open_readonly(expand_home(path))
         own_codec = codec(compression)
         readers, values = None, cast("dict[str, OptionValue]", options)
+        if durable and path != MEMORY:
+            values = {"flush_messages": 1, **values}
         if delete_finished is not None:
             load("kstore.embedded.queues.finished")
             from kstore.embedded.queues.finished import DEFAULTS, NamedReaders
@@ -227,9 +237,9 @@ class Log(WritableLog):
 
     @property
     def _may_wait(self) -> bool:
-        """True if an append may wait, for an fsync or for the thread of a broker."""
+        """True if an append may wait for the thread of a broker, or for an fsync that `_unflushed_writes` lacks."""
         config = self._partition.log.config
-        return not isinstance(self._host, LocalHost) or config.flush_messages != LONG_MAX
+        return not isinstance(self._host, LocalHost) or 1 < config.flush_messages < LONG_MAX
 
     @property
     def _has_too_many_rolled(self) -> bool:
@@ -253,18 +263,21 @@ class Log(WritableLog):
                 return host.append_if(partition, data, now_ms, lambda: _check(partition.log, condition)).first_offset
             except OutdatedError as outdated:
                 if outdated.offset is not None and outdated.offset >= partition.log.high_watermark:
-                    self.flush()  # With flush_messages, the table sees the other writer's record only after that.
+                    self.flush()  # In a durable log, the table sees the other writer's record only after that.
                 raise
 
         return append
 
-    def _batch_writer(self) -> tuple[Monitor, WriteBatch, Partition]:
+    def _batch_writer(self) -> tuple[Monitor, AppendBatch, Partition]:
         host, partition = self._owner, self._partition
+        return cast("Monitor", host), lambda *batch: host.append(partition, *batch).first_offset, partition
 
-        def write(data: bytearray, builder: BatchBuilder) -> int:
-            return host.append(partition, data, host.clock.now_ms(), None, builder).first_offset
-
-        return cast("Monitor", host), write, partition
+    def _unflushed_writes(self) -> UnflushedWrites | None:
+        host, partition = self._owner, self._partition
+        if not isinstance(host, LocalHost) or partition.log.config.flush_messages != 1:
+            return None
+        append = host.append_unflushed
+        return UnflushedWrites(lambda *batch: append(partition, *batch).first_offset, partial(host.flush, partition))
 
     def _add_batch(self, batch: Batch) -> None:
         super()._add_batch(batch)

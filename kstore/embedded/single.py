@@ -18,7 +18,7 @@ from kstore.clock import Clock
 from kstore.embedded.host import LocalHost
 from kstore.embedded.options import OptionValue, log_config, topic_configs, warn_of_large_segments
 from kstore.embedded.paths.directories import refuse_foreign_folders
-from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.home import MEMORY, expand_home
 from kstore.embedded.process.closing import take
 from kstore.embedded.process.descriptors import limit_read_files
 from kstore.errors import ConfigError, KafkaStorageError
@@ -43,7 +43,7 @@ NODE = 0
 
 
 def open_single(
-    path: str | os.PathLike[str] | None,
+    path: str | os.PathLike[str],
     options: Mapping[str, OptionValue],
     undo: ExitStack,
     *,
@@ -56,7 +56,7 @@ def open_single(
     """
     config = log_config(topic_configs(options))
     own_clock = clock or SystemClock()
-    if path is None:
+    if path == MEMORY:
         load("kstore.embedded.paths.memory_directory")
         from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
 
@@ -77,7 +77,7 @@ def open_single(
     host.run_due_work()  # starts the intervals of the background work
     host.watch_time_limits()
     warn_of_large_segments(root, config)
-    if path is None:
+    if path == MEMORY:
         host.on_closed = remove_with(host, directory)
     return host, partition
 

@@ -22,7 +22,7 @@ from kstore.embedded.metadata_creation import create_metadata, partitions_withou
 from kstore.embedded.options import OptionValue, codec, topic_configs, warn_of_large_segments
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.directories import refuse_archives
-from kstore.embedded.paths.home import expand_home, is_store_address
+from kstore.embedded.paths.home import MEMORY, check_path, expand_home, is_store_address
 from kstore.embedded.paths.memory_directory import discard, memory_directory, remove_with
 from kstore.embedded.process.closing import Closable, close_all, open_or_undo, take
 from kstore.embedded.process.descriptors import limit_read_files
@@ -63,10 +63,12 @@ if TYPE_CHECKING:
 class StoreHost(LocalHost):
     """The partitions of a directory and the metadata of its cluster, in which it is the only node."""
 
-    def __init__(self, name: str, directory: str, clock: Clock, undo: ExitStack, *, background: bool) -> None:
+    def __init__(
+        self, name: str, directory: str, clock: Clock, undo: ExitStack, *, background: bool, durable: bool
+    ) -> None:
         """Opens or creates the store. `undo` gets the calls that release the directory again."""
         now_ms = clock.now_ms()
-        self.config = own_config(directory)
+        self.config = own_config(directory, durable=durable)
         limit_read_files()
         # Resolve the path once, because the program may change a link in it while the store is open.
         paths = [os.path.realpath(directory)]
@@ -125,6 +127,7 @@ class StoreHost(LocalHost):
             watched = [self.partitions[key] for key in self._watchers if key in self.partitions]
             before = self.metadata.image
             changed.extend(reconfigured_partitions(before, self.topics.change_now(lambda _: records)))
+            self._unflushed_marks = {each: mark for each, mark in self._unflushed_marks.items() if each.leader}
             self.notify_all()
             for partition in watched:
                 if partition.topic_partition not in self.partitions:
@@ -205,9 +208,10 @@ class LogStore(Closable):
     @classmethod
     def open(
         cls,
-        path: str | os.PathLike[str] | None,
+        path: str | os.PathLike[str],
         *,
         readonly: Literal[False] = False,
+        durable: bool = True,
         clock: Clock | None = None,
         background: bool = True,
     ) -> "LogStore": ...
@@ -225,19 +229,20 @@ class LogStore(Closable):
     @classmethod
     def open(
         cls,
-        path: str | os.PathLike[str] | None,
+        path: str | os.PathLike[str],
         *,
         readonly: bool = False,
+        durable: bool = True,
         clock: Clock | None = None,
         background: bool = True,
         endpoint: str | None = None,
         region: str | None = None,
     ) -> "LogStore | ReadonlyStore":
-        """Opens the store in the directory `path`, and creates it if it does not exist. With `path=None`, the store is
-        kept in memory.
+        """Opens the store in the directory `path`, and creates it if it does not exist. With the path ":memory:", the
+        store is kept in memory.
 
         With `readonly=True`, the store writes nothing, so you can open a directory that Kafka or kstore is using.
-        `background` has the same meaning as in `Log.open`.
+        `durable` and `background` have the same meaning as in `Log.open`.
 
         With `readonly=True`, `path` can also be the address of the brokers' tiered storage, `s3://bucket/prefix` or
         `file:///path`. The store then contains the archived topics. `endpoint` and `region` say where a bucket is.
@@ -245,6 +250,7 @@ class LogStore(Closable):
         Raises DirectoryInUseError if another writer is using the directory, ConfigError if it belongs to a cluster with
         several nodes, and CorruptRecordError if its metadata is damaged. It can also raise OSError.
         """
+        check_path(path)
         if (endpoint or region) and not str(path).startswith("s3://"):
             raise ValueError("endpoint= and region= apply only to an address that begins with s3://")
         if readonly and is_store_address(path):
@@ -252,21 +258,22 @@ class LogStore(Closable):
             from kstore.embedded.archives.store import ArchiveStore
 
             return ArchiveStore(str(path), endpoint=endpoint, region=region)
-        if path is not None:
+        if path != MEMORY:
             refuse_archives(os.path.expanduser(path))
         if readonly:
             load("kstore.embedded.readonly.store")
             from kstore.embedded.readonly.store import ReadonlyStore
 
-            if path is None:
+            if path == MEMORY:
                 raise ValueError("there is nothing to read in a new store in memory")
             return ReadonlyStore(expand_home(path))
 
         def open_store(undo: ExitStack) -> "LogStore":
-            directory = take(undo, memory_directory, discard) if path is None else expand_home(path)
+            directory = take(undo, memory_directory, discard) if path == MEMORY else expand_home(path)
             name = f"the store in {directory}"
-            host = StoreHost(name, directory, clock or SystemClock(), undo, background=background)
-            if path is None:
+            is_durable = durable and path != MEMORY
+            host = StoreHost(name, directory, clock or SystemClock(), undo, background=background, durable=is_durable)
+            if path == MEMORY:
                 host.on_closed = remove_with(host, directory)
             return cls(host, directory)
 

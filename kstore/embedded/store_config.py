@@ -26,13 +26,14 @@ KEEP_MORE_IF_HIGHER = (
 )
 
 
-def own_config(directory: str) -> ServerConfig:
+def own_config(directory: str, *, durable: bool = False) -> ServerConfig:
     """The configuration before the metadata log is read. Raises ConfigError.
 
-    Unlike a broker, a store flushes each append only if its topic or a stored default asks for that.
+    `durable` sets only the default of `flush.messages`, which a topic or a stored default replaces.
     """
+    flushes = ["log.flush.interval.messages=1"] if durable else []
     policy = ["log.cleanup.policy="] if has_keep_mark(directory) else []
-    return config_of(directory, [KAFKAS_DEFAULTS, "log.retention.ms=-1", *policy])
+    return config_of(directory, [KAFKAS_DEFAULTS, "log.retention.ms=-1", *flushes, *policy])
 
 
 def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -> ServerConfig:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from time import monotonic, thread_time
-from typing import TYPE_CHECKING, Protocol, Self
+from typing import TYPE_CHECKING, NamedTuple, Protocol, Self
 from weakref import ref
 
 from kstore._native.batches.builder import BatchBuilder
@@ -17,7 +17,7 @@ from kstore._native.library.encoder import Encoder
 from kstore._native.library.log_calls import LogCallsCore
 from kstore._native.monitor import Monitor
 from kstore._native.storage.new_files import open_file
-from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch, WriteBatch
+from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.message import Data, Message
 from kstore.embedded.options import Reader
 from kstore.embedded.process.closing import Closable, Parts
@@ -46,6 +46,14 @@ REST_FACTOR = 50
 
 # (batch, now_ms, expected_offset, its builder) -> its first offset
 AppendBatch = Callable[[bytearray, int, int | None, BatchBuilder], int]
+
+
+class UnflushedWrites(NamedTuple):
+    """For a writer of a durable log that lets many appends share one flush. Neither refers to the log's object."""
+
+    append: AppendBatch
+    # Makes the records below an offset durable.
+    flush_to: Callable[[int], None]
 
 
 class Background(Protocol):
@@ -79,8 +87,12 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
     def _config(self) -> LogConfig: ...
 
     @abstractmethod
-    def _batch_writer(self) -> tuple[Monitor, WriteBatch, Partition | AppendRules]:
+    def _batch_writer(self) -> tuple[Monitor, AppendBatch, Partition | AppendRules]:
         """The lock that an append needs, a function that appends without a reference to this object, and its rules."""
+
+    @abstractmethod
+    def _unflushed_writes(self) -> UnflushedWrites | None:
+        """None unless each append of this process has to be flushed by its caller's thread."""
 
     @abstractmethod
     def _tend(self) -> None: ...
@@ -150,17 +162,20 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         buffer_bytes: int = BUFFER_BYTES,
     ) -> Batch:
         """Returns a `Batch`, which collects small appends from any thread and writes them as a few large batches. A
-        record waits at most `linger_ms` for others to join it. Under gevent, each record is written immediately.
+        record waits at most `linger_ms` for others to join it. They also share their flushes. Under gevent, each
+        record is written immediately.
 
         with log.batch() as batch:
             pending = batch.append(b"value")
         pending.result()  # its offset
         """
         self._check()
-        config, (lock, write, rules_source) = self._config, self._batch_writer()
+        config, (lock, append, rules_source), clock = self._config, self._batch_writer(), self._clock()
+        append, flush_to = self._unflushed_writes() or (append, None)
         batch = Batch(
             self._encoder,
-            write,
+            lambda data, builder: append(data, clock.now_ms(), None, builder),
+            flush_to,
             f"the log {self._topic_partition}",
             lock,
             rules_source,

@@ -100,7 +100,7 @@ def test_extend_refuses_what_is_no_list_of_messages(writer, messages):
         (lambda log: log["0"], "offset"),
         (lambda log: log[1:3], r"log.read\(1, 3\)"),
         (lambda log: log.cursor(), "a name or a file"),
-        (lambda log: kstore.Log.open(None, retention_ms=None), "retention_ms must be an int or a timedelta"),
+        (lambda log: kstore.Log.open(":memory:", retention_ms=None), "retention_ms must be an int or a timedelta"),
     ],
 )
 def test_wrong_type_in_other_calls_names_the_argument(writer, call, name):
@@ -148,7 +148,7 @@ def test_timedelta_is_a_duration(tmp_path):
 @pytest.mark.parametrize("options", [{"segment_bytes": timedelta(1)}, {"retention_ms": timedelta(milliseconds=-1)}])
 def test_timedelta_is_refused_for_a_size_and_below_zero(options):
     with pytest.raises(kstore.InvalidConfigError, match=next(iter(options))):
-        kstore.Log.open(None, **options)
+        kstore.Log.open(":memory:", **options)
 
 
 def test_json_of_a_record(writer):
@@ -173,13 +173,13 @@ def test_store_refuses_the_directory_of_a_partition(writer, opener, tmp_path):
 
 
 def test_partition_for_takes_text():
-    with kstore.LogStore.open(None) as store:
+    with kstore.LogStore.open(":memory:") as store:
         store.create("orders", partitions=50)
         assert store.partition_for("orders", "값") == store.partition_for("orders", "값".encode())
 
 
 def test_logs_of_a_store_share_the_warning():
-    with kstore.LogStore.open(None) as store, warnings.catch_warnings(record=True, action="always") as warned:
+    with kstore.LogStore.open(":memory:") as store, warnings.catch_warnings(record=True, action="always") as warned:
         store.create("orders")
         for _ in range(3):
             store.log("orders").append(b"", timestamp_ms=NOW // 1000)

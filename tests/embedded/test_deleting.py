@@ -74,7 +74,7 @@ def test_limit_far_below_its_segment_option_gets_a_warning(tmp_path, caplog, opt
 
 
 def test_store_warns_of_such_a_limit_too(caplog):
-    with kstore.LogStore.open(None, background=False) as store:
+    with kstore.LogStore.open(":memory:", background=False) as store:
         store.create("orders", retention_bytes=1000)
         store.configure("orders", segment_bytes=1000, retention_ms=1000)
     assert [line.split()[2] for line in caplog.messages] == ["retention_bytes=1000", "retention_ms=1000"]

@@ -17,7 +17,7 @@ CALLS: dict[str, Callable[[LogStore], object]] = {
 @pytest.mark.parametrize("name", CALLS)
 def test_change_of_a_topic_does_not_visit_other_partitions(name: str) -> None:
     def lines(partitions: int) -> int:
-        with LogStore.open(None) as store:
+        with LogStore.open(":memory:") as store:
             store.create("small")
             store.create("large", partitions=partitions)
             with executed_lines() as counter:

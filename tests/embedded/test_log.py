@@ -330,7 +330,7 @@ def test_log_that_is_open_at_interpreter_exit_prints_no_error(tmp_path: Path) ->
 
 
 def test_closed_log_in_memory_removes_its_directory(tmp_path: Path) -> None:
-    with kstore.Log.open(None) as log:
+    with kstore.Log.open(":memory:") as log:
         directory = Path(log.path).parent
         log.append(b"value")
         log.flush()
@@ -342,16 +342,16 @@ def test_closed_log_in_memory_removes_its_directory(tmp_path: Path) -> None:
 def test_memory_directory_of_a_killed_process_is_removed(tmp_path: Path) -> None:
     left = run_program(
         "import kstore, os, signal\n"
-        "log = kstore.Log.open(None)\n"
+        "log = kstore.Log.open(':memory:')\n"
         "print(os.path.dirname(log.path), flush=True)\n"
         "os.kill(os.getpid(), signal.SIGKILL)"
     )
     directory = Path(left.stdout.strip())
     assert left.returncode == -signal.SIGKILL
     assert directory.is_dir()
-    with kstore.Log.open(None) as other:
+    with kstore.Log.open(":memory:") as other:
         assert not directory.exists()
-        with kstore.Log.open(None):
+        with kstore.Log.open(":memory:"):
             other.append(b"still here")
 
 
@@ -613,7 +613,7 @@ def test_importing_kstore_imports_only_the_guard_for_late_imports() -> None:
 def test_a_log_loads_no_server() -> None:
     done = run_program(
         "import sys, kstore\n"
-        "with kstore.Log.open(None) as log: log.append(b''); list(log.read())\n"
+        "with kstore.Log.open(':memory:') as log: log.append(b''); list(log.read())\n"
         "heavy = ('asyncio', 'uvloop', 'ssl', 'lz4', 'zstandard', 'kazoo', 'kstore.server')\n"
         "print([name for name in heavy if name in sys.modules])"
     )

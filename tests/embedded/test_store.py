@@ -156,7 +156,7 @@ def test_a_log_can_be_closed_before_its_store(store: kstore.LogStore) -> None:
 
 
 def test_a_store_in_memory_leaves_nothing() -> None:
-    with kstore.LogStore.open(None) as store:
+    with kstore.LogStore.open(":memory:") as store:
         store.create("orders")
         store.log("orders").append(b"value")
         store.flush()

@@ -16,6 +16,8 @@ _Arguments = TypeVarTuple("_Arguments")
 def set_size(records: FileRecords, size: int) -> None: ...
 
 class AppenderCore(Monitor):
+    _unflushed_mark: object
+
     def append(
         self,
         data: bytearray,
@@ -23,7 +25,9 @@ class AppenderCore(Monitor):
         expected_offset: int | Precondition | None,
         builder: BatchBuilder | None = None,
         wait: bool = True,
+        flush: bool = True,
     ) -> int: ...
+    def _drop_mark(self, synced_offset: int) -> None: ...
     def _write(self, segment: SegmentCore, batch: RecordBatch) -> None: ...
     def run_exclusive(self, function: Callable[[*_Arguments], _Result], *arguments: *_Arguments) -> _Result: ...
 

@@ -14,6 +14,7 @@ from kstore._native.batches.builder cimport BatchBuilder
 from kstore._native.library.built_check cimport check_built
 from kstore._native.library.shared_page cimport (
     CHANGING,
+    DURABLE_OFFSET,
     FLUSHED_OFFSET,
     HAS_FAILED,
     HAS_SEVERAL_OPTIONS,
@@ -40,6 +41,7 @@ from kstore._native.storage.file_lock cimport lock_file, unlock_file
 from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.zeros_ahead cimport ZerosAhead
 
+from kstore._native.library.directory_locks import mark_unflushed
 from kstore._native.monitor import notice_fork
 from kstore.errors import DiskWaitError
 
@@ -52,10 +54,14 @@ def set_size(FileRecords records not None, int64_t size):
     records.size_in_bytes = size
 
 
-cdef int64_t write_and_publish(SharedPage page, ZerosAhead zeros, int fd, RecordBatch batch) noexcept nogil:
+cdef int64_t write_and_publish(
+    SharedPage page, ZerosAhead zeros, int fd, RecordBatch batch, bint is_durable
+) noexcept nogil:
     """Appends a stamped batch to a settled log. Returns the bytes written, or -errno. The lock is held."""
     cdef End end = page.read_end()
     zeros.end = page.fields.state
+    if is_durable:
+        page.fields.marks[<int>DURABLE_OFFSET] = ks_batch_last_offset(batch.data) + 1
     page.set_state(CHANGING)
     cdef int64_t written = zeros.append(fd, batch.data, batch.size_in_bytes, end.size)
     if written > 0:
@@ -65,7 +71,8 @@ cdef int64_t write_and_publish(SharedPage page, ZerosAhead zeros, int fd, Record
 
 
 cdef int64_t write_at_end(
-    SharedPage page, SegmentCore segment, ZerosAhead zeros, int fd, RecordBatch batch, int64_t expected_offset
+    SharedPage page, SegmentCore segment, ZerosAhead zeros, int fd, RecordBatch batch, int64_t expected_offset,
+    bint is_durable,
 ) noexcept nogil:
     """The bytes written, -errno, or 0 if a rare step has to come first. The lock is held."""
     cdef End end = page.read_end()
@@ -81,7 +88,7 @@ cdef int64_t write_at_end(
     if zeros.would_grow(batch.size_in_bytes, end.size):
         return 0
     ks_batch_stamp(batch.data, end.offset, <int32_t>page.fields.marks[<int>LEADER_EPOCH])
-    return write_and_publish(page, zeros, fd, batch)
+    return write_and_publish(page, zeros, fd, batch, is_durable)
 
 
 cdef class AppenderCore(Monitor):
@@ -91,12 +98,16 @@ cdef class AppenderCore(Monitor):
     cdef public AppendRulesCore _rules
     cdef public int _lock_descriptor
     cdef public int64_t _flush_messages
+    # The lock that hides this process's unflushed records (`readonly/flushed_end.py`), and the offset after them.
+    cdef public object _unflushed_mark
+    cdef int64_t marked_offset
 
     def append(
-        self, bytearray data not None, int64_t now_ms, expected_offset, BatchBuilder builder=None, bint wait=True
+        self, bytearray data not None, int64_t now_ms, expected_offset, BatchBuilder builder=None, bint wait=True,
+        bint flush=True,
     ):
         """Returns the first offset of the batch. Without `wait` it raises DiskWaitError instead of waiting for the
-        lock or taking a rare step, and may be called again with the same data."""
+        lock or taking a rare step, and may be called again with the same data. Without `flush` the caller flushes."""
         notice_fork()
         if self.refusal is not None or self._page is None:
             if not wait:
@@ -109,14 +120,24 @@ cdef class AppenderCore(Monitor):
             self._check_keys(batch)
         cdef int64_t flushed_offset = self._page.fields.marks[<int>FLUSHED_OFFSET]
         self._rules.stamp(batch, 0, 0, now_ms)
+        mark = self._unflushed_mark
+        if mark is None and self._flush_messages == 1:
+            mark = mark_unflushed(self._directory.path, self._page.read_end().offset)
         if not self.append_usually(batch, now_ms, expected_offset, wait):
             if not wait:
                 raise DiskWaitError(f"{self.name} has to wait for its lock or for the disk")
             self._append_rarely(batch, now_ms, expected_offset)
         cdef int64_t end_offset = ks_batch_last_offset(batch.data) + 1
-        if end_offset - flushed_offset >= self._flush_messages:
+        if mark is not None:
+            self._unflushed_mark, self.marked_offset = mark, max(self.marked_offset, end_offset)
+        if flush and end_offset - flushed_offset >= self._flush_messages:
             self.sync(end_offset)
         return ks_load64(batch.data + KS_BATCH_BASE_OFFSET)
+
+    def _drop_mark(self, int64_t synced_offset):
+        """It is native code, so that no append comes between the comparison and the change."""
+        if synced_offset >= self.marked_offset:
+            self._unflushed_mark = None
 
     cdef bint append_usually(self, RecordBatch batch, int64_t now_ms, expected_offset, bint wait) except -1:
         cdef int64_t status, expected = ANY_OFFSET
@@ -152,7 +173,7 @@ cdef class AppenderCore(Monitor):
         with nogil:
             status = lock_file(self._lock_descriptor, wait)
             if status == 0:
-                status = write_at_end(page, segment, zeros, handle.fd, batch, expected)
+                status = write_at_end(page, segment, zeros, handle.fd, batch, expected, self._flush_messages == 1)
                 unlock_file(self._lock_descriptor)
         return status
 
@@ -164,7 +185,7 @@ cdef class AppenderCore(Monitor):
         cdef FileHandle handle = records.handle()
         cdef int64_t status
         with nogil:
-            status = write_and_publish(page, zeros, handle.fd, batch)
+            status = write_and_publish(page, zeros, handle.fd, batch, self._flush_messages == 1)
         raise_status(status, records.path)
         segment.on_written(status, ks_load64(batch.data + KS_BATCH_MAX_TIMESTAMP))
 

@@ -66,6 +66,17 @@ cdef class ByteLocks:
             directories.pop(directory.key, None)
 
 
+def mark_unflushed(str path not None, int64_t offset):
+    """The lock that hides a partition's records from `offset` on (`embedded/readonly/flushed_end.py`).
+
+    None if it cannot be taken, because that is no reason to refuse a record.
+    """
+    try:
+        return ByteLocks(path, (offset,))
+    except OSError:
+        return None
+
+
 def _after_fork():
     """Closes the descriptors in a forked child, which would otherwise end or prolong the locks of its parent."""
     while directories:

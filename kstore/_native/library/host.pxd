@@ -11,9 +11,13 @@ cdef class HostCore(Monitor):
     cdef public dict _watchers
     cdef public bint _is_tended
     cdef public dict _index_blocks
+    cdef public dict _unflushed_marks
 
     cdef int check_append(self, PartitionCore partition, expected_offset) except -1
     cdef LogAppendInfo append_batch(
+        self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
+    )
+    cdef LogAppendInfo store_batch(
         self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
     )
     cdef int wake_watchers(self, PartitionCore partition) except -1

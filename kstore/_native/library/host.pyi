@@ -15,8 +15,17 @@ class HostCore(Monitor):
     _watchers: dict[tuple[str, int], list[tuple[Callable[[], bool], Callable[[], object]]]]
     _is_tended: bool
     _index_blocks: dict[int, bytes]
+    _unflushed_marks: dict[Partition, object]
 
     def append(
+        self,
+        partition: Partition,
+        data: bytearray,
+        now_ms: int,
+        expected_offset: int | None,
+        builder: BatchBuilder | None = None,
+    ) -> LogAppendInfo: ...
+    def append_unflushed(
         self,
         partition: Partition,
         data: bytearray,

@@ -23,6 +23,7 @@ from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.index cimport OffsetIndex
 
+from kstore._native.library.directory_locks import mark_unflushed
 from kstore._native.log.append_rules import CLIENT
 from kstore._native.log.log import HIGH_WATERMARK
 from kstore.errors import KstoreError, OffsetConflictError
@@ -80,12 +81,27 @@ cdef class HostCore(Monitor):
         for `flush.messages`."""
         return self.append_batch(partition, data, now_ms, expected_offset, builder)
 
+    def append_unflushed(
+        self, PartitionCore partition not None, bytearray data not None, int64_t now_ms, expected_offset,
+        BatchBuilder builder=None,
+    ):
+        """As `append`, but the caller flushes. Readers do not get the records before that."""
+        return self.store_batch(partition, data, now_ms, expected_offset, builder)
+
     cdef int check_append(self, PartitionCore partition, expected_offset) except -1:
         if self.refusal is not None or partition.leader is None:
             self.check_partition(partition)
         return check_next_offset(partition.log.topic_partition, partition.log.log_end_offset, expected_offset)
 
     cdef LogAppendInfo append_batch(
+        self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
+    ):
+        cdef LogAppendInfo info = self.store_batch(partition, data, now_ms, expected_offset, builder)
+        if partition.log.needs_flush():
+            self.flush(partition, info.last_offset + 1)
+        return info
+
+    cdef LogAppendInfo store_batch(
         self, PartitionCore partition, bytearray data, int64_t now_ms, expected_offset, BatchBuilder builder
     ):
         cdef LogAppendInfo info = None
@@ -114,8 +130,6 @@ cdef class HostCore(Monitor):
                 self.run_postponed()
         if info is None:
             info = self._append_rarely(partition, data, checked, now_ms, expected_offset)
-        if partition.log.needs_flush():
-            self.flush(partition, info.last_offset + 1)
         return info
 
     cdef int wake_watchers(self, PartitionCore partition) except -1:
@@ -143,6 +157,9 @@ cdef class HostCore(Monitor):
     cdef LogAppendInfo write(self, PartitionCore partition, bytearray data, checked, int64_t now_ms):
         """The steps of `append_as_leader` without its effects, for which no request waits here."""
         cdef LeaderCore leader = partition.leader_for_append(CLIENT)
+        cdef LogCore log = partition.log
+        if log.flush_messages == 1 and partition not in self._unflushed_marks:
+            self._unflushed_marks[partition] = mark_unflushed((<object>log).directory.path, log.log_end_offset)
         info = leader.write(data, 0, len(data), now_ms, wait=True, checked=checked, origin=CLIENT)
         leader.raise_high_watermark(leader.own_end())
         if self.waiters:

@@ -42,6 +42,8 @@ cpdef enum:
     # last fsync that went through such a descriptor.
     OPENED_OFFSET
     SHARED_FLUSH_OFFSET
+    # The end of the last batch that a durable member has begun to write. No reader gets it before its flush.
+    DURABLE_OFFSET
     MARKS
 
 

@@ -13,6 +13,7 @@ MAINTAINED_START_OFFSET: int
 HAS_SEVERAL_OPTIONS: int
 OPENED_OFFSET: int
 SHARED_FLUSH_OFFSET: int
+DURABLE_OFFSET: int
 
 class LogEnd(NamedTuple):
     base_offset: int

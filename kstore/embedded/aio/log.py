@@ -1,4 +1,4 @@
-"""Logs for asyncio. Tasks that flush at the same time share one fsync."""
+"""Logs for asyncio. Tasks that append or flush at the same time share one fsync."""
 
 import asyncio
 import os
@@ -27,6 +27,7 @@ from kstore.embedded.batch import BATCH_BYTES, BUFFER_BYTES, Batch
 from kstore.embedded.log import Log
 from kstore.embedded.message import Data, Headers, Message
 from kstore.embedded.options import Reader
+from kstore.embedded.paths.home import check_path
 from kstore.embedded.process.waiting_line import pauses_in_line
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
@@ -167,7 +168,7 @@ class AsyncReadonlyLog:
         """
         if sock.gettimeout() != 0 or not is_plain(sock):
             raise ValueError("the socket must be non-blocking, and must not use TLS")
-        piece = Slice(await self._fetch(offset, max_bytes), offset)
+        piece = Slice(await self._fetch(offset, max_bytes), offset, self.end_offset)
         loop = asyncio.get_running_loop()
         sent = 0
         while sent < piece.size:
@@ -206,7 +207,9 @@ class AsyncLog(AsyncReadonlyLog):
         super().__init__(log)
         self._log = log
         self._turn_began = perf_counter()
+        # The latest flush, and the same one for as long as it has not begun.
         self._flushing: asyncio.Future[None] | None = None
+        self._next_flush: _Flush | None = None
         # The tasks in `_write_in_order`, and the lock that keeps their order.
         self._held_up = 0
         self._in_order = asyncio.Lock()
@@ -214,9 +217,10 @@ class AsyncLog(AsyncReadonlyLog):
     @classmethod
     def open(
         cls,
-        path: str | os.PathLike[str] | None,
+        path: str | os.PathLike[str],
         *,
         shared: bool = False,
+        durable: bool = True,
         compression: str = "none",
         compression_level: int | None = None,
         clock: Clock | None = None,
@@ -231,6 +235,7 @@ class AsyncLog(AsyncReadonlyLog):
             return Log.open(  # type: ignore[call-overload, misc]
                 path,
                 shared=shared,
+                durable=durable,
                 delete_finished=delete_finished,
                 compression=compression,
                 compression_level=compression_level,
@@ -240,6 +245,7 @@ class AsyncLog(AsyncReadonlyLog):
             )
 
         async def opening() -> Any:
+            check_path(path)
             woken = Signal()
             with pauses_in_line(path, seconds_of("wait_s", wait_s), woken.wake) as pauses:
                 for pause_s in pauses:  # A wait in the thread could not be cancelled.
@@ -270,7 +276,7 @@ class AsyncLog(AsyncReadonlyLog):
         """Appends a record and returns its offset, like `Log.append`."""
         if not_before is not None:
             headers = delayed_headers(headers, not_before, self._log._clock().now_ms())
-        if isinstance(self._log, SharedLog):
+        if isinstance(self._log, SharedLog) or self._log._config.flush_messages == 1:
             return (await self.extend([Message(value, key, headers, timestamp_ms)], expected_offset=expected_offset))[0]
 
         def append() -> int:
@@ -288,9 +294,16 @@ class AsyncLog(AsyncReadonlyLog):
         """Appends several records as one batch, like `Log.extend`."""
         log = self._log
         if isinstance(log, SharedLog) and not log._may_wait:
-            extend, append = log._encode_all(messages, expected_offset), log._host.append
-            return await self._write(partial(extend, append), partial(extend, partial(append, wait=False)))
-        return await self._write(partial(log.extend, messages, expected_offset=expected_offset))
+            writes = log._unflushed_writes()
+            extend, append = log._encode_all(messages, expected_offset), partial(log._host.append, flush=False)
+            offsets = await self._write(partial(extend, append), partial(extend, partial(append, wait=False)))
+        elif (writes := log._unflushed_writes()) is not None:
+            offsets = await self._write(partial(log._encode_all(messages, expected_offset), writes.append))
+        else:
+            return await self._write(partial(log.extend, messages, expected_offset=expected_offset))
+        if writes is not None and offsets:
+            await self._flush_to(offsets.stop, writes.flush_to)
+        return offsets
 
     async def _write(self, write: Callable[[], Result], try_write: Callable[[], Result] | None = None) -> Result:
         """`try_write` raises DiskWaitError where `write` would wait for another process."""
@@ -302,7 +315,7 @@ class AsyncLog(AsyncReadonlyLog):
             result = (try_write or write)()
         except DiskWaitError:
             return await self._write_in_order(write, try_write)
-        if perf_counter() - self._turn_began >= LONGEST_TURN_S:
+        if self._log._config.flush_messages != 1 and perf_counter() - self._turn_began >= LONGEST_TURN_S:
             # The pause comes after the write, so that the records of several tasks keep the order of their calls.
             await sleep(0)
             self._turn_began = perf_counter()
@@ -340,15 +353,29 @@ class AsyncLog(AsyncReadonlyLog):
         if isinstance(self._log, SharedLog):  # The fsync of another process may not report this one's lost pages.
             await self._writers.run(self._log.flush)
             return
-        log, end_offset = self._log, self._log.end_offset
-        while log.flushed_offset < end_offset <= log.end_offset:
-            running = self._flushing
-            # A finished flush stays in `_flushing` until the next turn of the loop, so check `done()`.
-            if running is None or running.done():
-                running = self._flushing = asyncio.ensure_future(self._writers.run(log.flush))
-                running.add_done_callback(self._flushed)
-            # Shield the shared flush, so that the cancellation of one task does not cancel it for the others.
-            await asyncio.shield(running)
+        log = self._log
+        if (end_offset := log.end_offset) > log.flushed_offset:
+            await self._flush_to(end_offset, lambda _: log.flush())
+
+    async def _flush_to(self, end_offset: int, flush_to: Callable[[int], None]) -> None:
+        """Waits until the records below `end_offset` are durable. A cancellation does not stop their flush."""
+        if self._flushing is None or self._flushing.done():
+            self._next_flush = None
+        if (flush := self._next_flush) is None:
+            flush = self._next_flush = _Flush(end_offset)
+            flush.task = self._flushing = asyncio.ensure_future(self._run_flush(flush, self._flushing, flush_to))
+            flush.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # Its waiters get it.
+        flush.end_offset = max(flush.end_offset, end_offset)
+        await asyncio.shield(flush.task)
+
+    async def _run_flush(
+        self, flush: "_Flush", earlier: "asyncio.Future[None] | None", flush_to: Callable[[int], None]
+    ) -> None:
+        """The appends that arrive during the earlier flush share this one."""
+        if earlier is not None and not earlier.done():
+            await asyncio.wait([earlier])
+        self._next_flush = None
+        await self._writers.run(flush_to, flush.end_offset)
 
     async def delete_before(self, offset: int) -> int:
         """Deletes the records before `offset`, like `Log.delete_before`."""
@@ -370,11 +397,14 @@ class AsyncLog(AsyncReadonlyLog):
         """Runs the background work that is due, like `Log.tend`."""
         await tenders.run(self._log.tend)
 
-    def _flushed(self, running: "asyncio.Future[None]") -> None:
-        if self._flushing is running:
-            self._flushing = None
-        if not running.cancelled():
-            running.exception()  # marks it as retrieved; waiting tasks get it, too
+
+class _Flush:
+    """A flush that has not begun, so that more tasks can join it."""
+
+    task: "asyncio.Future[None]"
+
+    def __init__(self, end_offset: int) -> None:
+        self.end_offset = end_offset
 
 
 class AsyncBatch:

@@ -101,9 +101,10 @@ class AsyncLogStore(AsyncReadonlyStore):
     @classmethod
     def open(
         cls,
-        path: str | os.PathLike[str] | None,
+        path: str | os.PathLike[str],
         *,
         readonly: Literal[False] = False,
+        durable: bool = True,
         clock: Clock | None = None,
         background: bool = True,
     ) -> Opening[Self]: ...
@@ -121,9 +122,10 @@ class AsyncLogStore(AsyncReadonlyStore):
     @classmethod
     def open(
         cls,
-        path: str | os.PathLike[str] | None,
+        path: str | os.PathLike[str],
         *,
         readonly: bool = False,
+        durable: bool = True,
         clock: Clock | None = None,
         background: bool = True,
         endpoint: str | None = None,
@@ -133,7 +135,13 @@ class AsyncLogStore(AsyncReadonlyStore):
 
         def open_store() -> AsyncReadonlyStore:
             store = LogStore.open(  # type: ignore[call-overload]
-                path, readonly=readonly, clock=clock, background=background, endpoint=endpoint, region=region
+                path,
+                readonly=readonly,
+                durable=durable,
+                clock=clock,
+                background=background,
+                endpoint=endpoint,
+                region=region,
             )
             return AsyncReadonlyStore(store) if readonly else cls(store)
 

@@ -11,8 +11,16 @@ from collections.abc import Callable
 from kstore.embedded.paths.directories import has_segments
 from kstore.errors import ConfigError
 
+MEMORY = ":memory:"
 # pathlib leaves only one of the two slashes.
 ADDRESS = r"(?i)[a-z][a-z0-9+.-]*://|(s3[an]?|file|gc?s|az|abfss?|r2|hdfs|https?):/"
+
+
+def check_path(path: object) -> None:
+    """Refuses the values that an unset variable gives, because the records would go to an unintended place."""
+    if path is None or path in ("", b""):
+        kind = TypeError if path is None else ValueError
+        raise kind(f'the path must name a directory, not {path!r}; "{MEMORY}" keeps the records in memory')
 
 
 def _has_log(directory: str) -> bool:

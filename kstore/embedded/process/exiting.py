@@ -17,12 +17,16 @@ def call_at_exit(function: Callable[[], object]) -> None:
         function()
 
     def on_end_of_main_thread() -> None:
-        if (module := sys.modules.get("multiprocessing")) is not None and module.parent_process() is not None:
+        if is_multiprocessing_child():
             threading.Thread(target=call_after_threads, name="kstore-exit", daemon=False).start()
 
     atexit.register(function)
     with suppress(RuntimeError):  # The main thread has already ended.
         threading._register_atexit(on_end_of_main_thread)  # type: ignore[attr-defined]
+
+
+def is_multiprocessing_child() -> bool:
+    return (module := sys.modules.get("multiprocessing")) is not None and module.parent_process() is not None
 
 
 def _is_awaited(thread: threading.Thread) -> bool:

@@ -5,16 +5,19 @@ close a log. So a hook ends these threads first. From then on none starts, and c
 """
 
 import _thread
-import atexit
 import logging
 import os
+import sys
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from sys import _getframe, is_finalizing
 from time import monotonic
 from types import FrameType
 from typing import NamedTuple
 
+from kstore._native.library.exit_status import fail_at_the_end
+from kstore.embedded.process.exiting import call_at_exit, is_multiprocessing_child
 from kstore.embedded.process.green_threads import has_green_threads
 
 # The exit gives up after so long without progress, because a disk or another process may hold a thread up.
@@ -37,6 +40,7 @@ def is_in_exit_hook() -> bool:
 # A hook of the program may load this module. Python does not call a hook that is registered then.
 _is_exiting = is_in_exit_hook()
 _exit_deadline = 0.0
+_has_lost_records = False
 
 
 def is_exiting() -> bool:
@@ -100,6 +104,14 @@ def note_progress() -> None:
     _exit_deadline = monotonic() + EXIT_WAIT_S
 
 
+def fail_exit() -> None:
+    """Makes the program exit with 1, because records are lost and no caller has got the error."""
+    global _has_lost_records
+    if not _has_lost_records:
+        _has_lost_records = True
+        fail_at_the_end()
+
+
 def _end_threads() -> None:
     global _is_exiting
     _is_exiting = True
@@ -112,8 +124,14 @@ def _end_threads() -> None:
             join(thread, left_s)
     if any(thread.is_alive() and running.awaited_by is not None for thread, running in threads.items()):
         line = "the exit has waited %d s without any progress, so records of an open batch may be lost"
-        logging.getLogger(__name__).warning(line, EXIT_WAIT_S)
+        logging.getLogger(__name__).error(line, EXIT_WAIT_S)
+        fail_exit()
+    if _has_lost_records and is_multiprocessing_child():  # It ends without the interpreter's last steps.
+        for stream in filter(None, (sys.stdout, sys.stderr)):
+            with suppress(OSError, ValueError):
+                stream.flush()
+        os._exit(1)
 
 
-atexit.register(_end_threads)
+call_at_exit(_end_threads)
 os.register_at_fork(after_in_child=_running.clear)

@@ -26,9 +26,9 @@ os.register_at_fork(after_in_child=_lines.clear)
 
 
 @contextmanager
-def pauses_in_line(path: str | os.PathLike[str] | None, wait_s: float | None, wake: Wake) -> Iterator[Iterator[float]]:
+def pauses_in_line(path: str | os.PathLike[str], wait_s: float | None, wake: Wake) -> Iterator[Iterator[float]]:
     """The pause before each attempt, until `wait_s` is over. `wake` is called when a pause may end early."""
-    if path is None or (wait_s is not None and not wait_s > 0):
+    if wait_s is not None and not wait_s > 0:
         yield iter([0.0])
         return
     deadline, key = monotonic() + float("inf" if wait_s is None else wait_s), os.path.abspath(path)
@@ -55,7 +55,7 @@ def pauses_in_line(path: str | os.PathLike[str] | None, wait_s: float | None, wa
 
 
 def open_when_free(
-    path: str | os.PathLike[str] | None, open_it: Callable[[ExitStack], Resource], wait_s: float | None
+    path: str | os.PathLike[str], open_it: Callable[[ExitStack], Resource], wait_s: float | None
 ) -> Resource:
     """As `open_or_undo`, and repeats the call for `wait_s` while the directory is in use. Signals end the wait."""
     woken = Wakeup()

@@ -220,7 +220,9 @@ class ReadableLog(Source):
         It sends at most `max_bytes`, unless the first batch alone is larger. The result contains the offset for the
         next call. Raises OSError if the socket fails, and ValueError if the socket is non-blocking.
         """
-        piece = Slice(self._fetch(offset_of("offset", offset), offset_of("max_bytes", max_bytes)), offset)
+        piece = Slice(
+            self._fetch(offset_of("offset", offset), offset_of("max_bytes", max_bytes)), offset, self.end_offset
+        )
         send(sock, piece)
         return Sent(piece.size, piece.next_offset)
 

@@ -31,11 +31,13 @@ class Slice:
 
     __slots__ = ("_piece", "next_offset", "size")
 
-    def __init__(self, piece: "FileSlice | bytes", offset: int) -> None:
+    def __init__(self, piece: "FileSlice | bytes", offset: int, end_offset: int) -> None:
         self.size = 0
         self.next_offset = offset
         self._piece = piece  # Bytes come from an archive, and the end of a log is b"".
         for batch in iter_batches(piece) if isinstance(piece, bytes) else piece.batch_headers():
+            if batch.next_offset > end_offset:  # The files of another process may hold unflushed batches.
+                break
             self.size += batch.size_in_bytes
             self.next_offset = batch.next_offset
 

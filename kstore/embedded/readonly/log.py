@@ -2,7 +2,8 @@
 
 It writes nothing. Each operation lists the files first, and is repeated if their names have changed at its
 end. So segments may be created, deleted and compacted during a read. A compacted segment whose old files are already
-renamed is read as `.swap`. Records above the high watermark are read, too, because the files do not show it.
+renamed is read as `.swap`. A broker's records above the high watermark are read, too, because the files do not show
+it. Those of a durable writer of the library are read only after their flush.
 """
 
 import logging
@@ -27,6 +28,7 @@ from kstore.embedded.reading.isolation import FindCommitted, find_visible
 from kstore.embedded.reading.places import last_recovery_id, recoveries_of
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
 from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
+from kstore.embedded.readonly.flushed_end import FlushedEnd, first_unflushed_offset
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.embedded.readonly.transaction_scan import TransactionScan
@@ -40,13 +42,14 @@ from kstore.errors import (
 )
 from kstore.log.cleaner.holds import CLEAN, END, byte_of
 from kstore.log.dirs.contents import partitions_in
+from kstore.log.dirs.dir_lock import is_locked
 from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
 )
 from kstore.log.journal.readers import unreplayed_partition
-from kstore.log.recoveries import losses_since
+from kstore.log.recoveries import losses_since, read_flushed_offset
 from kstore.log.segment.end_verdict import EndState
 from kstore.log.segment.torn_writes import may_end_with_zeros
 from kstore.log.storage.cached_file import CachedFile, cached_offsets, changed_ns, is_settled
@@ -106,6 +109,7 @@ class LogInFiles(QueueSource, Closable):
         self._lookup: FileLookup | None = None
         # The result of `_read_version`, which holds while these files are unchanged.
         self._known_version: tuple[FileTimes, object] = (FileTimes(is_settled), None)
+        self._flushed_end = FlushedEnd()
         self._waiting: set[Wakeup] = set()
         # The time at which a wait has last found new records.
         self._news_s = time.monotonic()
@@ -192,6 +196,36 @@ class LogInFiles(QueueSource, Closable):
         return max(self._start_offsets.get().get(self._topic_partition, 0), names.bases[0] if names.bases else 0)
 
     def _bounds(self) -> tuple[int, int]:
+        start_offset, end_offset = self._bounds_of_files()
+        known = self._flushed_end
+        if end_offset != known.offset or known.is_held:
+            end_offset = known.note(self._visible_end(end_offset), end_offset)
+        return start_offset, max(start_offset, end_offset)
+
+    def _visible_end(self, end_offset: int) -> int:
+        """The end of the records that no durable writer has left unflushed. The files end at `end_offset`."""
+        if (first_offset := first_unflushed_offset(self._path)) < end_offset:
+            return max(first_offset, self._noted_flush())
+        if first_offset == LONG_MAX and self._noted_flush() < end_offset and recoveries_of(self):
+            self._flush_if_abandoned()
+        return end_offset
+
+    def _noted_flush(self) -> int:
+        try:
+            return read_flushed_offset(self._path)
+        except OSError:
+            return 0
+
+    def _flush_if_abandoned(self) -> None:
+        """A writer that was killed has lost its lock, and perhaps just after a roll. A read-only disk refuses this."""
+        with suppress(OSError):
+            if not is_locked(self._root):
+                directory, names = DiskDirectory(self._path), self._names()
+                for base_offset in names.bases[-2:]:
+                    directory.sync_file(os.path.basename(self._paths_of(names, base_offset).log))
+                directory.sync()
+
+    def _bounds_of_files(self) -> tuple[int, int]:
         return self._look(self._bounds_of, lambda names: names.between(LONG_MAX, LONG_MAX))
 
     def _bounds_of(self, names: Names) -> tuple[int, int]:
@@ -204,6 +238,10 @@ class LogInFiles(QueueSource, Closable):
         return start, max(start, OpenSegment(self._paths_of(names, names.bases[-1]), is_last=True).end_offset())
 
     def _version(self) -> object:
+        known = self._flushed_end
+        return object() if known.is_held else (self._version_of_files(), known.holds)
+
+    def _version_of_files(self) -> object:
         times, version = self._known_version
         if version is None or self._is_closed or not times.are_unchanged():
             times = FileTimes(is_settled)
@@ -277,6 +315,8 @@ class LogInFiles(QueueSource, Closable):
         return found
 
     def _find_record(self, offset: int, place: Place | None = None) -> Record | None:
+        if offset >= self._flushed_end.offset and offset >= self._bounds()[1]:
+            return None
         lookup = self._lookup
         found = None if lookup is None or self._is_closed else lookup.find(offset, place)
         return found or self._search_record(offset)
@@ -312,7 +352,8 @@ class LogInFiles(QueueSource, Closable):
                     return found
             return None
 
-        return self._look(look)
+        found = self._look(look)
+        return found if found is not None and found < self._bounds()[1] else None
 
     def _committed_finder(self, end_offset: int = LONG_MAX) -> FindCommitted:
         return self._transaction_scan(end_offset).find_committed

@@ -108,6 +108,7 @@ class Appender(Guard, AppenderCore):
         self._zeros = ZerosAhead()
         # The end of the log and the time at the start of its last fsync.
         self._synced_offset = self._synced_ms = 0
+        self._unflushed_mark = None
         self._syncing = Guard(self.name)
         self._flush_notes = FlushNotes()
         self._long_wait = LongWait(self.name)
@@ -242,6 +243,7 @@ class Appender(Guard, AppenderCore):
         """Threads and processes that wait meanwhile share the next fsync. Appends go on."""
         if self._synced_offset < end_offset:
             self._syncing.run_step(self._sync, end_offset)
+        self._drop_mark(self._synced_offset)
 
     def check_not_in_step(self) -> None:
         """An fsync counts too, because the writer of a batch and the maintainer wait for it."""

@@ -9,24 +9,24 @@ from typing import TYPE_CHECKING, NoReturn, Self, SupportsIndex
 from kstore._native.batches.record import Record
 from kstore._native.library.file_lookup import FileTimes
 from kstore._native.library.lookup import Place
-from kstore._native.library.shared_page import FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, START_OFFSET
+from kstore._native.library.shared_page import DURABLE_OFFSET, FLUSHED_OFFSET, HAS_FAILED, LEADER_EPOCH, START_OFFSET
 from kstore._native.monitor import Monitor
 from kstore._native.system_clock import SystemClock
 from kstore.clock import Clock
-from kstore.embedded.batch import WriteBatch
 from kstore.embedded.message import Message
 from kstore.embedded.options import OptionValue, log_config, topic_configs, warn_of_large_segments
-from kstore.embedded.paths.home import expand_home
+from kstore.embedded.paths.home import MEMORY, expand_home
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import limit_read_files
-from kstore.embedded.reading.key_condition import KeyCondition
+from kstore.embedded.reading.key_condition import KeyCondition, OutdatedError
 from kstore.embedded.reading.truncation_watch import OwnTruncations, TruncationWatch
+from kstore.embedded.readonly.flushed_end import first_unflushed_offset
 from kstore.embedded.readonly.log import LogInFiles, Names
 from kstore.embedded.shared.appender import Precondition
 from kstore.embedded.shared.host import SharedHost
 from kstore.embedded.shared.member_options import options_of_member
 from kstore.embedded.single import ONLY, check_is_single
-from kstore.embedded.writable import WritableLog
+from kstore.embedded.writable import AppendBatch, UnflushedWrites, WritableLog
 from kstore.errors import ConfigError, InvalidConfigError
 from kstore.log.config import LogConfig
 from kstore.log.dirs.contents import partitions_in
@@ -89,18 +89,28 @@ class SharedLog(WritableLog, LogInFiles):
 
     @property
     def _may_wait(self) -> bool:
-        return self._config.flush_messages != LONG_MAX
+        return 1 < self._config.flush_messages < LONG_MAX
 
-    def _batch_writer(self) -> tuple[Monitor, WriteBatch, AppendRules]:
+    def _unflushed_writes(self) -> UnflushedWrites | None:
         host = self._host
-        return host, lambda data, builder: host.append(data, host.clock.now_ms(), None, builder), host._rules
+        return (
+            UnflushedWrites(partial(host.append, flush=False), host.sync) if host.config.flush_messages == 1 else None
+        )
+
+    def _batch_writer(self) -> tuple[Monitor, AppendBatch, AppendRules]:
+        return self._host, self._host.append, self._host._rules
 
     def _conditional_append(self) -> Callable[[Message, KeyCondition], int]:
         def append(message: Message, condition: KeyCondition) -> int:
             now_ms = self._clock().now_ms()
             builder = self._encoder.encode_all([message], now_ms)
             precondition = Precondition(partial(condition.check, self._fetch))
-            return self._host.append(builder.build(), now_ms, precondition, builder)
+            try:
+                return self._host.append(builder.build(), now_ms, precondition, builder)
+            except OutdatedError as outdated:
+                if outdated.offset is not None and outdated.offset >= self.end_offset:
+                    self.flush()  # The table sees the other writer's record only after that.
+                raise
 
         return append
 
@@ -118,17 +128,27 @@ class SharedLog(WritableLog, LogInFiles):
         self._host.check_online(page)
         return max(super()._start(names), page[START_OFFSET])
 
-    def _bounds(self) -> tuple[int, int]:
+    def _visible_end(self, end_offset: int) -> int:
+        page = self._host.page
+        if page[FLUSHED_OFFSET] >= min(page[DURABLE_OFFSET], end_offset):
+            return end_offset
+        if (first_offset := first_unflushed_offset(self._path)) < end_offset:
+            return max(first_offset, page[FLUSHED_OFFSET])
+        if page[FLUSHED_OFFSET] < min(page[DURABLE_OFFSET], end_offset):
+            self._host.flush()  # The writer was killed before its flush.
+        return end_offset
+
+    def _bounds_of_files(self) -> tuple[int, int]:
         start_offset, end_offset = self._start(self._names()), self._host.page.settled_offset()
         # A read may have shown a batch that is written and not yet published, so each later call has to show it too.
-        return super()._bounds() if end_offset < 0 else (start_offset, end_offset)
+        return super()._bounds_of_files() if end_offset < 0 else (start_offset, end_offset)
 
-    def _version(self) -> object:
+    def _version_of_files(self) -> object:
         (host := self._host).check()
         page = host._page or host.join()  # A call of `join` would be a large part of a look-up.
-        start_offset, end_offset = LogInFiles._version(self), page.settled_offset()
+        start_offset, end_offset = LogInFiles._version_of_files(self), page.settled_offset()
         if end_offset < 0 or page[HAS_FAILED]:
-            return self._bounds()
+            return self._bounds_of_files()
         return start_offset, page[START_OFFSET], end_offset
 
     def _read_version(self, times: FileTimes) -> int:
@@ -198,7 +218,7 @@ class SharedLog(WritableLog, LogInFiles):
 
 
 def open_shared(
-    path: str | os.PathLike[str] | None,
+    path: str | os.PathLike[str],
     options: Mapping[str, OptionValue],
     readers: "NamedReaders | None",
     undo: ExitStack,
@@ -207,7 +227,7 @@ def open_shared(
     background: bool,
 ) -> SharedHost:
     """Opens or creates the log. `undo` gets the call that leaves it again."""
-    if path is None:
+    if path == MEMORY:
         raise ValueError("shared=True needs a directory, because other processes cannot find a log in memory")
     config = log_config(topic_configs(options))
     for name in REFUSED_OPTIONS:

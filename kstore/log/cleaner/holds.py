@@ -101,7 +101,7 @@ def _locked_limits(log: PartitionLog) -> Limits:
     try:
         descriptor = os.open(log.log_dir.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            return Limits(*(_lowest_lock(descriptor, byte_of(log.topic_partition, kind, 0)) for kind in (END, CLEAN)))
+            return Limits(*(lowest_lock(descriptor, byte_of(log.topic_partition, kind, 0)) for kind in (END, CLEAN)))
         finally:
             os.close(descriptor)
     except OSError as error:
@@ -109,11 +109,11 @@ def _locked_limits(log: PartitionLog) -> Limits:
         return Limits(0, 0) if error.errno in (EMFILE, ENFILE, ENOMEM) else NO_LIMITS
 
 
-def _lowest_lock(descriptor: int, first_byte: int) -> int:
+def lowest_lock(descriptor: int, first_byte: int, count: int = OFFSETS) -> int:
     """The kernel names any one lock of a range, so the range shrinks until it has none."""
     lowest = LONG_MAX
     while lowest > 0:
-        start, length = locked_range(descriptor, first_byte, min(lowest, OFFSETS)) or (0, 0)
+        start, length = locked_range(descriptor, first_byte, min(lowest, count)) or (0, 0)
         if length == 0:  # A lock without an end is not a reader's.
             break
         lowest = max(0, start - first_byte)

@@ -197,7 +197,7 @@ def test_wrong_address_and_writing_are_refused(tmp_path, monkeypatch):
     with pytest.raises(ValueError, match="region"):
         kstore.LogStore.open(tmp_path, readonly=True, region="us-east-1")
     assert not list(tmp_path.iterdir())
-    with kstore.LogStore.open(None) as store, pytest.raises(kstore.InvalidConfigError, match="remote storage"):
+    with kstore.LogStore.open(":memory:") as store, pytest.raises(kstore.InvalidConfigError, match="remote storage"):
         store.create("t", remote_storage_enable=True)
 
 

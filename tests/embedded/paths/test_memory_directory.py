@@ -32,7 +32,7 @@ def open_in_memory(memory: Path) -> None:
     opened: list[str] = []
 
     def work() -> None:
-        with kstore.Log.open(None) as log:
+        with kstore.Log.open(":memory:") as log:
             opened.append(log.path)
 
     thread = threading.Thread(target=work, daemon=True)

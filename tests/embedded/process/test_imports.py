@@ -139,7 +139,7 @@ with kstore.Log.open(path) as log:
 
 
 def test_log_in_memory_imports_nothing(tmp_path: Path) -> None:
-    assert imports_of("log = kstore.Log.open(None); watch(); fill(log); read(log); log.close()", tmp_path) == []
+    assert imports_of("log = kstore.Log.open(':memory:'); watch(); fill(log); read(log); log.close()", tmp_path) == []
 
 
 def test_readonly_log_imports_nothing(tmp_path: Path) -> None:

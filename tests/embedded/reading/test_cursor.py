@@ -181,7 +181,7 @@ def test_damaged_or_foreign_file_is_neither_used_nor_overwritten(writer, cursor)
 
 
 def test_file_of_another_partition_is_refused(tmp_path):
-    with kstore.LogStore.open(None) as store:
+    with kstore.LogStore.open(":memory:") as store:
         store.create("orders", partitions=2)
         store.log("orders", 0).cursor(path=tmp_path / "place").reset()
         with pytest.raises(kstore.CursorError, match="is a cursor of orders-0, not of orders-1"):
@@ -243,7 +243,7 @@ def test_two_readers_of_one_cursor_commit_in_turn(writer):
 
 
 def test_commit_within_a_piece_does_not_reach_a_new_topic_of_the_same_name():
-    with kstore.LogStore.open(None) as store:
+    with kstore.LogStore.open(":memory:") as store:
         store.create("orders")
         fill(store.log("orders"), 3)
         cursor = store.log("orders").cursor("mailer")

@@ -393,9 +393,9 @@ def test_opening_a_missing_log_readonly_raises(tmp_path: Path) -> None:
     with pytest.raises(FileNotFoundError):
         kstore.LogStore.open(tmp_path / "nowhere", readonly=True)
     with pytest.raises(ValueError, match="nothing to read"):
-        kstore.LogStore.open(None, readonly=True)  # type: ignore[call-overload]
+        kstore.LogStore.open(":memory:", readonly=True)  # type: ignore[call-overload]
     with pytest.raises(ValueError, match="nothing to read"):
-        kstore.Log.open(None, readonly=True)  # type: ignore[call-overload]
+        kstore.Log.open(":memory:", readonly=True)  # type: ignore[call-overload]
     with pytest.raises(kstore.ConfigError, match="holds 0 logs"):
         kstore.Log.open(tmp_path, readonly=True)
 
