@@ -7,7 +7,6 @@ between an append of this process and a produce request.
 import asyncio
 import logging
 import threading
-import time
 from asyncio.tasks import sleep
 from collections import defaultdict
 from collections.abc import Callable, Coroutine
@@ -24,6 +23,7 @@ from kstore._native.library.lookup import Place
 from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
 from kstore.embedded.compacting import Compacting
+from kstore.embedded.host import wait_for_record
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS, limit_read_files
 from kstore.embedded.process.green_threads import refuse_green_threads
 from kstore.embedded.process.guard import Guard
@@ -301,24 +301,12 @@ class BrokerHost(Guard):
         timeout_s: float | None,
         is_cancelled: Callable[[], bool],
     ) -> bool:
-        deadline = None if timeout_s is None else time.monotonic() + timeout_s
-        while True:
-            arrived = Wakeup()
-            forget = self.watch(partition, is_visible, arrived.set)
-            try:
-                # Check for a cancellation before waiting, because one before `watch` has not set `arrived`.
-                in_time = is_cancelled() or self.run_unlocked(
-                    arrived.wait, None if deadline is None else max(0.0, deadline - time.monotonic())
-                )
-            finally:
-                forget()
-            self.check()
-            if partition.leader is None:
-                raise _gone(partition)
-            if is_visible():
-                return True
-            if not in_time or is_cancelled():
-                return False
+        return wait_for_record(self, partition, is_visible, timeout_s, is_cancelled)
+
+    def check_partition(self, partition: Partition) -> None:
+        self.check()
+        if partition.leader is None:
+            raise _gone(partition)
 
     def watch(
         self, partition: Partition, is_visible: Callable[[], bool], arrived: Callable[[], object]

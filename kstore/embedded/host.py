@@ -10,9 +10,10 @@ done all the same, the host refuses further use, and `close` leaves the files as
 import logging
 import warnings
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from time import monotonic
 from typing import Protocol, TypeVar
 
 from kstore._native.batches.builder import BatchBuilder
@@ -26,6 +27,7 @@ from kstore.embedded.compacting import Compacting, import_cleaner
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.process.descriptors import MAX_UNFLUSHED_SEGMENTS
 from kstore.embedded.process.late_logging import log_after_steps
+from kstore.embedded.process.wakeup import Wakeup
 from kstore.embedded.tending import MaintenanceThread, Tending
 from kstore.embedded.truncating import Truncation
 from kstore.errors import (
@@ -49,6 +51,8 @@ from kstore.replica.partition import Partition
 logger = logging.getLogger(__name__)
 
 Result = TypeVar("Result")
+# The arguments `is_visible` and `arrived` of `Host.watch`.
+Watcher = tuple[Callable[[], bool], Callable[[], object]]
 
 
 class Host(Protocol):
@@ -61,6 +65,10 @@ class Host(Protocol):
     warnings_given: set[str]
 
     def check(self) -> None: ...
+    def check_partition(self, partition: Partition) -> None:
+        """Raises ClosedError, or the error for a partition that was deleted."""
+
+    def run_unlocked(self, function: Callable[..., Result], *arguments: object) -> Result: ...
     def append(
         self,
         partition: Partition,
@@ -120,6 +128,32 @@ class Host(Protocol):
 
     def wake_waiters(self, partition: Partition) -> None:
         """Wakes all waiting threads of the partition, so that they check `is_cancelled`. Also if the host is closed."""
+
+
+def wait_for_record(
+    host: Host,
+    partition: Partition,
+    is_visible: Callable[[], bool],
+    timeout_s: float | None,
+    is_cancelled: Callable[[], bool],
+) -> bool:
+    """`Host.wait`. Each thread has a watch of its own, so an append wakes only the readers of its partition."""
+    deadline = None if timeout_s is None else monotonic() + timeout_s
+    while True:
+        arrived = Wakeup()
+        forget = host.watch(partition, is_visible, arrived.set)
+        try:
+            # Check for a cancellation before waiting, because one before `watch` has not set `arrived`.
+            in_time = is_cancelled() or host.run_unlocked(
+                arrived.wait, None if deadline is None else max(0.0, deadline - monotonic())
+            )
+        finally:
+            forget()
+        host.check_partition(partition)
+        if is_visible():
+            return True
+        if not in_time or is_cancelled():
+            return False
 
 
 def read_with_warmup(do: Callable[[bool], Result]) -> Result:
@@ -341,9 +375,8 @@ class LocalHost(HostCore, Tending):
         timeout_s: float | None,
         is_cancelled: Callable[[], bool],
     ) -> bool:
-        self.wait_until(lambda: self.refusal or partition.leader is None or is_visible() or is_cancelled(), timeout_s)
-        self.check_partition(partition)
-        return self.run_locked(is_visible)
+        self.check_not_in_step()
+        return wait_for_record(self, partition, is_visible, timeout_s, is_cancelled)
 
     def watch(
         self, partition: Partition, is_visible: Callable[[], bool], arrived: Callable[[], object]
@@ -353,22 +386,22 @@ class LocalHost(HostCore, Tending):
 
         def watch() -> None:
             # The entry comes before the checks, because a signal handler may append or close between them.
-            self._watchers.setdefault(key, []).append(entry)
-            self._call_watchers(partition)
+            self._watchers.setdefault(key, {})[entry] = None
+            self._call_watchers(partition, [entry])
 
         self.call_locked(watch)
         return lambda: self.run_locked(self._unwatch, key, entry)
 
-    def _unwatch(self, key: TopicPartition, entry: tuple[Callable[[], bool], Callable[[], object]]) -> None:
-        with suppress(KeyError, ValueError):
-            self._watchers[key].remove(entry)
+    def _unwatch(self, key: TopicPartition, entry: Watcher) -> None:
+        with suppress(KeyError):
+            del self._watchers[key][entry]
             if not self._watchers[key]:
                 del self._watchers[key]
 
-    def _call_watchers(self, partition: Partition, *, all_of_them: bool = False) -> None:
+    def _call_watchers(self, partition: Partition, only: Sequence[Watcher] = (), *, all_of_them: bool = False) -> None:
         """Calls the watchers whose record is visible, or all if the partition is closed. The lock is held."""
         key = partition.topic_partition
-        for entry in list(self._watchers.get(key, ())):
+        for entry in only or list(self._watchers.get(key, ())):
             is_visible, arrived = entry
             if all_of_them or self.refusal is not None or partition.leader is None or is_visible():
                 arrived()

@@ -16,7 +16,8 @@ NOW = 1_700_000_000_000
 
 
 def open_log(path, **options) -> kstore.Log:
-    return kstore.Log.open(path, clock=kstore.ManualClock(NOW), background=False, **options)
+    """A log that does nothing by itself: it has no thread, its clock stands still, and it flushes only on request."""
+    return kstore.Log.open(path, clock=kstore.ManualClock(NOW), background=False, **{"durable": False} | options)
 
 
 def quick_directory() -> tempfile.TemporaryDirectory[str]:

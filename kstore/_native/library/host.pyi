@@ -12,7 +12,7 @@ from kstore.replica.partition import Partition
 def check_next_offset(name: object, end_offset: int, expected_offset: int | None) -> int: ...
 
 class HostCore(Monitor):
-    _watchers: dict[tuple[str, int], list[tuple[Callable[[], bool], Callable[[], object]]]]
+    _watchers: dict[tuple[str, int], dict[tuple[Callable[[], bool], Callable[[], object]], None]]
     _is_tended: bool
     _index_blocks: dict[int, bytes]
     _unflushed_marks: dict[Partition, object]

@@ -295,8 +295,9 @@ class AsyncLog(AsyncReadonlyLog):
         log = self._log
         if isinstance(log, SharedLog) and not log._may_wait:
             writes = log._unflushed_writes()
-            extend, append = log._encode_all(messages, expected_offset), partial(log._host.append, flush=False)
-            offsets = await self._write(partial(extend, append), partial(extend, partial(append, wait=False)))
+            extend, append = log._encode_all(messages, expected_offset), log._host.append
+            at_once = partial(append, wait=False, flush=False)
+            offsets = await self._write(partial(extend, append), partial(extend, at_once))
         elif (writes := log._unflushed_writes()) is not None:
             offsets = await self._write(partial(log._encode_all(messages, expected_offset), writes.append))
         else:

@@ -66,7 +66,7 @@ def test_tasks_that_flush_together_share_an_fsync(run: Run, tmp_path: Path, monk
         real(job)
 
     async def main() -> None:
-        async with await kstore.AsyncLog.open(tmp_path, background=False) as log:
+        async with await kstore.AsyncLog.open(tmp_path, background=False, durable=False) as log:
             monkeypatch.setattr(FlushJob, "run", slow)
             await log.append(b"0")
             flushes = [asyncio.create_task(log.flush())]

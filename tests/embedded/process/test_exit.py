@@ -192,7 +192,7 @@ def test_failed_batch_is_reported_once(tmp_path, name):
 BROKER = """
 import atexit, multiprocessing, sys, threading, kstore
 def serve():
-    broker = kstore.Broker(sys.argv[1] or None)
+    broker = kstore.Broker(sys.argv[1] or ":memory:")
     def work():
         threading.main_thread().join()
         broker.create("users", cleanup_policy="compact")

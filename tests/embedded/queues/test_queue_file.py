@@ -41,7 +41,7 @@ for job in log.queue(path=log.path + "/jobs.queue", max_deliveries=int(sys.argv[
 def log(monkeypatch):
     """In memory and with a small file, because the file is replaced thousands of times."""
     monkeypatch.setattr(stored_queue, "SMALLEST_BYTES", 2048)
-    with open_log(None) as log:
+    with open_log(":memory:") as log:
         yield log
 
 

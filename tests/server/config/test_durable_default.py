@@ -54,7 +54,7 @@ def test_broker_of_a_cluster_flushes_with_dynamic_settings_too(cluster):
     ],
 )
 def test_broker_in_a_program_flushes_if_it_has_a_directory(tmp_path, has_directory, options, flush_messages):
-    with kstore.Broker(tmp_path if has_directory else None, **options) as broker:
+    with kstore.Broker(tmp_path if has_directory else ":memory:", **options) as broker:
         assert broker.log("t")._config.flush_messages == flush_messages
 
 
