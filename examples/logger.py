@@ -4,8 +4,8 @@
 
 It needs no help after a power cut, a full disk or a long time offline:
 
-- A power cut loses at most the readings since the last flush, and may send some readings twice. Each reading contains
-  its time, so the receiver can drop repeated ones. Offsets would not do, because they are reused after a power cut.
+- A power cut loses no stored reading, but may send some readings twice. Each reading contains its time, so the receiver
+  can drop repeated ones.
 - Forwarded readings are deleted. While the disk is full, new readings are dropped and the stored ones are kept.
 
 `kstore log cursors readings` shows the backlog. If the disk damages a stored reading, the logger ends with an error.
@@ -33,7 +33,7 @@ READINGS_AT_ONCE = 1000
 @contextmanager
 def open_log(path: str) -> Iterator[tuple[kstore.Log, kstore.Cursor]]:
     # Space is freed in whole segments, so they are small.
-    with kstore.Log.open(path, delete_finished="uplink", segment_bytes=256 * 1024, flush_ms=10_000) as log:
+    with kstore.Log.open(path, delete_finished="uplink", segment_bytes=256 * 1024) as log:
         # Opening the cursor at startup creates its file, before the disk can fill.
         yield log, log.cursor("uplink")
 

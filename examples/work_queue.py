@@ -17,7 +17,7 @@ import kstore
 
 
 def add(directory: str, addresses: list[str]) -> None:
-    with kstore.Log.open(directory, wait_s=10, flush_messages=1) as log:
+    with kstore.Log.open(directory, wait_s=10) as log:
         log.extend(json.dumps({"to": address}) for address in addresses)
 
 

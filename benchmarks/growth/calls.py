@@ -40,7 +40,7 @@ def open_aged(program: Program, segments: int, **mode: Any) -> tuple[kstore.Log,
     """A log with one record in each segment, and the time of the last record."""
     clock = kstore.ManualClock()
     options: dict[str, Any] = {"clock": clock, "background": False, "segment_ms": SEGMENT_MS}
-    with kstore.Log.open(program.path, **options) as log:
+    with kstore.Log.open(program.path, durable=False, **options) as log:
         for number in range(segments):
             clock.advance(hours=2)
             log.append(b"value", key=str(number))
@@ -170,7 +170,7 @@ def failed_jobs(program: Program, size: int) -> None:
         job.release(delay_s=0, error=ERROR)
         take(queue).accept()
 
-    with kstore.Log.open(program.path, background=False) as log, log.queue("mailer") as queue:
+    with kstore.Log.open(program.path, durable=False, background=False) as log, log.queue("mailer") as queue:
         for _ in range(2 * size):
             log.append(b"mail")
         calls: Calls = {"reject": lambda _: take(queue).reject(ERROR), "renew, release, accept": retry}

@@ -41,7 +41,7 @@ def topics(program: Program, size: int) -> None:
 
 def use_store(program: Program, names: Sequence[str], partitions_per_topic: int) -> None:
     keys = [(name, index) for name in names for index in range(partitions_per_topic)]
-    store = kstore.LogStore.open(program.path, background=False)
+    store = kstore.LogStore.open(program.path, durable=False, background=False)
     with program.measure("create"):
         for name in names:
             store.create(name, partitions=partitions_per_topic)
@@ -60,7 +60,7 @@ def use_store(program: Program, names: Sequence[str], partitions_per_topic: int)
     with program.measure("read without the lock"), kstore.LogStore.open(program.path, readonly=True) as readonly:
         assert all(len(list(readonly.log(*key))) == 1 for key in keys)
     with program.measure("open"):
-        store = kstore.LogStore.open(program.path, background=False)
+        store = kstore.LogStore.open(program.path, durable=False, background=False)
     with store, program.measure("delete"):
         for name in names:
             store.delete(name)
@@ -68,7 +68,7 @@ def use_store(program: Program, names: Sequence[str], partitions_per_topic: int)
 
 def segments(program: Program, size: int) -> None:
     clock = kstore.ManualClock()
-    log = kstore.Log.open(program.path, clock=clock, background=False, segment_ms=SEGMENT_MS)
+    log = kstore.Log.open(program.path, durable=False, clock=clock, background=False, segment_ms=SEGMENT_MS)
     with program.measure("roll"):
         for _ in range(size):
             log.append(b"value")
@@ -79,7 +79,7 @@ def segments(program: Program, size: int) -> None:
     with program.measure("read without the lock"), kstore.Log.open(program.path, readonly=True) as readonly:
         assert len(list(readonly)) == size
     with program.measure("open"):
-        log = kstore.Log.open(program.path, clock=clock, background=False)
+        log = kstore.Log.open(program.path, durable=False, clock=clock, background=False)
     with log:
         with program.measure("read"):
             assert len(list(log)) == size
@@ -93,7 +93,7 @@ def segments(program: Program, size: int) -> None:
 
 
 def records(program: Program, size: int) -> None:
-    with kstore.LogStore.open(program.path, background=False) as store:
+    with kstore.LogStore.open(program.path, durable=False, background=False) as store:
         store.create("orders", partitions=1)
         with program.measure("append through the store"):
             for _ in range(size):

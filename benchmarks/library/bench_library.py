@@ -51,7 +51,7 @@ def measure(measure: Callable[..., Any], benchmark: Any) -> Callable[..., Any]:
 
 @pytest.fixture
 def log(tmp_path: Path) -> Iterator[kstore.Log]:
-    with kstore.Log.open(tmp_path / "log", background=False) as log:
+    with kstore.Log.open(tmp_path / "log", durable=False, background=False) as log:
         log.append(b"")
         yield log
 
@@ -99,7 +99,7 @@ def test_extend_by_100(measure: Callable[..., Any], log: kstore.Log) -> None:
 @pytest.mark.benchmark(group="library: append, records of 100 B")
 @COMPRESSION
 def test_batch(measure: Callable[..., Any], tmp_path: Path, compression: str) -> None:
-    with kstore.Log.open(tmp_path / "log", compression=compression, background=False) as log:
+    with kstore.Log.open(tmp_path / "log", durable=False, compression=compression, background=False) as log:
         log.append(b"")
 
         def run() -> None:
@@ -134,7 +134,7 @@ def written(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, ksto
     logs = {}
     for compression in ("none", "lz4", "zstd"):
         log = logs[compression] = kstore.Log.open(
-            tmp_path_factory.mktemp("read") / compression, compression=compression, background=False
+            tmp_path_factory.mktemp("read") / compression, durable=False, compression=compression, background=False
         )
         with log.batch() as batch:
             for _ in range(READ):
@@ -185,7 +185,7 @@ def test_read_one_anywhere(measure: Callable[..., Any], written: dict[str, kstor
 
 @pytest.fixture(scope="module", params=[1, 1000], ids="{} in a batch".format)
 def filled(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[kstore.Log]:
-    with kstore.Log.open(tmp_path_factory.mktemp("filled"), background=False) as log:
+    with kstore.Log.open(tmp_path_factory.mktemp("filled"), durable=False, background=False) as log:
         for _ in range(READ // request.param):
             log.extend([VALUE] * request.param)
         yield log

@@ -17,8 +17,9 @@ import os
 import random
 import shutil
 import sqlite3
+import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from copy import copy
@@ -42,6 +43,8 @@ LOOK_UPS = 20_000
 CYCLE_RECORDS = 1024
 # The model is slow, and varies little.
 DURABLE_ROUNDS = {"local disk": 11, "cloud volume": 5}
+DURABLE_BATCHED_BYTES = 30_000_000
+TASKS = 3000
 COMMITS = 5000
 
 WRITERS = {**ENGINES, "bare write": BareWrite}
@@ -150,6 +153,54 @@ def test_durable_append(benchmark: Any, disk: Path, threads: int) -> None:
         compare_with_each(benchmark, label, CYCLE_RECORDS, rounds, DURABLE_ROUNDS[disk.name])
 
 
+@pytest.mark.parametrize("value_bytes", [100, 1000])
+def test_durable_batch(benchmark: Any, disk: Path, value_bytes: int) -> None:
+    """The bare write of the values with one fsync shows the rate of the disk."""
+    value, count = os.urandom(value_bytes), DURABLE_BATCHED_BYTES // value_bytes
+    keys = keys_of(range(CYCLE_RECORDS, CYCLE_RECORDS + count))
+
+    def write(name: str) -> float:
+        with closing(ENGINES[name](disk / name, durable=True)) as engine:
+            engine.append_together(value, keys_of(range(CYCLE_RECORDS)))
+            seconds = seconds_of(partial(engine.append_together, value, keys), time.perf_counter)
+        shutil.rmtree(disk / name)
+        return seconds
+
+    def write_bare() -> float:
+        with tempfile.TemporaryFile(buffering=0, dir=disk) as file:
+            data = value * count
+            return seconds_of(lambda: (file.write(data), os.fsync(file.fileno())), time.perf_counter)
+
+    rounds = {name: partial(write, name) for name in ENGINES} | {"the disk": write_bare}
+    label = f"a durable batch or transaction, {value_bytes:,} B, {disk.name}"
+    compare_with_each(benchmark, label, count, rounds, DURABLE_ROUNDS[disk.name])
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_durable_tasks(benchmark: Any, disk: Path, shared: bool) -> None:
+    """Each task writes one record. The peers would block the event loop, so they run in its default threads."""
+    value, firsts = os.urandom(100), itertools.count(step=TASKS)
+
+    def write(append: Callable[[bytes], Awaitable[object]]) -> float:
+        async def run_tasks() -> None:
+            await asyncio.gather(*map(append, keys))
+
+        keys = keys_of(range(first := next(firsts), first + TASKS))
+        return seconds_of(lambda: runner.run(run_tasks()), time.perf_counter)
+
+    def in_thread(engine: Engine, key: bytes) -> Awaitable[None]:
+        return asyncio.to_thread(engine.append, value, [key])
+
+    with ExitStack() as stack, asyncio.Runner() as runner:
+        log = kstore.AsyncLog(stack.enter_context(kstore.Log.open(disk / "kstore", shared=shared)))  # type: ignore[call-overload]
+        rounds = {"kstore": partial(write, lambda _key: log.append(value))}
+        for name in PEERS:
+            engine = stack.enter_context(closing(ENGINES[name](disk / name, durable=True)))
+            rounds[name] = partial(write, partial(in_thread, engine))
+        label = f"{TASKS:,} asyncio tasks with a durable record each, {disk.name}, shared={shared}"
+        compare_with_each(benchmark, label, TASKS, rounds, 3)
+
+
 class Written(NamedTuple):
     engines: dict[str, Engine]
     size: Size
@@ -236,7 +287,7 @@ def update_each(database: sqlite3.Connection, places: Sequence[int]) -> float:
 def test_commit(benchmark: Any, tmp_path: Path) -> None:
     """kstore's time includes the read of the record."""
     with (
-        kstore.Log.open(tmp_path / "log") as log,
+        kstore.Log.open(tmp_path / "log", durable=False) as log,
         closing(sqlite3.connect(tmp_path / "cursors.db", isolation_level=None)) as database,
     ):
         for _ in range(COMMITS):

@@ -47,7 +47,7 @@ def with_kstore(path: Path, is_synced: bool) -> Iterator[Work]:
         with queue.take() as job:
             return len(job.value)
 
-    with kstore.Log.open(path) as log, log.queue("bench", flush=is_synced) as queue:
+    with kstore.Log.open(path, durable=False) as log, log.queue("bench", flush=is_synced) as queue:
         for _ in range(1 + JOBS):
             log.append(VALUE)
         log.flush()

@@ -113,7 +113,7 @@ def test_jobs_beside_delayed_ones(benchmark: Any, tmp_path: Path) -> None:
     with ExitStack() as stack:
         rounds = {}
         for delayed in (100_000, 0):
-            log = stack.enter_context(kstore.Log.open(tmp_path / str(delayed), shared=True))
+            log = stack.enter_context(kstore.Log.open(tmp_path / str(delayed), durable=False, shared=True))
             for number in range(delayed):
                 log.append(VALUE, not_before=timedelta(days=1, seconds=number))
             rounds[f"beside {delayed:,} delayed"] = partial(job_round, log, log.queue("jobs"))
@@ -137,6 +137,9 @@ def test_disk_space_of_ten_million_jobs(benchmark: Any, tmp_path: Path) -> None:
             peak = max(peak, bytes_in(tmp_path))
         return peak
 
-    with kstore.Log.open(tmp_path, shared=True, delete_finished="jobs") as log, log.queue("jobs") as queue:
+    with (
+        kstore.Log.open(tmp_path, durable=False, shared=True, delete_finished="jobs") as log,
+        log.queue("jobs") as queue,
+    ):
         peaks = benchmark.pedantic(lambda: [peak_of_a_million() for _ in range(10)], rounds=1)
     benchmark.extra_info["lines"] = [f"most MB on the disk in each million jobs: {[round(n / 1e6) for n in peaks]}"]

@@ -37,7 +37,7 @@ OPEN = """
 import mmap, pathlib, sys, time, kstore
 def resident():
     return int(pathlib.Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE
-with kstore.Log.open(sys.argv[1], shared=sys.argv[2] == "True") as log:
+with kstore.Log.open(sys.argv[1], durable=False, shared=sys.argv[2] == "True") as log:
     before, began = resident(), time.process_time()
     table = log.table()
     print(time.process_time() - began, (resident() - before) / 1e6, len(table))
@@ -78,7 +78,9 @@ def write(log: kstore.Log, keys: int, batch_records: int) -> None:
 
 @pytest.fixture(scope="module", params=[1, 1000])
 def written(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    with kstore.Log.open(path := tmp_path_factory.mktemp(f"{request.param} in a batch", numbered=False)) as log:
+    with kstore.Log.open(
+        path := tmp_path_factory.mktemp(f"{request.param} in a batch", numbered=False), durable=False
+    ) as log:
         write(log, KEYS, request.param)
     return path
 
@@ -120,14 +122,16 @@ def test_table(benchmark: Any, peers: Peers, written: Path, shared: Any) -> None
     openings = [map(float, subprocess.check_output(command).split()) for _ in range(3)]
     seconds, megabytes, count = map(median, zip(*openings, strict=True))
     assert count == KEYS
-    with kstore.Log.open(written, shared=shared) as log:
+    with kstore.Log.open(written, durable=False, shared=shared) as log:
         label = f"{written.name}, shared={shared}: opens in {seconds:.2f} s, keeps {megabytes:.0f} MB; at random"
         compare_tables(benchmark, label, random_keys, log.table(), {"sqlite3": peers["sqlite3"]} if shared else peers)
 
 
 @pytest.fixture(scope="module", params=["none", "gzip", "snappy", "lz4", "zstd"])
 def compressed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[kstore.Log]:
-    with kstore.Log.open(tmp_path_factory.mktemp(request.param, numbered=False), compression=request.param) as log:
+    with kstore.Log.open(
+        tmp_path_factory.mktemp(request.param, numbered=False), durable=False, compression=request.param
+    ) as log:
         write(log, ORDERED_KEYS, 1000)
         yield log
 

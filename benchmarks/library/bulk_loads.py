@@ -44,7 +44,7 @@ def write_batch(path: str, values: list[bytes], codec: str) -> Seconds:
             for value in values:
                 batch.append(value)
 
-    with kstore.Log.open(path, compression=codec) as log:
+    with kstore.Log.open(path, compression=codec, durable=False) as log:
         seconds = timed(write)
         assert log.end_offset == len(values)
     return seconds
@@ -86,7 +86,7 @@ def scan_log(path: str, values: list[bytes], codec: str) -> Seconds:
 
     import kstore
 
-    with kstore.Log.open(path, compression=codec) as log:
+    with kstore.Log.open(path, compression=codec, durable=False) as log:
         with log.batch() as batch:
             for value in values:
                 batch.append(value)

@@ -41,7 +41,11 @@ async def measure(path: str, kind: str) -> Cost:
         time.sleep(0.2)
 
     with ExitStack() as stack:
-        log = stack.enter_context(kstore.Log.open(path, shared=True) if kind == "shared" else kstore.Log.open(path))
+        log = stack.enter_context(
+            kstore.Log.open(path, durable=False, shared=True)
+            if kind == "shared"
+            else kstore.Log.open(path, durable=False)
+        )
         source = kstore.Log.open(path, readonly=True) if kind == "read-only" else log
         log.append(str(time.perf_counter()))
         async with kstore.AsyncReadonlyLog(source).queue(path=f"{path}/jobs.queue") as queue:

@@ -22,7 +22,11 @@ RECORDS = 4000
 # 128 KiB of records, so it includes the periodic work of such a log.
 WARM_UP_FLUSHES = 20
 FLUSHES = 800
-SCRIPT = "import kstore; log = kstore.Log.open({!r}, shared={}); log.append(b'x'); log.close()"
+# As `flush_messages`, it has the effect of `durable=False`, which release 0.8 does not know.
+NEVER = 2**63 - 1
+SCRIPT = (
+    "import kstore; log = kstore.Log.open({!r}, shared={}, flush_messages=2**63 - 1); log.append(b'x'); log.close()"
+)
 
 # The seconds that the measured work of this process has spent on something else than its subject.
 unmeasured_s: list[float] = []
@@ -41,8 +45,12 @@ def cpu_of_children() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
+def open_log(path: str, **options: Any) -> Any:
+    return kstore.Log.open(path, **{"flush_messages": NEVER} | options)
+
+
 def warm_log(path: str, **options: Any) -> Any:
-    log = kstore.Log.open(path, **options)
+    log = open_log(path, **options)
     for _ in range(WARM_UP_FLUSHES * options.get("flush_messages", 1)):
         log.append(VALUE)
     return log
@@ -67,7 +75,7 @@ def batched_appends(path: str, value: bytes) -> Callable[[], int]:
 
 
 def scripts(path: str, *, shared: bool) -> Callable[[], int]:
-    kstore.Log.open(path).close()
+    open_log(path).close()
     return lambda: len([subprocess.check_call([sys.executable, "-c", SCRIPT.format(path, shared)])])
 
 
@@ -80,27 +88,27 @@ def flushed_jobs(path: str) -> Callable[[], int]:
 
 
 def jobs(path: str, **options: Any) -> Callable[[], int]:
-    log = kstore.Log.open(path, **options)
+    log = open_log(path, **options)
     log.extend([VALUE] * RECORDS)
     queue = log.queue("jobs")
     return lambda: len([job.accept() for job in queue])
 
 
 def retries(path: str) -> Callable[[], int]:
-    log = kstore.Log.open(path, shared=True)
+    log = open_log(path, shared=True)
     log.extend([VALUE] * RECORDS)
     queue = log.queue("jobs")
     return lambda: len([job.release(delay_s=1000, error="an error") for job in queue])
 
 
 def fresh_jobs(path: str, *, readonly: bool = False) -> Callable[[], int]:
-    log = kstore.Log.open(path, shared=True)
+    log = open_log(path, shared=True)
     queue = (kstore.Log.open(path, readonly=True) if readonly else log).queue(path=f"{path}/jobs.queue")
     return lambda: len([(log.append(VALUE), [job.accept() for job in queue]) for _ in range(RECORDS // 10)])
 
 
 def gets(path: str) -> Callable[[], int]:
-    log = kstore.Log.open(path, shared=True)
+    log = open_log(path, shared=True)
     for number in range(RECORDS):
         log.append(VALUE, key=str(number))
     table = log.table()
@@ -109,7 +117,7 @@ def gets(path: str) -> Callable[[], int]:
 
 
 def random_reads(path: str) -> Callable[[], int]:
-    log = kstore.Log.open(path)
+    log = open_log(path)
     offsets = [log.append(VALUE) for _ in range(5 * RECORDS)]
     random.Random(1).shuffle(offsets)
     return lambda: len([log[offset].value for offset in offsets])
@@ -210,7 +218,7 @@ def rate_of(name: str, directory: str) -> float:
 
 
 def serve() -> None:
-    with tempfile.TemporaryDirectory() as path, kstore.Log.open(path, shared=True) as log:
+    with tempfile.TemporaryDirectory() as path, open_log(path, shared=True) as log:
         log.queue("jobs")  # It loads the modules before the forks.
     print("ready", flush=True)
     for line in sys.stdin:

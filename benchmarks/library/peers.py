@@ -50,7 +50,7 @@ def keys_of(numbers: Sequence[int]) -> list[bytes]:
 
 class Kstore:
     def __init__(self, path: Path, *, durable: bool) -> None:
-        self.log = kstore.Log.open(path, flush_messages=1) if durable else kstore.Log.open(path)
+        self.log = kstore.Log.open(path, durable=durable)
 
     def append(self, value: bytes, keys: Sequence[bytes]) -> None:
         for _ in keys:

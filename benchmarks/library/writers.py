@@ -16,7 +16,7 @@ class Writer(NamedTuple):
 
 
 def open_kstore(path: Path, durable: bool) -> Writer:
-    log = kstore.Log.open(path, shared=True, flush_messages=1) if durable else kstore.Log.open(path, shared=True)
+    log = kstore.Log.open(path, shared=True, durable=durable)
     return Writer(log.append, log.close)
 
 

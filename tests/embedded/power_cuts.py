@@ -22,7 +22,9 @@ class Machine(ExitStack):
     def start(self):
         path = self.top / str(self.lives)
         if self.kind == "store":
-            store = self.enter_context(kstore.LogStore.open(path, background=False, clock=kstore.ManualClock()))
+            store = self.enter_context(
+                kstore.LogStore.open(path, background=False, durable=False, clock=kstore.ManualClock())
+            )
             store.create("log", exist_ok=True)
             self.log = store.log("log")
         else:

@@ -1,5 +1,7 @@
 """A program ends, wherever it closes its log (guarantee 9.11). `make test-python` runs this on other versions."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -239,3 +241,32 @@ def test_second_broker_does_not_close_the_first_before_its_exit_hook():
 def test_broker_that_an_exit_hook_creates_is_closed(tmp_path):
     run_program("import atexit, sys; from kstore import Broker; atexit.register(Broker, sys.argv[1])", tmp_path)
     assert (tmp_path / ".kafka_cleanshutdown").exists()
+
+
+LOSES_A_BATCH = """
+import atexit, multiprocessing, resource, sys
+atexit.register(print, "a later hook")
+import kstore
+
+def work():
+    batch = kstore.Log.open(sys.argv[1]).batch(linger_ms=60_000)
+    if sys.argv[3] == "full":
+        resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
+    batch.append("value")
+
+if sys.argv[2] == "main":
+    work()
+else:
+    (child := multiprocessing.get_context("fork").Process(target=work)).start()
+    child.join()
+    sys.exit(child.exitcode)
+"""
+
+
+@pytest.mark.parametrize("process", ["main", "child"])
+@pytest.mark.parametrize(("disk", "status", "count"), [("free", 0, 1), ("full", 1, 0)])
+def test_open_batch_is_written_at_the_exit_or_the_status_is_1(tmp_path, process, disk, status, count):
+    command = [sys.executable, "-c", LOSES_A_BATCH, tmp_path, process, disk]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    with kstore.Log.open(tmp_path) as log:
+        assert (done.returncode, log.end_offset, done.stdout) == (status, count, "a later hook\n")
