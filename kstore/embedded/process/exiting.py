@@ -4,25 +4,31 @@ import atexit
 import sys
 import threading
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+
+_functions: list[Callable[[], object]] = []
 
 
 def call_at_exit(function: Callable[[], object]) -> None:
     """Also works in a child of `multiprocessing`, which runs no `atexit` hooks. `function` may be called twice."""
-
-    def call_after_threads() -> None:
-        this = threading.current_thread()
-        while others := [each for each in threading.enumerate() if each is not this and _is_awaited(each)]:
-            others[0].join()
-        function()
-
-    def on_end_of_main_thread() -> None:
-        if is_multiprocessing_child():
-            threading.Thread(target=call_after_threads, name="kstore-exit", daemon=False).start()
-
     atexit.register(function)
-    with suppress(RuntimeError):  # The main thread has already ended.
-        threading._register_atexit(on_end_of_main_thread)  # type: ignore[attr-defined]
+    _functions.append(function)
+
+
+def _call_after_threads() -> None:
+    """One thread calls all functions, the last one first, because several would wait for each other."""
+    this = threading.current_thread()
+    while others := [each for each in threading.enumerate() if each is not this and _is_awaited(each)]:
+        others[0].join()
+    with ExitStack() as stack:
+        for function in _functions:
+            stack.callback(function)
+
+
+def _on_end_of_main_thread() -> None:
+    if is_multiprocessing_child():
+        with suppress(RuntimeError):  # Python 3.12.0 to 3.12.2 start no thread now.
+            threading.Thread(target=_call_after_threads, name="kstore-exit", daemon=False).start()
 
 
 def is_multiprocessing_child() -> bool:
@@ -31,3 +37,7 @@ def is_multiprocessing_child() -> bool:
 
 def _is_awaited(thread: threading.Thread) -> bool:
     return not thread.daemon and thread.is_alive()
+
+
+with suppress(RuntimeError):  # The main thread has already ended.
+    threading._register_atexit(_on_end_of_main_thread)  # type: ignore[attr-defined]
