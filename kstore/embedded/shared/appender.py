@@ -282,11 +282,12 @@ class Appender(Guard, AppenderCore):
             if page[NAMED_OFFSET] < end.base_offset:
                 self._directory.sync()
         self.check_online(page)
+        # Read-only readers know only the note, and must not lack a record that members already show.
+        self._flush_notes.note(self._directory, max(page[FLUSHED_OFFSET], end.offset))
         page.raise_to(NAMED_OFFSET, end.base_offset)
         page.raise_to(FLUSHED_OFFSET, end.offset)
         if end.base_offset in written:
             page.raise_to(SHARED_FLUSH_OFFSET, end.offset)
-        self._flush_notes.note(self._directory, page[FLUSHED_OFFSET])
         self._close_segments(before=end.base_offset, among=written)
         return end.offset
 

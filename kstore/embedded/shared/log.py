@@ -133,7 +133,7 @@ class SharedLog(WritableLog, LogInFiles):
         if page[FLUSHED_OFFSET] >= min(page[DURABLE_OFFSET], end_offset):
             return end_offset
         if (first_offset := first_unflushed_offset(self._path)) < end_offset:
-            return max(first_offset, page[FLUSHED_OFFSET])
+            return max(first_offset, page[FLUSHED_OFFSET], self._noted_flush())
         if page[FLUSHED_OFFSET] < min(page[DURABLE_OFFSET], end_offset):
             self._host.flush()  # The writer was killed before its flush.
         return end_offset

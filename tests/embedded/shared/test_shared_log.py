@@ -237,7 +237,7 @@ def test_deleted_page_gives_no_second_set_of_writers(tmp_path, monkeypatch):
 @pytest.mark.parametrize("step", ["roll", "tend", "background"])
 def test_process_that_outlives_a_restore_stops_and_changes_nothing(tmp_path, step):
     path = tmp_path / "jobs"
-    log = kstore.Log.open(path, shared=True, background=False, segment_bytes=1000)
+    log = kstore.Log.open(path, shared=True, durable=False, background=False, segment_bytes=1000)
     log.append(bytes(600))
     kstore.backup(path, tmp_path / "backup")
     log.delete_before(1)
