@@ -41,7 +41,10 @@ class Transactions:
                 0
             ].first_offset
 
-        return log._host.call_locked(append)
+        offset = log._host.call_locked(append)
+        if partition.log.must_flush:
+            log.flush()
+        return offset
 
     def write(self, producer_id: int, count: int = 1) -> None:
         sequence = self.sequences.get(producer_id, 0)
