@@ -49,6 +49,7 @@ from kstore.log.cleaner import deleted_head
 from kstore.log.config import LogConfig
 from kstore.log.dirs.background_work import LogStartsWork
 from kstore.log.dirs.dir_lock import is_replaced_directory
+from kstore.log.file_table import RECOVERY_POINT_CHECKPOINT
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.disk_space import NO_SPACE
 from kstore.model import LONG_MAX
@@ -68,6 +69,8 @@ class Log(WritableLog):
 
     `LogCallsCore` has `append` and `log[offset]`.
     """
+
+    _partition: Partition
 
     def __init__(
         self,
@@ -292,6 +295,12 @@ class Log(WritableLog):
         """
         self._host.flush(self._partition)
 
+    def _seal(self) -> None:
+        host, log = self._host, self._partition.log
+        host.call_change(lambda: log.roll(now_ms=host.clock.now_ms()))
+        self.flush()
+        host.call_change(lambda: host.logs.write_checkpoint(log.log_dir, RECOVERY_POINT_CHECKPOINT))
+
     # --- reading ---
 
     def _check(self) -> None:
@@ -316,6 +325,9 @@ class Log(WritableLog):
 
     def _stable_end(self) -> int:
         return self._host.call_locked(lambda: self._partition.log.last_stable_offset)
+
+    def _known_stable_end(self) -> int:
+        return self._partition.log.last_stable_offset
 
     def _clean_offset(self) -> int:
         return self._partition.log.first_dirty_offset

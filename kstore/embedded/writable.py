@@ -80,6 +80,9 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         if compression == GZIP:
             load("zlib_ng.zlib_ng")  # The background thread compacts with it, and must not import.
         self._encoder = Encoder(compression, level, Message, warnings_given, self._clock())
+        # The encoder must not keep this object alive. Only a log with a partition can get another configuration.
+        partition = self._partition
+        self._encoder.retention_ms = lambda: _retention_of(config if partition is None else partition.log.config)
         self._batches = Parts(has_ended)
 
     @property
@@ -116,7 +119,7 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         return self._config.compact
 
     def _retention_ms(self) -> int:
-        return self._config.retention_ms if self._config.delete else -1
+        return _retention_of(self._config)
 
     # --- appending ---
 
@@ -296,6 +299,10 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
             with suppress(ClosedError):
                 if (offset := self._finished_offset(self._readers, self.start_offset + 1)) is not None:
                     self._delete_in_background(offset)
+
+
+def _retention_of(config: LogConfig) -> int:
+    return config.retention_ms if config.delete else -1
 
 
 def has_ended(batch: Batch) -> bool:

@@ -208,6 +208,7 @@ cdef class BatchCore:
             self._check_record(rules, self.builder_with(timestamp, key_bytes, None, None), now_ms)
         cdef Py_ssize_t size = RECORD_OVERHEAD + size_of(key_bytes) + size_of(value_bytes)
         if pairs is not None:
+            self._encoder.check_delay(pairs, timestamp, now_ms)
             for name, content in pairs:
                 size += HEADER_OVERHEAD + size_of(name) + size_of(content)
         cdef PendingCore pending = self._last_pending

@@ -1,3 +1,4 @@
+from collections.abc import Callable
 from typing import final
 
 from kstore._native.batches.builder import BatchBuilder
@@ -10,6 +11,7 @@ def bytes_of(name: str, data: object) -> bytes | None: ...
 
 @final
 class Encoder:
+    retention_ms: Callable[[], int] | None
     def __init__(
         self, compression: int, level: int | None, message_type: type, warnings_given: set[str], clock: Clock
     ) -> None: ...

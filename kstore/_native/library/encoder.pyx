@@ -23,6 +23,7 @@ from kstore.times import MILLISECOND, timedelta, timestamp_ms_of
 
 # The header with the time from which a queue hands a record out, as decimal milliseconds since 1970.
 NOT_BEFORE = "kstore.not_before"
+cdef bytes NOT_BEFORE_NAME = NOT_BEFORE.encode()
 
 # As milliseconds these are the first months of 1970. As seconds they are the years 1973 to 2286.
 cdef int64_t FIRST_SECOND = 100_000_000
@@ -180,10 +181,24 @@ cdef class Encoder:
             )
         return timestamp
 
+    cdef int check_delay(self, list pairs, int64_t timestamp, int64_t now_ms) except -1:
+        """Raises ValueError for a delayed job that retention may delete before it is due."""
+        for name, value in pairs:
+            if name == NOT_BEFORE_NAME and value is not None and value.isdigit() and self.retention_ms is not None:
+                time_ms, retention_ms = int(value[:20]), self.retention_ms()
+                if time_ms > now_ms and 0 <= retention_ms < time_ms - timestamp:
+                    raise ValueError(
+                        f"not_before is {time_ms - timestamp} ms after the record's timestamp, so retention_ms="
+                        f"{retention_ms} could delete the job before it is due: raise retention_ms, or use another log"
+                    )
+        return 0
+
     cdef int add(self, BatchBuilder builder, value, key, headers, time, int64_t now_ms) except -1:
-        return builder.add_next(
-            self.timestamp_of(time, now_ms), bytes_of("key", key), bytes_of("value", value), header_pairs(headers)
-        )
+        cdef int64_t timestamp = self.timestamp_of(time, now_ms)
+        cdef list pairs = header_pairs(headers)
+        if pairs is not None:
+            self.check_delay(pairs, timestamp, now_ms)
+        return builder.add_next(timestamp, bytes_of("key", key), bytes_of("value", value), pairs)
 
     def encode_all(self, messages, int64_t now_ms):
         """A builder with all values, messages and Records of an iterable."""

@@ -5,10 +5,12 @@ from kstore._native.batches.record import Record
 from kstore._native.library.encoder import Encoder
 from kstore._native.library.lookup import Place
 from kstore.embedded.message import Data, Headers
+from kstore.replica.partition import Partition
 from kstore.times import Time
 
 class LogCallsCore:
     _encoder: Encoder
+    _partition: Partition | None
 
     def append(
         self,
@@ -24,7 +26,8 @@ class LogCallsCore:
 
         A str is stored as UTF-8. `headers` is a mapping or a list of (name, value) pairs. `timestamp_ms` defaults to
         the current time, and can also be a datetime. `not_before` delays a job: queues do not hand out the record
-        before that time. It can also be a timedelta, which counts from now.
+        before that time. It can also be a timedelta, which counts from now. A delay beyond `retention_ms` raises
+        ValueError.
 
         If you pass `expected_offset` and the record would get a different offset, the call raises OffsetConflictError.
         It can also raise MessageTooLargeError, InvalidRecordError or KafkaStorageError. After any of these errors, the
