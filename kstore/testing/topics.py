@@ -230,7 +230,7 @@ class TopicHelpers(Forwarding):
             node, replica = self._nodes.leader(TopicPartition(topic, index))
             log = _log_of(node, replica)
             offset = node.host.call_locked(partial(getattr, replica.log, "last_stable_offset"))
-            if count := sum(1 for _ in log.read(offset)):
+            if count := sum(1 for _ in log.read(offset, isolation="read_uncommitted")):
                 records = f"{count} record{'' if count == 1 else 's'} of partition {index} from offset {offset} on"
                 yield f'An open transaction hides {records}. Commit it, or pass isolation="read_uncommitted".'
 

@@ -57,10 +57,10 @@ def test_open_transaction_displaces_nothing(new_log):
     transactions = Transactions(log)
     transactions.write(1)
     log.compact()
-    assert offsets(log) == [0, 1]
+    assert offsets(log.read(isolation="read_uncommitted")) == [0, 1]
     transactions.end(1, commit=False)
     log.compact()
-    assert offsets(log) == [0]
+    assert offsets(log.read(isolation="read_uncommitted")) == [0]
 
 
 def test_refusals_name_their_reason(new_log):

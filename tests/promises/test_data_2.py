@@ -72,7 +72,9 @@ def test_library_and_commands_read_transactions(name, tmp_path, capsys):
     with kstore.LogStore.open(directory, readonly=True) as store:
         log = store.log(TOPIC)
         assert [record.value for record in log.read(isolation="read_committed")] == values_of("committed")
-        assert [record.value for record in log.read()] == [value for each in TRANSACTIONS for value in values_of(each)]
+        assert [record.value for record in log.read(isolation="read_uncommitted")] == [
+            value for each in TRANSACTIONS for value in values_of(each)
+        ]
     assert main(["log", "verify", str(directory)]) == 0, capsys.readouterr()
 
 

@@ -4,6 +4,7 @@ from typing import Self, final
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.record import Record
 
+def has_transaction(buffer: bytes) -> bool: ...
 def piece_of(buffer: bytes, offset: int, until: int, file_position: int = 0) -> Piece: ...
 
 @final

@@ -64,6 +64,19 @@ def piece_of(bytes buffer not None, int64_t offset, int64_t until, int64_t file_
     return piece
 
 
+def has_transaction(bytes buffer not None):
+    """True if a complete batch of the buffer is transactional. It reads only headers, and leaves damage to a Piece."""
+    cdef const uint8_t *batch = <const uint8_t *>PyBytes_AS_STRING(buffer)
+    cdef const uint8_t *limit = batch + PyBytes_GET_SIZE(buffer)
+    cdef int64_t size = ks_batch_size(batch, limit - batch)
+    while size > 0:
+        if ks_load16(batch + KS_BATCH_ATTRIBUTES) & KS_TRANSACTIONAL:
+            return True
+        batch += size
+        size = ks_batch_size(batch, limit - batch)
+    return False
+
+
 cdef inline bint has_own_crc(const uint8_t *batch, int64_t size) noexcept nogil:
     """As `has_valid_crc`, but without the package crc32c, which needs the GIL."""
     cdef uint32_t computed = ks_crc32c(0, batch + KS_BATCH_ATTRIBUTES, size - KS_BATCH_ATTRIBUTES)

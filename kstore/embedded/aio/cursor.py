@@ -12,7 +12,7 @@ from kstore.embedded.aio.threads import LONGEST_TURN_S, readers, writers
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.errors import NotCachedError, OffsetOutOfRangeError
 from kstore.times import Duration, seconds_of
@@ -36,7 +36,7 @@ class AsyncCursor:
         """The offset at which the next `read` or `follow` begins."""
         return self._cursor.offset
 
-    def read(self, *, limit: int | None = None, isolation: Isolation = READ_UNCOMMITTED) -> AsyncIterator[Record]:
+    def read(self, *, limit: int | None = None, isolation: Isolation = READ_COMMITTED) -> AsyncIterator[Record]:
         """Reads from the last commit on, like `Cursor.read`."""
         return CursorIterator(self._cursor, isolation, limit_of(limit), False, None)
 
@@ -44,7 +44,7 @@ class AsyncCursor:
         return self.read()
 
     def follow(
-        self, *, timeout_s: Duration | None = None, isolation: Isolation = READ_UNCOMMITTED
+        self, *, timeout_s: Duration | None = None, isolation: Isolation = READ_COMMITTED
     ) -> AsyncIterator[Record]:
         """Reads from the last commit on and waits for new records, like `Cursor.follow`."""
         return CursorIterator(self._cursor, isolation, None, True, seconds_of("timeout_s", timeout_s))

@@ -30,7 +30,7 @@ from kstore.embedded.options import Reader
 from kstore.embedded.paths.home import check_path
 from kstore.embedded.process.waiting_line import pauses_in_line
 from kstore.embedded.reading.arguments import limit_of
-from kstore.embedded.reading.isolation import READ_COMMITTED, READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.sending import Sent, Slice, is_plain
 from kstore.embedded.reading.views.scan import Scan
 from kstore.embedded.readonly.log import LogInFiles, ReadonlyLog
@@ -99,7 +99,7 @@ class AsyncReadonlyLog:
         until: int | None = None,
         *,
         limit: int | None = None,
-        isolation: Isolation = READ_UNCOMMITTED,
+        isolation: Isolation = READ_COMMITTED,
     ) -> AsyncIterator[Record]:
         """Reads records like `Log.read`, with `async for`."""
         return LogIterator(self._readable._reading(offset, until, isolation), iter, limit=limit_of(limit))
@@ -109,7 +109,7 @@ class AsyncReadonlyLog:
         return LogIterator(self._readable._reading(offset, until), Piece.batches)
 
     def follow(
-        self, offset: int | None = None, *, timeout_s: Duration | None = None, isolation: Isolation = READ_UNCOMMITTED
+        self, offset: int | None = None, *, timeout_s: Duration | None = None, isolation: Isolation = READ_COMMITTED
     ) -> AsyncIterator[Record]:
         """Reads records and waits for new ones, like `Log.follow`. Use it with `async for`.
 

@@ -151,7 +151,7 @@ class Counter:
         return None
 
     def _read(self, offset: int, until: int) -> Progress:
-        return Progress(self._log, offset, until, self._log._isolate(self._isolation))
+        return Progress(self._log, offset, until, self._log._isolate(self._isolation), expects_no_transaction=True)
 
     def _unread(self, offset: int, now_ms: int) -> tuple[range, dict[int, int]]:
         """The offsets of the log from `offset` on, and the times of the delayed ones."""

@@ -184,9 +184,10 @@ def _warn_of_failed_jobs(log: Source, needs: list[Need], least_bytes: int) -> No
 
 
 def _warn_of_unused_cursors(log: Source, needs: list[Need], least_bytes: int) -> None:
-    for path in (each.path for each in needs if not each.has_committed):
-        offset = min((each.offset for each in needs if each.has_committed), default=log._bounds()[1])
-        if (size := kept_bytes(log, 0, offset)) >= least_bytes:
+    unused = [each.path for each in needs if not each.has_committed]
+    offset = min((each.offset for each in needs if each.has_committed), default=log._bounds()[1])
+    if unused and (size := kept_bytes(log, 0, offset)) >= least_bytes:
+        for path in unused:
             line = (
                 "%s: this cursor has never committed, and keeps %d bytes from being deleted. Delete the cursor if it"
                 " is unused"

@@ -79,8 +79,8 @@ class JobReader:
         """Passes the records that others have taken. False if a new search is needed."""
         if not 0 <= offset < end_offset:
             return False
-        # A new `read_committed` reader of a read-only log would scan its segment from the start.
-        if end_offset - offset > LONGEST_SKIP and self._progress.find_committed is None:
+        # In a read-only log with transactions, a new reader would scan its segment from the start.
+        if end_offset - offset > LONGEST_SKIP and not self._progress.is_searching:
             return False
         while (record := self._read()) is not None and record.offset < end_offset:
             if record.offset == end_offset - 1:

@@ -6,7 +6,7 @@ from math import ceil
 from typing import NamedTuple, TypedDict
 
 from kstore._native.queues.deliveries import UNLIMITED, Deliveries
-from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.times import Duration, seconds_of
 
 LARGEST_COUNT = 2**31 - 1
@@ -28,7 +28,7 @@ class QueueOptions(TypedDict, total=False):
     flush: bool
     """If true, `accept`, `release` and `reject` return only after an fsync. The default is False."""
     isolation: Isolation
-    """Which records of transactions become jobs. The default is "read_uncommitted"."""
+    """Which records of transactions become jobs. The default is "read_committed"."""
     skip_gaps: bool
     """Whether to skip offsets that have no record, instead of raising an error. The default is True for a writable
     log with compaction, and False otherwise."""
@@ -60,7 +60,7 @@ def settings_of(options: QueueOptions, *, is_compacted: bool) -> Settings:
         delays_ms=tuple(whole_ms("retry_delay_s", delay) for delay in delays),
         lock_ms=lock_ms,
     )
-    isolation, skip_gaps = options.get("isolation", READ_UNCOMMITTED), options.get("skip_gaps", is_compacted)
+    isolation, skip_gaps = options.get("isolation", READ_COMMITTED), options.get("skip_gaps", False)
     return Settings(new_deliveries, bool(options.get("flush")), isolation, skip_gaps, max_deliveries)
 
 

@@ -8,7 +8,7 @@ from weakref import ref
 from kstore._native.batches.record import Record
 from kstore.embedded.reading.arguments import limit_of
 from kstore.embedded.reading.cursor_file import Commit, CursorFile, Place, place_after
-from kstore.embedded.reading.isolation import READ_UNCOMMITTED, Isolation
+from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.missed_tombstones import MissedTombstones
 from kstore.embedded.reading.places import (
     awaits_recovery,
@@ -85,7 +85,7 @@ class Cursor:
         """The offset at which the next `read` or `follow` begins. A new cursor is at the start of the log."""
         return current_place(self._log, self._committed()).offset
 
-    def read(self, *, limit: int | None = None, isolation: Isolation = READ_UNCOMMITTED) -> Iterator[Record]:
+    def read(self, *, limit: int | None = None, isolation: Isolation = READ_COMMITTED) -> Iterator[Record]:
         """Iterates over the records from the last commit to the current end of the log. It stops after `limit` records.
 
         Raises CursorError if the cursor would have to skip records, for example because they were deleted. This can
@@ -99,7 +99,7 @@ class Cursor:
     def __iter__(self) -> Iterator[Record]:
         return self.read()
 
-    def follow(self, *, timeout_s: Duration | None = None, isolation: Isolation = READ_UNCOMMITTED) -> Iterator[Record]:
+    def follow(self, *, timeout_s: Duration | None = None, isolation: Isolation = READ_COMMITTED) -> Iterator[Record]:
         """Iterates like `read`, but waits for new records at the end of the log, like `Log.follow`."""
         wait_s = seconds_of("timeout_s", timeout_s)
         place, progress = self._locate(isolation, follows=True)

@@ -31,7 +31,8 @@ def progress_from(log: Source, place: Place, isolation: Isolation, *, follows: b
     hold = None if follows else log._hold()
     try:
         end_offset = check_place(log, place)
-        return Progress(log, place.offset, None if follows else end_offset, find_committed, watch, hold)
+        until = None if follows else end_offset
+        return Progress(log, place.offset, until, find_committed, watch, hold, expects_no_transaction=True)
     finally:
         del hold  # the traceback of an error would keep it
 

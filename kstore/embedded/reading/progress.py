@@ -9,9 +9,9 @@ from itertools import chain, islice
 
 from kstore._native.batches.batch import HEADER_SIZE, iter_batches
 from kstore._native.batches.record import Record
-from kstore._native.library.piece import Piece, piece_of
+from kstore._native.library.piece import Piece, has_transaction, piece_of
 from kstore._native.storage.file_records import FileSlice
-from kstore.embedded.reading.isolation import FindCommitted, VisibleRange, find_visible
+from kstore.embedded.reading.isolation import FindCommitted, VisibleRange
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import ReadHold, Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
@@ -56,13 +56,19 @@ class Progress:
         *,
         has_begun: bool = False,
         expected_bytes: int = 0,
+        expects_no_transaction: bool = False,
     ) -> None:
         """With `has_begun`, another reader covers the offsets before `offset`, so the batches there must fit together.
 
         `expected_bytes` is the stored size up to `until`, if it is known and all of it will be read.
+
+        With `expects_no_transaction`, `find_committed` is called only once a piece has a transactional batch. In the
+        log of another process, the reader may so miss that a transaction is open which began before `offset`. It then
+        returns records outside of transactions earlier than a broker would.
         """
         self.log = log
         self.find_committed = find_committed
+        self.is_searching = find_committed is not None and not expects_no_transaction
         self.watch = watch
         # Called after each read, with its offset and `wait`.
         self.on_read: Callable[[int, bool], None] | None = None
@@ -99,8 +105,11 @@ class Progress:
         self._offset, self._piece = self.offset, None
         while self._offset < self._visible.end_offset or self._look_further(wait):
             if buffer := self._read(wait):
+                if self.find_committed is not None and not self.is_searching and has_transaction(buffer):
+                    self.is_searching, self._visible = True, VisibleRange(self._offset)
+                    continue
                 piece = self._piece = piece_of(buffer, self._offset, self._visible.end_offset, self._file_position)
-                piece.is_visible = self._visible.has if self.find_committed else None
+                piece.is_visible = self._visible.has if self.is_searching else None
                 piece.on_batch = self.watch.on_batch if self.watch else None
                 self._has_begun = True
                 return piece
@@ -129,22 +138,33 @@ class Progress:
     def follow(self, timeout_s: float | None) -> Iterator[Record]:
         """The existing and the later records. It ends after `timeout_s` without a new one."""
         assert self.watch is not None
-        while self.log._wait(self.offset, timeout_s, self.find_committed, self.watch):
+        while self._wait(timeout_s):
             for piece in self.pieces():
                 yield from piece
         self.watch.check(self.offset)
+
+    def _wait(self, timeout_s: float | None) -> bool:
+        skips_search = self.log._reads_to_find_committed and not self.is_searching
+        return self.log._wait(self.offset, timeout_s, None if skips_search else self.find_committed, self.watch)
 
     def _look_further(self, wait: bool) -> bool:
         """Finds the next range of visible offsets. False if there is none."""
         end_offset = self.log._bounds()[1] if self._until is None else self._until
         if self._offset < end_offset:
-            if self.find_committed is not None and not wait:
-                raise NotCachedError("transactions may have to be read from the disk")
-            self._visible = find_visible(self.find_committed, self._offset, end_offset)
+            self._visible = self._find_visible(end_offset, wait)
         if self._offset < self._visible.end_offset:
             return True
         self._check_truncation()
         return False
+
+    def _find_visible(self, end_offset: int, wait: bool) -> VisibleRange:
+        if self.find_committed is None:
+            return VisibleRange(end_offset)
+        if not self.is_searching:
+            return VisibleRange(min(end_offset, self.log._known_stable_end()))
+        if not wait:
+            raise NotCachedError("transactions may have to be read from the disk")
+        return self.find_committed(self._offset, end_offset)
 
     def _read(self, wait: bool) -> bytes:
         while True:

@@ -119,20 +119,20 @@ class ReadableLog(Source):
         until: int | None = None,
         *,
         limit: int | None = None,
-        isolation: Isolation = READ_UNCOMMITTED,
+        isolation: Isolation = READ_COMMITTED,
     ) -> Iterator[Record]:
         """Iterates over the records from `offset` up to, but not including, `until`. By default it reads from the start
         of the log to its current end. It stops after `limit` records.
 
-        With `isolation="read_committed"`, it skips the records of aborted transactions, and stops before the first open
-        transaction. Raises OffsetOutOfRangeError if the log does not contain `offset`, and CorruptRecordError if it
-        reaches a damaged record.
+        It skips the records of aborted transactions, and stops before the first open transaction, unless you pass
+        `isolation="read_uncommitted"`. Raises OffsetOutOfRangeError if the log does not contain `offset`, and
+        CorruptRecordError if it reaches a damaged record.
         """
         return self._reading(offset, until, isolation).records(limit_of(limit))
 
     def read_batches(self, offset: int | None = None, until: int | None = None) -> Iterator[RecordBatch]:
         """Iterates over the stored batches that contain the offsets from `offset` up to `until`. The first batch may
-        begin before `offset`.
+        begin before `offset`. The batches of open and aborted transactions are included.
 
         `memoryview(batch)` gives the bytes of a batch as they are in the file, and `batch.records()` its records.
         """
@@ -143,13 +143,13 @@ class ReadableLog(Source):
         offset: int | None = None,
         *,
         timeout_s: Duration | None = None,
-        isolation: Isolation = READ_UNCOMMITTED,
+        isolation: Isolation = READ_COMMITTED,
     ) -> Iterator[Record]:
         """Iterates over the records from `offset` on, and waits for new ones at the end of the log. By default it
         begins at the current end, so it returns only new records.
 
-        The iteration stops if no record arrives for `timeout_s`. With `isolation="read_committed"`, it also waits for
-        open transactions to end.
+        The iteration stops if no record arrives for `timeout_s`. Like `read`, it returns only committed records by
+        default, so it also waits for open transactions to end.
 
         Raises ClosedError if the log is closed. If the log is truncated below the iterator's position, it raises
         LogTruncatedError, whose `offset` says where to continue.
@@ -232,9 +232,9 @@ class ReadableLog(Source):
     def _reading(self, offset: int | None, until: int | None, isolation: Isolation = READ_UNCOMMITTED) -> Progress:
         find_committed = self._isolate(isolation)
         offset, until, hold = self._held_range(offset, until)
-        return Progress(self, offset, until, find_committed, hold=hold)
+        return Progress(self, offset, until, find_committed, hold=hold, expects_no_transaction=True)
 
     def _following(self, offset: int | None, isolation: Isolation) -> Progress:
         find_committed = self._isolate(isolation)
         offset = self.end_offset if offset is None else self._range(offset, None)[0]
-        return Progress(self, offset, None, find_committed, self._truncation_watch(offset))
+        return Progress(self, offset, None, find_committed, self._truncation_watch(offset), expects_no_transaction=True)

@@ -129,6 +129,10 @@ class Source(ABC):
         """An offset below which `_committed_finder` finds the same records at any later time."""
         return self._bounds()[1]
 
+    def _known_stable_end(self) -> int:
+        """The last stable offset if it is known without a read or a lock, and LONG_MAX otherwise."""
+        return LONG_MAX
+
     @abstractmethod
     def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:
         """Batches from the one with `offset` on. The first is complete. b"" at the end of the log."""

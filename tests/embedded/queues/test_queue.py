@@ -125,8 +125,8 @@ def test_threads_share_a_queue_whose_file_stays_small(writer, new_queue):
     assert os.path.getsize(workers[0].path) < 300_000
 
 
-def test_read_committed_leaves_out_aborted_and_open_transactions(writer, new_queue):
-    transactions, workers = Transactions(writer), [new_queue(isolation="read_committed") for _ in range(2)]
+def test_queue_leaves_out_aborted_and_open_transactions(writer, new_queue):
+    transactions, workers = Transactions(writer), [new_queue() for _ in range(2)]
     done = []
     for number in range(6):
         transactions.write(7)

@@ -13,6 +13,8 @@ import kstore
 from kstore._native.batches.builder import empty_batch
 from kstore.embedded.readonly import transaction_scan
 from kstore.log.partition.append import COORDINATOR
+from tests.embedded.logs import offsets
+from tests.embedded.queues.jobs import drain
 from tests.fix_broker import Client
 from tests.golden.golden import GOLDEN, KRAFT, golden
 from tests.log.build import batch, marker
@@ -109,16 +111,18 @@ def test_aborted_records_are_left_out_and_open_ones_end_the_read(log: kstore.Log
     assert committed(reading) == [(0, b"1.0")]
     transactions.end(2, commit=False)
     assert committed(reading) == [(0, b"1.0"), (2, b"plain")]
-    assert [record.offset for record in reading.read()] == [0, 1, 2]
+    assert [record.offset for record in reading.read(isolation="read_uncommitted")] == [0, 1, 2]
 
 
-def test_reader_after_an_open_transaction_gets_nothing(log: kstore.Log, reading: Reading) -> None:
-    """The transaction began many segments before the offset, and has no record after it."""
+def test_reader_after_an_open_transaction_gets_nothing_of_it(log: kstore.Log, reading: Reading) -> None:
+    """The transaction began many segments before the offset. Another process sees it only at its next record."""
     transactions = Transactions(log)
     transactions.write(1)
     for _ in range(50):
         transactions.write_plain()
-    assert committed(reading, 40) == []
+    assert committed(reading, 40) == ([] if reading is log else [(offset, b"plain") for offset in range(40, 51)])
+    transactions.write(1)
+    assert committed(reading, 51) == []
     transactions.end(1, commit=False)
     assert committed(reading, 40) == transactions.committed(40) != []
 
@@ -313,3 +317,33 @@ def test_unknown_isolation_is_refused(reading: Reading) -> None:
     for read in (reading.read, reading.follow, kstore.AsyncReadonlyLog(reading).read):
         with pytest.raises(ValueError, match="not 'committed'"):
             read(isolation="committed")  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("plain_records", [0, 2000])
+def test_all_readers_return_only_committed_records_by_default(writer, readable, tmp_path, plain_records):
+    async def read_with_asyncio():
+        log = kstore.AsyncLog(readable) if readable is writer else kstore.AsyncReadonlyLog(readable)
+        cursor = log.cursor(path=tmp_path / "cursor")
+        readers = [log, log.follow(0, timeout_s=0), cursor, cursor.follow(timeout_s=0)]
+        return [[record.offset async for record in reader] for reader in readers]
+
+    for _ in range(plain_records // 100):
+        writer.extend([b"plain"] * 100)
+    transactions = Transactions(writer)
+    for commit in (False, True):
+        transactions.write(7)
+        transactions.end(7, commit=commit)
+    transactions.write(8)
+    transactions.write_plain()
+    cursor, queue = readable.cursor(path=tmp_path / "cursor"), readable.queue(path=tmp_path / "queue")
+    readers = [readable, readable.follow(0, timeout_s=0), cursor, cursor.follow(timeout_s=0)]
+    found = [*map(offsets, readers), drain(queue), *asyncio.run(read_with_asyncio())]
+    assert found == [[*range(plain_records), plain_records + 2]] * 9
+
+
+def test_log_without_transactions_is_not_searched_for_any(writer, readable, tmp_path, monkeypatch):
+    monkeypatch.setattr(type(readable), "_committed_finder", lambda *_: lambda *_: pytest.fail("a search has begun"))
+    writer.extend([b"a", b"b"])
+    cursor, queue = readable.cursor(path=tmp_path / "cursor"), readable.queue(path=tmp_path / "queue")
+    assert queue.counts().waiting == 2
+    assert [*map(offsets, (readable, readable.follow(0, timeout_s=0), cursor)), drain(queue)] == [[0, 1]] * 4

@@ -209,7 +209,7 @@ def test_run_gives_no_transaction_marker(writer, readable):
     for number in range(40):
         transactions.write(7, count=3)
         transactions.end(7, commit=number % 2 == 0)
-    expected = {record.offset: record for record in writer}
+    expected = {record.offset: record for record in writer.read(isolation="read_uncommitted")}
     assert [record_or_none(readable, offset) for offset in range(160)] == [expected.get(n) for n in range(160)]
 
 

@@ -85,7 +85,7 @@ def test_directories_of_kafka_are_read_as_kafka_reads_them(name: str, tmp_path: 
                 continue
             log = store.log(partition.topic, partition.partition)
             assert log.start_offset == partition.log_start_offset
-            read = {record.offset: record for record in log.read()}
+            read = {record.offset: record for record in log.read(isolation="read_uncommitted")}
             assert set(read) >= {record.offset for record in partition.records}
             for expected in partition.records:
                 found = read[expected.offset]

@@ -18,7 +18,7 @@ from kstore.embedded.queues.queue import Queue
 from kstore.embedded.queues.resetting import plan_reset
 from kstore.embedded.queues.stored_queue import DamagedHeaderError, StoredQueue, read_queue
 from kstore.embedded.reading.cursor_file import Place
-from kstore.embedded.reading.isolation import READ_UNCOMMITTED
+from kstore.embedded.reading.isolation import READ_COMMITTED
 from kstore.embedded.reading.places import place_at, stored_at
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import OffsetOutOfRangeError
@@ -47,7 +47,7 @@ class QueueChange:
 
     def select(self, kinds: Collection[str]) -> list[int]:
         """The offsets of the jobs that are "failed", "delayed" or "waiting"."""
-        queue, counter, now_ms = self._read(), Counter(self._log, READ_UNCOMMITTED), SystemClock().now_ms()
+        queue, counter, now_ms = self._read(), Counter(self._log, READ_COMMITTED), SystemClock().now_ms()
         state, jobs = look_at(queue), set(queue.failed if "failed" in kinds else ())
         if "delayed" in kinds:
             jobs.update(job.offset for job in counter.delayed(state, now_ms))

@@ -24,8 +24,8 @@ from kstore.embedded.queues.finished import (
     reader_files,
 )
 from kstore.embedded.queues.settings import MAX_UNFINISHED
-from kstore.embedded.queues.stored_queue import MAGIC, StoredQueue, read_queue
-from kstore.embedded.reading.isolation import READ_UNCOMMITTED
+from kstore.embedded.queues.stored_queue import StoredQueue, read_queue
+from kstore.embedded.reading.isolation import READ_COMMITTED
 from kstore.embedded.reading.places import readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.errors import KstoreError
@@ -127,7 +127,7 @@ def _kept_bytes(queue: StoredQueue, log: ReadonlyLog) -> int:
 
 
 def _counts(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
-    counts = Counter(log, READ_UNCOMMITTED).counts(look_at(queue), SystemClock().now_ms())
+    counts = Counter(log, READ_COMMITTED).counts(look_at(queue), SystemClock().now_ms())
     yield counts._asdict() | {
         "first_failed_offset": min(queue.failed, default=None),
         "kept_bytes": _kept_bytes(queue, log),
@@ -148,14 +148,14 @@ def _failures(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
 
 def _delays(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
     errors = ErrorFile(queue.path).read()
-    for job in Counter(log, READ_UNCOMMITTED).delayed(look_at(queue), SystemClock().now_ms()):
+    for job in Counter(log, READ_COMMITTED).delayed(look_at(queue), SystemClock().now_ms()):
         status: Change | None = queue.deliveries.status_of(job.offset)
         count = 0 if status is None else status.count
         yield job._asdict() | {"deliveries": count, "error": errors.get(job.offset) if count else None}
 
 
 def _waiting(queue: StoredQueue, log: ReadonlyLog) -> Iterator[Row]:
-    for offset in Counter(log, READ_UNCOMMITTED).waiting(look_at(queue), SystemClock().now_ms()):
+    for offset in Counter(log, READ_COMMITTED).waiting(look_at(queue), SystemClock().now_ms()):
         status: Change | None = queue.deliveries.status_of(offset)
         yield {"offset": offset, "deliveries": 0 if status is None else status.count}
 
