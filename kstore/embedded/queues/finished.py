@@ -13,13 +13,14 @@ from kstore.embedded.paths.home import expand_home
 from kstore.embedded.queues.stored_queue import MAGIC, read_queue
 from kstore.embedded.reading.cursor import current_place
 from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
-from kstore.embedded.reading.places import check_place, command_for
+from kstore.embedded.reading.places import command_for
 from kstore.embedded.reading.readable import READER_NAME
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KafkaError, OffsetOutOfRangeError, QueueError
 from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT, LOCK_FILE, PARTITION_METADATA, RECOVERIES_FILE
 from kstore.log.storage.directory import READER_SUFFIXES, DiskDirectory, is_reader_file, offset_of
 from kstore.log.storage.log_dir import CHECKPOINTS
+from kstore.log.storage.reader_files import QUEUE_MAGIC, other_readers
 from kstore.rate_limited_logger import RateLimitedLogger
 
 _rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
@@ -74,6 +75,7 @@ class NamedReaders:
                 return None
             for directory, name in map(os.path.split, files):
                 DiskDirectory(directory).sync_file(name)
+            for directory in set(map(os.path.dirname, files)):
                 DiskDirectory(directory).sync()
             # A reader may have been created or reset during the fsyncs.
             offset = min(offset, *(_need_of(log, path).offset for path in self._files(log)))
@@ -93,20 +95,26 @@ class NamedReaders:
 def reader_files(log: Source) -> list[str]:
     """The queues and cursors in the directory of the partition, and the ones of this log in the directory above."""
     own, above = map(readers_in, _directories(log))
-    return sorted(own + [path for path in above if not _is_of_other_log(log, path)])
+    others = set(os.listdir(_directories(log)[1])) - {str(log._topic_partition)} if above else ()
+    return sorted(own + [path for path in above if os.fsdecode(first_words(path)[-1]) not in others])
 
 
 def readers_in(directory: str) -> list[str]:
     """The paths of its queues and cursors, also the ones that `path=` has given another ending."""
+    opened = set().union(*other_readers.paths.copy().values())
     with os.scandir(directory) as entries:
-        return [each.path for each in entries if each.is_file() and (is_reader_file(each.name) or _is_reader(each))]
+        return [each.path for each in entries if each.is_file() and _is_reader(each, opened)]
 
 
-def _is_reader(file: os.DirEntry[str]) -> bool:
+def _is_reader(file: os.DirEntry[str], opened: set[str]) -> bool:
+    """The search for a lock reads all locks of the machine, so it is left out for the files of queues and cursors."""
+    if file.name.endswith(READER_SUFFIXES):
+        return is_reader_file(file.name)
     if offset_of(file.name) >= 0 or file.name in OWN_FILES or file.name.endswith(".tmp"):
         return False
     with suppress(FileNotFoundError, PermissionError):
-        return not calls.has_posix_lock(file.stat().st_ino) and first_words(file.path)[0] in (MAGIC, CURSOR_MAGIC)
+        may_open = file.path in opened or not calls.has_posix_lock(file.stat().st_ino)
+        return may_open and first_words(file.path)[0] in (QUEUE_MAGIC, CURSOR_MAGIC)
     return False
 
 
@@ -118,11 +126,6 @@ def first_words(path: str) -> list[bytes]:
     """The kind of the file, its format, and its log."""
     with open(path, "rb") as file:
         return file.read(MAX_BYTES).split(b" ")[:3]
-
-
-def _is_of_other_log(log: Source, path: str) -> bool:
-    others = set(os.listdir(os.path.dirname(path))) - {str(log._topic_partition)}
-    return os.fsdecode(first_words(path)[-1]) in others
 
 
 def _name_or_path(reader: object) -> str:
@@ -139,7 +142,7 @@ def _name_or_path(reader: object) -> str:
 
 
 def _need_of(log: Source, path: str) -> Need:
-    if first_words(path)[0] == MAGIC:
+    if first_words(path)[0] == QUEUE_MAGIC:
         queue = read_queue(path, log).without_lost_records()
         queue.check_log()
         return Need(path, queue.deliveries.start_offset, sorted(queue.failed))
