@@ -145,13 +145,12 @@ def test_discard_makes_no_job_of_an_aborted_record(tmp_path, capfd):
 
 
 def test_waiting_job_of_a_compacted_log_is_discarded(tmp_path, capfd):
-    with Log.open(tmp_path, shared=True, cleanup_policy="compact", segment_bytes=1024) as log, log.queue("q") as queue:
+    with Log.open(tmp_path, shared=True, cleanup_policy="compact", segment_bytes=1024) as log:
         for number in range(40):
             log.append("x" * 100, key=str(number % 7))
         log.compact()
-        command = ("log", "discard", tmp_path, "q", "38", "--execute")
-        assert "--skip-gaps" in Kstore(capfd)(*command).err
-        assert Kstore(capfd)(*command, "--skip-gaps").status == 0
+        queue = log.queue("q")
+        assert Kstore(capfd)("log", "discard", tmp_path, "q", "38", "--execute").status == 0
         assert drain(queue) == [record.offset for record in log.read() if record.offset != 38]
 
 

@@ -157,7 +157,7 @@ class Life:
 
     def finish(self, reader, count):
         model = self.model
-        offsets = self.call("finish", reader, model.positions[reader], count, skip_gaps=bool(model.compactable))
+        offsets = self.call("finish", reader, model.positions[reader], count)
         model.finish(reader, offsets, is_at_end=len(offsets) < count)
 
     def finish_some(self):

@@ -102,12 +102,12 @@ class Calls:
         self.clock.advance(milliseconds=milliseconds)
         self.owner.tend()
 
-    def finish(self, reader, position, count, *, skip_gaps):
+    def finish(self, reader, position, count):
         """Returns the offsets that the reader has finished. It passes deleted records as the manual says."""
         offsets = []
         while True:
             try:
-                for offset in islice(self._finish_each(reader, skip_gaps), count - len(offsets)):
+                for offset in islice(self._finish_each(reader), count - len(offsets)):
                     offsets.append(offset)
                     position = offset + 1
                 return offsets
@@ -117,13 +117,13 @@ class Calls:
                 position = self.log.start_offset
                 self._skip_deleted(reader)
 
-    def _finish_each(self, reader, skip_gaps):
+    def _finish_each(self, reader):
         if reader == CURSOR:
             for record in (cursor := self.log.cursor(CURSOR)):
                 cursor.commit()
                 yield record.offset
             return
-        with self.log.queue(QUEUE, skip_gaps=skip_gaps) as queue:
+        with self.log.queue(QUEUE) as queue:
             for job in queue:
                 job.accept()
                 yield job.offset

@@ -10,18 +10,21 @@ from pathlib import Path
 from kstore._native.library.cursor_commit import cursor_lines
 from kstore.embedded.backups.source import Content, SourceLog
 from kstore.embedded.queues.finished import CURSOR_MAGIC, reader_files
-from kstore.embedded.queues.stored_queue import MAGIC, read_queue
+from kstore.embedded.queues.stored_queue import read_queue
 from kstore.embedded.reading.cursor_file import parse_commit
 from kstore.embedded.reading.places import place_at
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.log.recoveries import NO_RECOVERY, Kind, lost_offset, read_recoveries
 from kstore.log.storage.directory import DiskDirectory
+from kstore.log.storage.reader_files import QUEUE_MAGIC
 
 
 def forget_lost_records(content: Content, directory: str) -> None:
     """`directory` is the complete new backup. Raises KstoreError, OSError."""
     for source in content.logs:
-        if any(each.startswith((MAGIC, CURSOR_MAGIC)) for each in (content.small_files | source.small_files).values()):
+        if any(
+            each.startswith((QUEUE_MAGIC, CURSOR_MAGIC)) for each in (content.small_files | source.small_files).values()
+        ):
             with ReadonlyLog(directory, source.name) as log:
                 for path in reader_files(log):
                     if (changed := _without_lost_records(path, source, log)) is not None:
@@ -34,7 +37,7 @@ def _without_lost_records(path: str, source: SourceLog, log: ReadonlyLog) -> byt
     stored = Path(path).read_bytes()
     if stored.split(b" ", 3)[2:3] != [str(source.name).encode()]:
         return None
-    if stored.startswith(MAGIC):
+    if stored.startswith(QUEUE_MAGIC):
         queue = read_queue(path, log)
         if (offset := _lost_offset(source, log, queue.recovery_id, queue.deliveries.end_offset)) is None:
             return None

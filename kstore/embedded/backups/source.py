@@ -20,7 +20,7 @@ from kstore.embedded.backups.broker_offsets import SnapshotClient, broker_of
 from kstore.embedded.backups.pins import ChangedError, Pin, Pins, list_segments
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.queues.finished import first_words, readers_in
-from kstore.embedded.queues.stored_queue import MAGIC, read_queue
+from kstore.embedded.queues.stored_queue import read_queue
 from kstore.embedded.reading.cursor_file import parse_commit
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import BackupError, CursorError, QueueError
@@ -49,6 +49,7 @@ from kstore.log.storage.directory import (
     offset_of,
     parse_partition_dir_name,
 )
+from kstore.log.storage.reader_files import QUEUE_MAGIC
 from kstore.log.stored_end import writer_of
 from kstore.model import TopicPartition
 
@@ -238,7 +239,7 @@ def _read_readers(directory: str) -> dict[str, bytes]:
 def _read_reader(path: str) -> bytes:
     words = first_words(path)
     name = parse_partition_dir_name(os.fsdecode(words[-1])) or TopicPartition("", 0)
-    if words[0] == MAGIC:
+    if words[0] == QUEUE_MAGIC:
         return read_queue(path, ReadonlyLog(os.path.dirname(path), name)).content
     if content := Path(path).read_bytes():
         parse_commit(content, path, str(name))

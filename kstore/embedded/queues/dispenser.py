@@ -71,7 +71,6 @@ class Dispenser:
         self._file = file
         self._now_ms = clock.now_ms
         self._reader = JobReader(log, file, settings)
-        self._skips_gaps = settings.skip_gaps
         self._max_deliveries = settings.max_deliveries
         self._poison_jobs = poison_jobs_of(file.path, file.worker)
         self._next_sweep_s = 0.0
@@ -142,7 +141,7 @@ class Dispenser:
             _rarely.log(self._file.path, logging.WARNING, line, self._file.path, record.offset, retention_ms)
 
     def _skip_gap(self, offset: int) -> None:
-        if not self._skips_gaps:
+        if not self._reader.may_skip(range(offset, offset + 1)):
             raise self._reader.gap_error(offset)
         logger.warning("%s: skipping an unfinished job whose record is gone, offset=%d", self._file.path, offset)
         self._file.apply([Change(offset, offset, ARCHIVED)])
@@ -188,6 +187,7 @@ class Dispenser:
             deliveries.apply(change)
         self._store_ends(orphans, WORKER_ENDED)
         self._next_sweep_s = monotonic() + SWEEP_S
+        self._file.hold_compaction()
         return bool(dropped or orphans)
 
     def _store_ends(self, changes: list[Change], error: str | None) -> None:

@@ -18,6 +18,7 @@ from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.truncation_watch import TruncationWatch
 from kstore.errors import CorruptRecordError, OffsetOutOfRangeError, QueueError
+from kstore.log.segment.gap_verdict import judge_stored_gap
 
 # A reader passes up to so many records that others have taken. Beyond that a new search is cheaper.
 LONGEST_SKIP = 1000
@@ -115,14 +116,28 @@ class JobReader:
         """These offsets have no jobs. That is no loss if markers and aborted records have them."""
         while offset < until and not self._settings.skip_gaps:
             batch = batch_from(self._log._fetch, offset)
-            if batch is None or batch.base_offset > offset:
+            gap = range(offset, until if batch is None else min(until, batch.base_offset))
+            if gap and not self.may_skip(gap):
                 raise self.gap_error(offset)
-            offset = batch.next_offset
+            offset = until if batch is None else batch.next_offset
+
+    def may_skip(self, gap: range) -> bool:
+        """True with `skip_gaps`, and if compaction has removed the records before the queue could protect them."""
+        log = self._log
+        if self._settings.skip_gaps:
+            return True
+        if gap.stop > self._file.protected_offset:
+            return False
+        return (
+            gap.stop <= log._clean_offset()
+            or not judge_stored_gap(log.path, gap[-1], is_compacted=log._is_compacted() or None).is_damage
+        )
 
     def gap_error(self, offset: int) -> QueueError:
         return QueueError(
-            f"{self._file.name} finds no record at offset {offset}. If the log is compacted, or its lost records"
-            " cannot be restored, open the queue with skip_gaps=True (in a command: --skip-gaps), or run"
+            f"{self._file.name} finds no record at offset {offset}. A file of the log is lost, or a compaction did not"
+            " know of the queue. If the records cannot be restored, open the queue with skip_gaps=True (in a command:"
+            " --skip-gaps), or run"
             f" {self._file.command('discard', '--deleted')}"
         )
 

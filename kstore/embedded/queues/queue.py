@@ -43,7 +43,7 @@ class FailedJobFields(NamedTuple):
     is_rejected: bool
     """True if a worker rejected the job, and False if its last delivery failed."""
     record: Record | None
-    """The job's record, or None if retention or compaction has removed it."""
+    """The job's record, or None if it has been deleted."""
 
 
 class FailedJob(FailedJobFields):
@@ -181,8 +181,9 @@ class Queue(Closable):
         self._dispenser = Dispenser(self._log, self._file, self._clock, self._settings)
 
     def _open(self) -> Self:
-        """Creates the file, so that the deletion of jobs is noticed from now on."""
-        return self._file.run(lambda: self)
+        """Creates the file, so that from now on compaction keeps the jobs, and their deletion is noticed."""
+        self._file.run(self._file.hold_compaction)
+        return self
 
     def _run(self, function: Callable[..., Result], *arguments: object) -> Result:
         """A second call finds the file loaded again, and so a recovery of the log taken into account."""
@@ -316,6 +317,7 @@ class Queue(Closable):
         """
         self._log._check_intact()
         self._file.run(self._dispenser.reset, offset)
+        self._open()
 
     def flush(self) -> None:
         """Makes all earlier changes through this object durable, so that they survive a crash of the machine."""

@@ -3,6 +3,8 @@
     header   kstore-queue 1 orders-0 40            262144  \\n [ CRC-32: 4 ]
              format         log      start offset  size
 
+The first entry also has `StoredQueue.protected_offset`, in fields that earlier releases ignore.
+
 When the entries reach that size, a new file with a new snapshot replaces this one. A crash or damage leaves a prefix
 of the entries. So jobs may return, but none is skipped.
 
@@ -27,7 +29,7 @@ from kstore._native.system import calls
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.long_wait import LongWait
 from kstore.embedded.queues.error_file import ErrorFile
-from kstore.embedded.queues.stored_queue import MAX_HEADER_BYTES, SUFFIX, DamagedHeaderError, Snapshot, StoredQueue
+from kstore.embedded.queues.stored_queue import MAX_HEADER_BYTES, DamagedHeaderError, Snapshot, StoredQueue
 from kstore.embedded.reading.cursor_file import Place
 from kstore.embedded.reading.places import awaits_recovery, last_recovery_id, place_at, warn_of_power_cut
 from kstore.embedded.reading.source import Source
@@ -36,6 +38,7 @@ from kstore.log.recoveries import NO_RECOVERY
 from kstore.log.storage.checkpoint_file import fsync_directory, install_temporary, open_temporary, write_and_close
 from kstore.log.storage.directory import is_reader_file
 from kstore.log.storage.disk_space import NO_SPACE
+from kstore.log.storage.reader_files import QUEUE_SUFFIX
 from kstore.model import LONG_MAX
 
 logger = logging.getLogger(__name__)
@@ -61,6 +64,9 @@ class QueueFile(Guard, StoredQueue):
         self.known_recovery_id = NO_RECOVERY
         # A load replaces a file with a damaged header by an empty queue at this place. With None it raises an error.
         self.place_if_damaged: Place | None = None
+        # The cleaner reads the queue's file if it finds it. Otherwise the queue holds an offset with a lock.
+        self._is_known_to_cleaner = os.path.dirname(path) == log.path and path.endswith(QUEUE_SUFFIX)
+        self._hold: tuple[int, object] = -1, None
 
     def _on_long_wait(self) -> None:
         self._long_wait.on_refused(lambda: calls.flock_holder(self.path), self.position)
@@ -73,6 +79,11 @@ class QueueFile(Guard, StoredQueue):
     @property
     def awaits_recovery(self) -> bool:
         return awaits_recovery(self._log, self.recovery_id, self.deliveries.end_offset)
+
+    def hold_compaction(self) -> None:
+        """Moves the hold to the oldest unfinished job. An outdated hold only keeps more records."""
+        if not self._is_known_to_cleaner and (offset := self.needed_offset) != self._hold[0]:
+            self._hold = offset, self._log._lock_jobs_from(offset)
 
     def apply(self, changes: list[Change]) -> None:
         for change in changes:
@@ -127,10 +138,12 @@ class QueueFile(Guard, StoredQueue):
     def _warn_of_similar_name(self) -> None:
         directory, name = os.path.split(self.path)
         others = [
-            each for each in os.listdir(directory) if each.endswith(SUFFIX) and is_reader_file(each) and each != name
+            each
+            for each in os.listdir(directory)
+            if each.endswith(QUEUE_SUFFIX) and is_reader_file(each) and each != name
         ]
-        stems = [each.removesuffix(SUFFIX) for each in others]
-        if similar := get_close_matches(name.removesuffix(SUFFIX), stems, n=1, cutoff=0.8):
+        stems = [each.removesuffix(QUEUE_SUFFIX) for each in others]
+        if similar := get_close_matches(name.removesuffix(QUEUE_SUFFIX), stems, n=1, cutoff=0.8):
             line = (
                 "%s: new queue beside %s. If the name is mistyped, delete this file, because it keeps all records from"
                 " being deleted"
@@ -224,6 +237,7 @@ class QueueFile(Guard, StoredQueue):
     def _close(self) -> None:
         self.closed()
         self.drop_file()
+        self._hold = -1, None
         self.errors.close()
         self.worker.leave()
 

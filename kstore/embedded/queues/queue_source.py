@@ -33,7 +33,7 @@ class QueueSource(ReadableLog):
         from kstore.embedded.queues.settings import settings_of
 
         file = os.path.realpath(self._reader_file("queue", name, path))
-        return Queue(self, file, self._clock(), settings_of(options, is_compacted=self._is_compacted()))
+        return Queue(self, file, self._clock(), settings_of(options))
 
     def _clock(self) -> Clock:
         return SystemClock()

@@ -30,8 +30,7 @@ class QueueOptions(TypedDict, total=False):
     isolation: Isolation
     """Which records of transactions become jobs. The default is "read_committed"."""
     skip_gaps: bool
-    """Whether to skip offsets that have no record, instead of raising an error. The default is True for a writable
-    log with compaction, and False otherwise."""
+    """Whether to skip jobs whose records are lost, instead of raising an error. The default is False."""
 
 
 class Settings(NamedTuple):
@@ -42,7 +41,7 @@ class Settings(NamedTuple):
     max_deliveries: int
 
 
-def settings_of(options: QueueOptions, *, is_compacted: bool) -> Settings:
+def settings_of(options: QueueOptions) -> Settings:
     """Raises TypeError and ValueError."""
     for name in options.keys() - QueueOptions.__annotations__.keys():
         raise TypeError(f"a queue has no option {name!r}; its options are {', '.join(QueueOptions.__annotations__)}")

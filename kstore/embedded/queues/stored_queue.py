@@ -1,7 +1,9 @@
 """The state in the file of a queue. `queue_file` has the format, and changes the file."""
 
-import re
+import os
+import struct
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from shlex import quote
 from typing import NamedTuple, Self
@@ -15,14 +17,16 @@ from kstore.embedded.reading.places import check_place, command_for, is_replaced
 from kstore.embedded.reading.source import Source
 from kstore.errors import QueueError
 from kstore.log.recoveries import NO_RECOVERY
+from kstore.log.storage.directory import LOG_SUFFIX, offset_of
+from kstore.log.storage.reader_files import QUEUE_MAGIC, match_queue_header
+from kstore.model import LONG_MAX
 
-SUFFIX = ".queue"
-MAGIC = b"kstore-queue"
-HEADER = re.compile(rb"(%s 1 (\S+) (\d+) (\d+)\n)(.{4})" % MAGIC, re.DOTALL)
 # A read without the lock may meet a write, which looks like damage.
 READS = 10
 MAX_HEADER_BYTES = 512
 SMALLEST_BYTES = 256 * 1024
+# The last offset and the count of the first entry. With the count 1, that offset is `protected_offset`.
+FIRST_ENTRY = struct.Struct(">8xq16xi")
 
 
 class Snapshot(NamedTuple):
@@ -47,11 +51,13 @@ class StoredQueue(JournalCore):
         self._new_deliveries = new_deliveries
         self._header_size = 0
         self._needed_offset = -1
+        # Compaction may have removed records below this offset before the queue was created or reset. Later ones are
+        # lost jobs. It is LONG_MAX in the file of a release that did not protect jobs.
+        self.protected_offset = LONG_MAX
 
     def parse(self, start: bytes, read_all: Callable[[], bytes]) -> bool:
         """Loads the state. False if it ends at a damaged entry. Raises QueueError for the `start` of another file."""
-        header = HEADER.match(start)
-        if header is None or crc32(header[1]).to_bytes(4) != header[5]:
+        if (header := match_queue_header(start)) is None:
             raise DamagedHeaderError(
                 f"{self.path} is damaged or is not a queue file: delete it to get all jobs of the log again, or run"
                 f" {self.command('reset', '--to start')}"
@@ -62,7 +68,11 @@ class StoredQueue(JournalCore):
                 f" file. `kstore log queues {quote(self._log.path)}` lists the queues of this log"
             )
         self._header_size, self._needed_offset = header.end(), -1
-        return self.begin(self._new_deliveries(int(header[3])), read_all(), header.end(), int(header[4]))
+        content = read_all()
+        is_whole = self.begin(self._new_deliveries(int(header[3])), content, header.end(), int(header[4]))
+        offset, count = FIRST_ENTRY.unpack_from(content, header.end()) if self.position > header.end() else (0, 0)
+        self.protected_offset = offset if count == 1 else LONG_MAX
+        return is_whole
 
     def command(self, verb: str, options: str) -> str:
         return command_for(self._log, self.path, verb, options)
@@ -128,11 +138,19 @@ class StoredQueue(JournalCore):
             changes = [*changes, Change(place.offset - 1, place.offset - 1, ACKNOWLEDGED)]
         earlier = [each for each in self._landmarks(place) if not (is_reset and is_replaced(self._log, each))]
         recovery_id = self.recovery_id if new_recovery_id is None else new_recovery_id
-        places = (last_record(each.record_offset, each.record_checksum, recovery_id) for each in (*earlier, place))
-        changes = [*places, *changes]
+        first, *places = (last_record(at.record_offset, at.record_checksum, recovery_id) for at in (*earlier, place))
+        protected = self._sealed_end() if is_reset or self.protected_offset == LONG_MAX else self.protected_offset
+        first = Change(first.first_offset, protected, first.state, 1, first.cause, first.owner, first.until_ms)
+        changes = [first, *places, *changes]
         size = max(SMALLEST_BYTES, MAX_HEADER_BYTES + 2 * ENTRY_SIZE * len(changes))
-        line = b"%s 1 %s %d %d\n" % (MAGIC, self._log_name, start_offset, size)
+        line = b"%s 1 %s %d %d\n" % (QUEUE_MAGIC, self._log_name, start_offset, size)
         return Snapshot(line + crc32(line).to_bytes(4), encode_entries(changes, crc32(line)), size)
+
+    def _sealed_end(self) -> int:
+        """The end of the records that a compaction may have reached, even if it is still running."""
+        with suppress(OSError):  # A job may end after its log is deleted.
+            return max([0, *(offset_of(name) for name in os.listdir(self._log.path) if name.endswith(LOG_SUFFIX))])
+        return LONG_MAX
 
     def _landmarks(self, place: Place) -> list[Place]:
         """Earlier places at doubling distances. They limit the jobs that a truncation repeats."""

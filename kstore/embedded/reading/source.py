@@ -176,6 +176,10 @@ class Source(ABC):
         """An offset that is not above the end, and an object during whose life compaction stays below both it and
         `until`."""
 
+    def _lock_jobs_from(self, offset: int) -> object:
+        """An object during whose life other processes compact no record from `offset` on."""
+        return None
+
     def _hold(self, until: int | None = None, *, is_stable: bool = False) -> ReadHold:
         """To be called before a read fixes its end. With `is_stable` it ends before the transactions open now."""
         hold = ReadHold()

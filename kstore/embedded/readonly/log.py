@@ -285,6 +285,11 @@ class LogInFiles(QueueSource, Closable):
             locks = None  # The read goes on as beside Kafka, and warns if compaction passes it.
         return max(end_offset, clean_offset), locks
 
+    def _lock_jobs_from(self, offset: int) -> object:
+        with suppress(OSError):  # The queue then raises an error if compaction passes it.
+            return ByteLocks(self._root, tuple(byte_of(self._topic_partition, kind, offset) for kind in (END, CLEAN)))
+        return None
+
     # --- content ---
 
     def _fetch(self, offset: int, max_bytes: int) -> FileSlice | bytes:

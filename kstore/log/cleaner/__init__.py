@@ -1,5 +1,5 @@
 """Compaction: keeps the last record of each key. In dependency order: config, throttle, steps, cleanable,
-deleted_head, confirmations, holds, cleaning, schedule, lateness, small_segments, cleaner.
+deleted_head, confirmations, queue_needs, holds, cleaning, schedule, lateness, small_segments, cleaner.
 
 A log is clean below the first dirty offset and dirty from there on. A cleaning reads both parts once, and marks the
 records to remove (`planning`). Then it replaces the segments that have a mark by copies (`rewrite`). The thread that

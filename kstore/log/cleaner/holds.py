@@ -1,4 +1,4 @@
-"""The limits that unfinished reads of the library set for compaction.
+"""The limits that the library's unfinished reads and jobs set for compaction.
 
 A read ends at a fixed offset. It would miss a key whose record is removed in favour of one beyond that end. It would
 keep a deleted key if it has read the value, and the tombstone is removed before it gets there.
@@ -9,6 +9,9 @@ A reader of the owner's process registers a `Hold`. A read-only reader writes no
     | hash of the partition's name: 22 bits | END or CLEAN: 1 bit | offset: 40 bits |
 
 Equal hashes and larger offsets only hold back more than is needed.
+
+A queue sets both limits to its oldest unfinished job (`queue_needs`). If the owner may not know its file, it takes
+the same locks.
 """
 
 import logging
@@ -19,6 +22,7 @@ from weakref import ref
 from zlib import crc32
 
 from kstore._native.system.byte_locks import locked_range
+from kstore.log.cleaner.queue_needs import oldest_need
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import LONG_MAX, TopicPartition
 
@@ -36,6 +40,8 @@ class Limits(NamedTuple):
 
     end_offset: int = LONG_MAX
     clean_offset: int = LONG_MAX
+    # The file of the queue that has set `end_offset`, if any.
+    queue: str = ""
 
 
 NO_LIMITS = Limits()
@@ -71,6 +77,9 @@ class Holds:
         for reference in self._own.get(log.topic_partition, set()).copy():
             if (hold := reference()) is not None and hold.topic_id == log.topic_id:
                 limits = Limits(min(limits.end_offset, hold.end_offset), min(limits.clean_offset, hold.clean_offset))
+        offset, queue = oldest_need(log)
+        queue = queue if offset < limits.end_offset else ""
+        limits = Limits(min(limits.end_offset, offset), min(limits.clean_offset, offset), queue)
         known, due_ms = self._warnings.pop(log.topic_partition, (NO_LIMITS, 0))
         if limits.end_offset < log.segments.active.base_offset or limits.clean_offset < log.first_dirty_offset:
             if limits != known:
@@ -82,9 +91,16 @@ class Holds:
         return limits
 
     def warn(self, log: PartitionLog, limits: Limits) -> None:
+        if limits.queue:
+            line = (
+                "%s: compaction waits for an unfinished or failed job of %s, end_offset=%d. Finish or discard the job,"
+                " or delete that file if the queue is no longer used"
+            )
+            logger.warning(line, log.topic_partition, limits.queue, limits.end_offset)
+            return
         logger.warning(
             "%s: compaction waits for an unfinished read, end_offset=%d. Old values and tombstones stay until its"
-            " iterator or scan is dropped, in this process or in one that reads %s",
+            " iterator, scan or queue is dropped, in this process or in one that reads %s",
             log.topic_partition,
             limits.end_offset,
             log.log_dir.path,
@@ -101,7 +117,8 @@ def _locked_limits(log: PartitionLog) -> Limits:
     try:
         descriptor = os.open(log.log_dir.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            return Limits(*(lowest_lock(descriptor, byte_of(log.topic_partition, kind, 0)) for kind in (END, CLEAN)))
+            end, clean = (lowest_lock(descriptor, byte_of(log.topic_partition, kind, 0)) for kind in (END, CLEAN))
+            return Limits(end, clean)
         finally:
             os.close(descriptor)
     except OSError as error:

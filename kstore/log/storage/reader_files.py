@@ -4,12 +4,24 @@ Otherwise a power cut could set a reader back to records that it had finished, a
 """
 
 import os
+import re
 from collections.abc import Iterable
 from contextlib import suppress
+from zlib import crc32
 
 from kstore.log.storage.directory import DiskDirectory, is_reader_file
 
 LEAST_NOTES_TO_PRUNE = 100
+
+QUEUE_SUFFIX = ".queue"
+QUEUE_MAGIC = b"kstore-queue"
+QUEUE_HEADER = re.compile(rb"(%s 1 (\S+) (\d+) (\d+)\n)(.{4})" % QUEUE_MAGIC, re.DOTALL)
+
+
+def match_queue_header(content: bytes) -> re.Match[bytes] | None:
+    """The groups 2 to 4 are the log, the start offset and the size. None if the header is damaged or missing."""
+    header = QUEUE_HEADER.match(content)
+    return header if header is not None and crc32(header[1]).to_bytes(4) == header[5] else None
 
 
 class OtherReaders:

@@ -243,7 +243,7 @@ def test_truncation_is_noticed_if_the_same_last_record_is_appended_again(writer)
     assert drain(queue) == [1, 2]
 
 
-def test_truncation_is_noticed_after_the_last_record_was_compacted(tmp_path):
+def test_compaction_keeps_the_jobs_that_follow_a_truncation(tmp_path):
     with open_log(tmp_path, cleanup_policy="compact", segment_bytes=100, min_cleanable_dirty_ratio=0.01) as log:
         for key in "abc":
             log.append("old", key=key)
@@ -253,9 +253,10 @@ def test_truncation_is_noticed_after_the_last_record_was_compacted(tmp_path):
             log.append("new", key=key)
         log._host.clock.advance(hours=1)
         log.tend()
-        assert offsets(log) == [0, 1, 3, 4]
         with pytest.raises(kstore.QueueError, match=r"queue.reset\(1\)"):
             log.queue("jobs").take()
+        log.queue("jobs").reset(1)
+        assert drain(log.queue("jobs")) == [1, 2, 3, 4]
 
 
 def test_job_is_failed_when_its_last_lock_ends_and_stays_so_after_a_reset(writer):

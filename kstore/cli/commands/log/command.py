@@ -296,9 +296,7 @@ def add_queues(group: Commands) -> None:
     discard.add_argument("--delayed", action="store_true", help="all jobs that are delayed or waiting for a retry")
     discard.add_argument("--waiting", action="store_true", help="all jobs that a worker could take now")
     discard.add_argument("--deleted", action="store_true", help="all jobs whose records were deleted")
-    discard.add_argument(
-        "--skip-gaps", action="store_true", help="skip the gaps that compaction has left before these jobs"
-    )
+    discard.add_argument("--skip-gaps", action="store_true", help="skip the lost records before these jobs")
     reset = add_queue_change(group, "reset", "turn all records from an offset on into new jobs", RESET_EXAMPLES)
     reset.add_argument(
         "--to", required=True, metavar="OFFSET", type=target, help="the new position: an offset, start or end"

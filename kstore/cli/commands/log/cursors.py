@@ -9,11 +9,11 @@ from kstore.cli.commands.log.queues import find_logs
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import Column, Row, count_text, print_table, warn
 from kstore.embedded.queues.finished import CURSOR_MAGIC, first_words, reader_files
-from kstore.embedded.queues.stored_queue import MAGIC
 from kstore.embedded.reading.cursor import Cursor
 from kstore.embedded.reading.cursor_file import DamagedCursorError
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import KstoreError
+from kstore.log.storage.reader_files import QUEUE_MAGIC
 
 if TYPE_CHECKING:
     from kstore.cli.commands.log.archives import Archives
@@ -69,7 +69,7 @@ def _name_of(file: str) -> str:
 
 def _is_cursor(file: str) -> bool:
     kind = first_words(file)[0]
-    return kind == CURSOR_MAGIC or (kind != MAGIC and file.endswith(SUFFIX))
+    return kind == CURSOR_MAGIC or (kind != QUEUE_MAGIC and file.endswith(SUFFIX))
 
 
 def _find_cursors(path: "str | Archives", files: list[str]) -> dict[str, ReadonlyLog]:

@@ -30,6 +30,7 @@ from kstore.embedded.reading.places import readable_at
 from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
+from kstore.log.storage.reader_files import QUEUE_MAGIC
 from kstore.units import size_text
 
 
@@ -111,7 +112,7 @@ def find_queues(path: str, files: list[str]) -> dict[str, ReadonlyLog]:
 
 def _is_queue(file: str) -> bool:
     kind = first_words(file)[0]
-    return kind == MAGIC or (kind not in (b"", CURSOR_MAGIC) and file.endswith(".queue"))
+    return kind == QUEUE_MAGIC or (kind not in (b"", CURSOR_MAGIC) and file.endswith(".queue"))
 
 
 def look_at(queue: StoredQueue) -> State:
