@@ -1,5 +1,6 @@
 """Finds the jobs whose records are damaged, so that an operator can give up exactly those."""
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from shlex import quote
@@ -9,7 +10,10 @@ from kstore.embedded.reading.places import stored_at
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.seams import check_seam
 from kstore.embedded.reading.source import Source
-from kstore.errors import CorruptRecordError
+from kstore.errors import CorruptRecordError, KafkaStorageError
+from kstore.log.file_table import RECOVERY_POINT_CHECKPOINT
+from kstore.log.storage.cached_file import stored_offset
+from kstore.log.storage.directory import LOG_SUFFIX, offset_of
 
 
 def is_damaged(log: Source, offset: int) -> bool:
@@ -25,7 +29,9 @@ def is_damaged(log: Source, offset: int) -> bool:
 def damaged_range(log: Source, offset: int) -> range:
     """The offsets from `offset` to the end of its damaged batch.
 
-    It is empty if the damage also hides the next batch. Only a repair can then tell which records are intact.
+    It is empty if the damage also hides the next batch. Only a repair can then tell which records are intact. It is
+    also empty if a recovery may check the batch, because that removes all later records, whether or not the damaged
+    jobs have been given up.
     """
     end_offset = offset + 1
     with suppress(CorruptRecordError):
@@ -34,7 +40,16 @@ def damaged_range(log: Source, offset: int) -> range:
         if batch is not None and batch.base_offset <= offset and batch.base_offset + batch.count == batch.next_offset:
             end_offset = max(end_offset, batch.next_offset)
     is_alone = is_damaged(log, offset) and is_damaged(log, end_offset - 1) and not is_damaged(log, end_offset)
-    return range(offset, end_offset if is_alone else offset)
+    if is_alone and not _is_past_recovery(log, offset):
+        with suppress(KafkaStorageError, OSError):
+            log._seal()
+    return range(offset, end_offset if is_alone and _is_past_recovery(log, offset) else offset)
+
+
+def _is_past_recovery(log: Source, offset: int) -> bool:
+    """A recovery begins somewhere in the segment that contains the stored recovery point."""
+    recovery_point = stored_offset(log.path, RECOVERY_POINT_CHECKPOINT)
+    return any(offset < offset_of(name) <= recovery_point for name in os.listdir(log.path) if name.endswith(LOG_SUFFIX))
 
 
 def _repair_text(log: Source) -> str:

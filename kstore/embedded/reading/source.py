@@ -82,6 +82,9 @@ class Source(ABC):
     def _check_in_place(self) -> None:  # noqa: B027  A read-only log follows its path.
         """Raises KafkaStorageError if the path of a writable log now leads to the files of another log."""
 
+    def _seal(self) -> None:  # noqa: B027  Only the log's single owner can.
+        """Keeps a recovery after a crash from checking the present records. Raises KafkaStorageError, OSError."""
+
     def _truncation_count(self) -> int:
         """Grows with each `truncate_to` of this process."""
         return 0

@@ -1,5 +1,7 @@
 """Resets alongside running jobs, and damaged jobs."""
 
+import subprocess
+import sys
 from datetime import timedelta
 
 import pytest
@@ -7,7 +9,7 @@ import pytest
 import kstore
 from kstore._native.queues.deliveries import AVAILABLE, Change
 from kstore.embedded.queues import resetting
-from tests.embedded.logs import fill, first_segment, flip
+from tests.embedded.logs import fill, first_segment, flip, open_log
 from tests.embedded.queues.jobs import drain
 from tests.embedded.reading.test_isolation import Transactions
 
@@ -130,3 +132,32 @@ def test_worker_says_why_retries_hold_back_new_jobs(writer, caplog):
     for job in writer.queue("jobs", max_unfinished=2, retry_delay_s=60):
         job.release()
     assert "because max_unfinished jobs wait for a retry" in caplog.text
+
+
+DAMAGING_WORKER = """
+import glob, os, sys, kstore
+
+log = kstore.Log.open(sys.argv[1], shared=sys.argv[2] == "True")
+queue = log.queue("jobs")
+for number in range(10):
+    log.append(f"job-{number}")
+with open(glob.glob(f"{log.path}/*.log")[0], "r+b") as file:
+    file.seek(file.read().index(b"job-2"))
+    file.write(b"J")
+for step in (lambda: [job.accept() for job in queue], lambda: queue.discard(2)):
+    try:
+        step()
+    except kstore.CorruptRecordError as error:
+        print("discard" if "log discard" in str(error) else "repair", flush=True)
+os._exit(0)
+"""
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_discard_is_advised_only_if_the_later_jobs_survive_a_kill(tmp_path, shared):
+    command = [sys.executable, "-c", DAMAGING_WORKER, tmp_path, str(shared)]
+    advice = subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
+    assert advice == (["repair", "repair"] if shared else ["discard"])
+    if not shared:
+        with open_log(tmp_path) as log:
+            assert drain(log.queue("jobs")) == list(range(3, 10))
