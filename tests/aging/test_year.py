@@ -76,7 +76,7 @@ class Year:
         if chance() < 0.15:
             topic.begin_read()
         if chance() < 0.12:
-            topic.advance_cursor(self.logged)
+            topic.advance_cursor()
         topic.write(batches)
         if chance() < 0.85:
             topic.end_transactions()
@@ -158,7 +158,7 @@ class Year:
             self.settle()
         for topic in self.topics:
             topic.check_table()
-            topic.advance_cursor(self.logged)
+            topic.advance_cursor()
             topic.check_size()
 
 

@@ -1,6 +1,5 @@
 """One topic that grows old beside its model: its writers, its readers, and the checks of its files."""
 
-import logging
 from collections.abc import Iterable, Iterator
 from itertools import chain, count, islice
 from pathlib import Path
@@ -119,29 +118,30 @@ class Topic:
         if self.log.start_offset == offsets.start:  # Otherwise the read may raise, as the manual says.
             assert table_of(pairs(records)) == table, "a read that has paused gives another table"
 
-    def advance_cursor(self, logged: list[logging.LogRecord]) -> None:
-        """The copy is right, or the cursor has warned. It warns only if it has missed a tombstone."""
+    def advance_cursor(self) -> None:
+        """The copy is right, or the cursor raises an error. It does so only if it has missed a tombstone."""
         self.end_transactions()
-        cursor, start_offset, seen = self.log.cursor("copy"), self.log.start_offset, len(logged)
+        cursor, start_offset = self.log.cursor("copy"), self.log.start_offset
         if cursor.offset < start_offset:
             cursor.reset()
             self.copy.clear()
         missed = {at for at, each in self.model.records.items() if each.value is None} - set(range(cursor.offset))
         is_new = cursor.offset == 0
-        for limit in (5, None):
-            cursor = self.log.cursor("copy")
-            for record in cursor.read(limit=limit, isolation="read_committed"):
-                self.copy[record.key] = record
-                missed.discard(record.offset)
-            cursor.commit()
-        if any(cursor.path in each.getMessage() for each in logged[seen:]):
-            assert missed, "a cursor warns without a reason"
-            assert not is_new, "a new cursor warns"
+        try:
+            for limit in (5, None):
+                cursor = self.log.cursor("copy")
+                for record in cursor.read(limit=limit):
+                    self.copy[record.key] = record
+                    missed.discard(record.offset)
+                cursor.commit()
+        except kstore.CursorError as error:
+            if is_new or not missed or "has missed tombstones" not in str(error):
+                raise
             cursor.reset()
             self.copy.clear()
             return
         table = table_of(pairs(each for each in self.copy.values() if each.offset >= start_offset))
-        assert table == self.model.table(start_offset), "a cursor has another table, and has not warned"
+        assert table == self.model.table(start_offset), "a cursor has another table, and has raised no error"
 
     # --- checks ---
 

@@ -124,7 +124,7 @@ def test_truncation_cancels_it_with_an_error_of_the_library(new_log, monkeypatch
     assert offsets(log) == [0, 1]
 
 
-def test_cursor_warns_of_a_tombstone_below_one_that_was_truncated(new_log, caplog):
+def test_cursor_reports_a_tombstone_below_one_that_was_truncated(new_log):
     log = new_log(delete_retention_ms=0)
     log.append("v", key="a")
     cursor = log.cursor("copy")
@@ -135,8 +135,8 @@ def test_cursor_warns_of_a_tombstone_below_one_that_was_truncated(new_log, caplo
         log.extend([kstore.Message(None, key=key) for key in keys])
         log.compact()
         log.compact()
-    assert list(log.cursor("copy").read()) == []
-    assert "has missed tombstones" in caplog.text
+    with pytest.raises(kstore.CursorError, match="has missed tombstones"):
+        list(log.cursor("copy"))
 
 
 def test_tend_compacts_although_the_last_search_was_just_now(tmp_path):

@@ -111,7 +111,10 @@ class Calls:
                     offsets.append(offset)
                     position = offset + 1
                 return offsets
-            except (kstore.QueueError, kstore.CursorError):
+            except (kstore.QueueError, kstore.CursorError) as error:
+                if "has missed tombstones" in str(error):
+                    (cursor := self.log.cursor(CURSOR)).reset(cursor.offset)
+                    continue
                 if self.log.start_offset <= position:
                     raise
                 position = self.log.start_offset

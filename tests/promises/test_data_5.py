@@ -30,11 +30,13 @@ def test_queue_goes_on(directory, name, shared):
         assert [(job.offset, job.not_before_ms) for job in queue.delayed()] == [(2, NOT_BEFORE_MS)]
 
 
-def test_cursor_warns_of_the_removed_tombstone(directory, caplog):
+def test_cursor_reports_the_removed_tombstone(directory):
     with kstore.Log.open(directory / USERS, cleanup_policy="compact") as log:
         assert dict(log.table().items()) == {b"bob": b"admin"}
-        assert [record.offset for record in log.cursor(CURSOR)] == [3]
-    assert "has missed tombstones" in caplog.text
+        with pytest.raises(kstore.CursorError, match="has missed tombstones"):
+            list(cursor := log.cursor(CURSOR))
+        cursor.reset(cursor.offset)
+        assert [record.offset for record in cursor] == [3]
 
 
 @pytest.mark.kafka

@@ -10,8 +10,8 @@ from typing import NamedTuple
 from kstore._native.system import calls
 from kstore.embedded.options import Reader
 from kstore.embedded.paths.home import expand_home
-from kstore.embedded.queues.stored_queue import MAGIC, read_queue
-from kstore.embedded.reading.cursor import current_place
+from kstore.embedded.queues.stored_queue import read_queue
+from kstore.embedded.reading.cursor import check_commit
 from kstore.embedded.reading.cursor_file import MAX_BYTES, CursorFile
 from kstore.embedded.reading.places import command_for
 from kstore.embedded.reading.readable import READER_NAME
@@ -148,8 +148,7 @@ def _need_of(log: Source, path: str) -> Need:
         return Need(path, queue.deliveries.start_offset, sorted(queue.failed))
     if (commit := CursorFile(path, log._topic_partition).read()) is None:
         return Need(path, 0, has_committed=False)
-    check_place(log, place := current_place(log, commit))
-    return Need(path, place.offset)
+    return Need(path, check_commit(log, commit).offset)
 
 
 def first_unfinished_offset(log: Source) -> int:

@@ -12,6 +12,7 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.missed_tombstones import MissedTombstones
 from kstore.embedded.reading.places import (
     awaits_recovery,
+    check_losses,
     check_place,
     command_for,
     is_replaced,
@@ -27,13 +28,20 @@ from kstore.embedded.reading.places import (
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.source import Source
 from kstore.errors import CursorError, KstoreError, LogTruncatedError, NotCachedError, OffsetOutOfRangeError
-from kstore.log.recoveries import losses_since
+from kstore.log.recoveries import NO_RECOVERY, losses_since
 from kstore.log.segment.gap_verdict import Gap, gap_warning, judge_stored_gap
 from kstore.rate_limited_logger import RateLimitedLogger
 from kstore.times import Duration, seconds_of
 
 logger = logging.getLogger(__name__)
 _rarely = RateLimitedLogger(logger, seconds=60)
+
+
+def check_commit(log: Source, commit: Commit) -> Place:
+    """Returns the `current_place`. Raises OffsetOutOfRangeError if the log does not continue there."""
+    check_place(log, place := current_place(log, commit))
+    check_losses(log, commit.recovery_id, place)
+    return place
 
 
 def current_place(log: Source, commit: Commit) -> Place:
@@ -65,7 +73,9 @@ class Cursor:
         self._progress: Callable[[], Progress | None] = lambda: None
         # The last recovery of the log that the next commit is known to follow. None before the first read or commit.
         self._recovery_id: int | None = None
-        # True if the log may have been truncated since then, or have been recovered by the writer of a read-only log.
+        # The last recovery that the reads of a read-only log have been checked against.
+        self._read_recovery_id = NO_RECOVERY
+        # True if the log may have been truncated since `_recovery_id`, or recovered by the writer of a read-only log.
         self._may_be_recovered = False
         self._truncations = log._truncation_count()
         # True while a read-only log is as a power cut has left it, and ends before the committed place.
@@ -88,8 +98,8 @@ class Cursor:
     def read(self, *, limit: int | None = None, isolation: Isolation = READ_COMMITTED) -> Iterator[Record]:
         """Iterates over the records from the last commit to the current end of the log. It stops after `limit` records.
 
-        Raises CursorError if the cursor would have to skip records, for example because they were deleted. This can
-        also happen during the iteration.
+        Raises CursorError if the cursor would have to skip records, for example because they were deleted, or if
+        it has missed tombstones. This can also happen during the iteration. `isolation` is as in `Log.read`.
         """
         limit = limit_of(limit)
         place, progress = self._locate(isolation, follows=False)
@@ -157,9 +167,10 @@ class Cursor:
             raise NotCachedError("the recoveries of the log may have to be read from the disk")
         self._may_be_recovered = False
         last_id = last_recovery_id(self._log, may_begin=True)
-        if self._recovery_id not in (None, last_id):
+        if self._recovery_id is not None and self._recovery_id != last_id:
             try:
                 check_place(self._log, place)
+                check_losses(self._log, self._recovery_id, place)
             except OffsetOutOfRangeError:
                 self._may_be_recovered = True
                 return self._recovery_id
@@ -178,8 +189,8 @@ class Cursor:
 
     def _locate(self, isolation: Isolation, *, follows: bool) -> tuple[Place, Progress]:
         """Raises CursorError if the log does not go on at the committed place."""
-        place = self._resume()
         try:
+            place = self._resume()
             progress = progress_from(self._log, place, isolation, follows=follows)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
@@ -194,7 +205,9 @@ class Cursor:
             log._bounds()  # The first use of a shared log in a forked child may recover it.
         last_id = last_recovery_id(log, may_begin=True)
         place = commit.place if commit.recovery_id == last_id else current_place(log, commit)
-        self._recovery_id, self._is_ahead = last_id, False
+        if commit.recovery_id != last_id and place is commit.place and place.offset <= log._bounds()[1]:
+            check_commit(log, commit)
+        self._recovery_id, self._read_recovery_id, self._is_ahead = last_id, last_id, False
         if place is not commit.place:
             warn_of_power_cut(logger, "cursor", self.path, place.offset, commit.place.offset)
             with suppress(OSError):  # Without this write the next read finds the same place again.
@@ -213,16 +226,21 @@ class Cursor:
         if self._is_ahead and (self._resume().offset != offset or self._is_ahead):
             raise OffsetOutOfRangeError(f"the log was recovered, but not at offset {offset}, where this read had begun")
         self._note_possible_recovery()
+        if self._log._may_be_kafkas and (last_id := last_recovery_id(self._log)) != self._read_recovery_id:
+            place = self._started_at if self._record is None else place_after(self._record, offset)
+            check_losses(self._log, self._read_recovery_id, place)
+            self._read_recovery_id = last_id
         self._missed.check(offset, wait)
 
     def _on_gap(self, missing: range, wait: bool) -> None:
-        """Raises CursorError for a certain loss. The log itself warns if the evidence is unclear."""
+        """Raises CursorError unless something points to compaction. The log itself warns of such a gap."""
         log = self._log
         if missing.stop <= log._clean_offset():
             return
         if not wait:
             raise NotCachedError("the notes of the cleaner may have to be read from the disk")
-        if judge_stored_gap(log.path, missing[-1], is_compacted=log._is_compacted() or None) is Gap.LOST:
+        gap = judge_stored_gap(log.path, missing[-1], is_compacted=log._is_compacted() or None)
+        if gap in (Gap.LOST, Gap.UNEXPLAINED):
             seek = command_for(log, self.path, "seek", f"--to {missing.stop}")
             raise CursorError(
                 f"the cursor {self.path} would skip records. {gap_warning(log.path, missing)}. To continue without"
@@ -234,7 +252,7 @@ class Cursor:
         commit = self._committed()
         try:
             if not awaits_recovery(self._log, commit.recovery_id, commit.place.offset):
-                check_place(self._log, current_place(self._log, commit))
+                check_commit(self._log, commit)
         except OffsetOutOfRangeError as error:
             raise self._lost_place(error) from None
 

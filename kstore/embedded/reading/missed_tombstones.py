@@ -1,22 +1,19 @@
-"""Warns when compaction has removed a tombstone that a cursor has not read.
+"""Stops a cursor when compaction has removed a tombstone that a cursor has not read.
 
 The cleaner stores the highest offset of such a tombstone. It is harmless for a cursor that began after the values of
-its key were gone. So a cursor knows an offset below which no tombstone deserves a warning. Until its commits have
+its key were gone. So a cursor knows an offset below which no tombstone deserves an error. Until its commits have
 reached that offset, it keeps it in a file beside its own, because earlier releases refuse a longer cursor file.
 """
 
-import logging
 import os
 from contextlib import suppress
 
-from kstore.embedded.reading.places import stored_at
+from kstore.embedded.reading.places import command_for, stored_at
 from kstore.embedded.reading.source import Source
-from kstore.errors import NotCachedError
+from kstore.errors import CursorError, NotCachedError
 from kstore.log.file_table import REMOVED_TOMBSTONE_FILE
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.directory import KNOWN_SUFFIX
-
-logger = logging.getLogger(__name__)
 
 
 class MissedTombstones:
@@ -38,7 +35,7 @@ class MissedTombstones:
             self._known_offset = min(max(self._known_offset, self._stored_offset), self._log._bounds()[1])
 
     def check(self, offset: int, wait: bool) -> None:
-        """To be called after the log was read from `offset` on."""
+        """To be called after the log was read from `offset` on. Raises CursorError."""
         removed = removed_offset(self._log)
         if removed < max(offset, self._known_offset):
             return
@@ -47,15 +44,12 @@ class MissedTombstones:
         record = stored_at(self._log, removed)
         if removed >= self._log._bounds()[1] or (record is not None and record.value is not None):
             return  # The offset is from before a truncation.
-        self._known_offset = removed + 1
-        logger.warning(
-            "%s: the cursor %s has missed tombstones that compaction has removed, offset=%d last_tombstone=%d. A table"
-            " that it fills may keep deleted keys: empty it and call cursor.reset(). A larger delete_retention_ms lets"
-            " a cursor stay idle for longer",
-            self._log._topic_partition,
-            self._cursor_path,
-            offset,
-            removed,
+        seek = command_for(self._log, self._cursor_path, "seek", f"--to {offset}")
+        raise CursorError(
+            f"the cursor {self._cursor_path} has missed tombstones that compaction has removed, between the offsets"
+            f" {offset} and {removed}. If it fills a copy of the data, empty the copy and call cursor.reset(). To"
+            f" continue without the tombstones, call cursor.reset({offset}), or run {seek}. A larger"
+            " delete_retention_ms lets a cursor stay idle for longer"
         )
 
     def on_commit(self, offset: int, wait: bool) -> None:
@@ -64,7 +58,7 @@ class MissedTombstones:
             return
         if not wait:
             raise NotCachedError(f"{self._path} has to be written")
-        with suppress(OSError):  # The commit matters more than a needless warning.
+        with suppress(OSError):  # The commit matters more than a needless error.
             if wanted < 0:
                 os.unlink(self._path)
             else:

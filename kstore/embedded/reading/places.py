@@ -17,9 +17,10 @@ from kstore.embedded.reading.isolation import Isolation
 from kstore.embedded.reading.progress import Progress
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.truncation_watch import truncated
 from kstore.errors import CorruptRecordError, KstoreError, OffsetOutOfRangeError
 from kstore.log.file_table import CLEAN_SHUTDOWN_FILE, RECOVERIES_FILE
-from kstore.log.recoveries import NO_RECOVERY, Recovery, begin_recoveries, lost_offset, read_recoveries
+from kstore.log.recoveries import NO_RECOVERY, Recovery, begin_recoveries, losses_since, lost_offset, read_recoveries
 from kstore.log.storage.directory import shell_word
 
 
@@ -117,6 +118,15 @@ def lost_offset_of(log: Source, recovery_id: int, end_offset: int) -> int | None
     """The offset from which power cuts have removed records that a reader has read. Raises as a read does."""
     log._bounds()  # first, because the first use of a shared log in a forked child may recover it
     return lost_offset(recoveries_of(log), recovery_id, end_offset)
+
+
+def check_losses(log: Source, recovery_id: int, place: Place) -> None:
+    """Raises LogTruncatedError if the log has been cut below `place` since that recovery, and compaction has removed
+    the record that would show it."""
+    losses = losses_since(recoveries_of(log), recovery_id, place.offset)
+    if losses and place.record_offset >= log._bounds()[0] and readable_at(log, place.record_offset) is None:
+        offset = max(log._bounds()[0], min(each.end_offset for each in losses))
+        raise truncated(log._topic_partition, place.offset, offset)
 
 
 def awaits_recovery(log: Source, recovery_id: int, end_offset: int) -> bool:

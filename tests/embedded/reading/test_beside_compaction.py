@@ -138,7 +138,7 @@ def read_in_pages(log, path):
         cursor.commit()
 
 
-def test_cursor_warns_once_and_only_if_it_has_missed_a_tombstone(writer, readable, tmp_path, caplog):
+def test_cursor_raises_only_if_it_has_missed_a_tombstone(writer, readable, tmp_path, caplog):
     resting = readable.cursor(path=tmp_path / "resting")
     resting.commit(next(resting.read()))
     writer.append(None, key="0")
@@ -148,15 +148,16 @@ def test_cursor_warns_once_and_only_if_it_has_missed_a_tombstone(writer, readabl
     read_in_pages(readable, tmp_path / "busy")
     read_in_pages(readable, tmp_path / "new")
     assert not caplog.text
-    read_in_pages(readable, resting.path)
-    assert caplog.text.count("has missed tombstones") == 1
-    resting.reset()
-    read_in_pages(readable, resting.path)
-    assert caplog.text.count("has missed tombstones") == 1
+    for _ in range(2):
+        with pytest.raises(kstore.CursorError, match=r"has missed tombstones.* cursor.reset\(1\)"):
+            read_in_pages(readable, resting.path)
+    for offset in (1, None):
+        resting.reset(offset)
+        read_in_pages(readable, resting.path)
     assert not list(tmp_path.glob("*+known.cursor"))
 
 
-def test_following_cursor_warns_after_a_pause(writer, caplog):
+def test_following_cursor_raises_after_a_pause(writer):
     async def main():
         cursor = kstore.AsyncLog(writer).cursor("c")
         records = cursor.follow(timeout_s=0)
@@ -165,5 +166,21 @@ def test_following_cursor_warns_after_a_pause(writer, caplog):
         expire_tombstones(writer)
         await collect(records)
 
-    asyncio.run(main())
-    assert caplog.text.count("has missed tombstones") == 1
+    with pytest.raises(kstore.CursorError, match="has missed tombstones"):
+        asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_following", [False, True])
+def test_cursor_notices_a_truncation_that_compaction_hides(writer, readable, tmp_path, is_following):
+    end_offset, cursor = writer.append("old", key="a"), readable.cursor(path=tmp_path / "cursor")
+    last_offset = writer.append("old", key="b")
+    records = cursor.follow(timeout_s=0)
+    cursor.commit(next(record for record in records if record.offset == last_offset))
+    writer.truncate_to(end_offset)
+    for key in "cdd":
+        writer.append("new", key=key)
+    writer.compact()
+    with pytest.raises(kstore.CursorError, match=rf"cursor.reset\({end_offset}\)"):
+        list(records if is_following else readable.cursor(path=cursor.path))
+    cursor.reset(end_offset)
+    assert [record.key for record in cursor] == [b"c", b"d"]
