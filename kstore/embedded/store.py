@@ -32,12 +32,11 @@ from kstore.embedded.standalone import find_topic
 from kstore.embedded.store_config import own_config, with_broker_defaults
 from kstore.embedded.topic_truncation import TopicTruncation
 from kstore.embedded.truncating import Truncation
-from kstore.errors import ConfigError, KstoreError
+from kstore.errors import ConfigError, InvalidConfigError, KstoreError
 from kstore.late_imports import load
 from kstore.log.dirs.background_work import Work
 from kstore.log.dirs.contents import has_partition, partitions_in
 from kstore.log.dirs.manager import LogManager
-from kstore.log.partition.partition_log import PartitionLog
 from kstore.model import TopicPartition
 from kstore.protocol.schema import Message
 from kstore.replica.manager import ReplicaManager
@@ -156,13 +155,6 @@ class StoreHost(LocalHost):
             check.run()
             if check.complete():
                 self.topics.create_missing_logs()
-
-    def _logs_with_known_policy(self) -> Iterator[PartitionLog]:
-        """Leaves out the compacted logs without a policy of their own. It may be in the file of a Kafka broker."""
-        image = self.metadata.image
-        heirs = [log for key, log in self.logs.logs.items() if "cleanup.policy" not in image.topic_config(key.topic)]
-        unknown = {log.topic_partition.topic for log in heirs if log.first_dirty_offset >= 0}
-        return (log for key, log in self.logs.logs.items() if key.topic not in unknown)
 
     def due(self) -> list[Work]:
         return [*super().due(), *self._snapshot()]
@@ -325,6 +317,12 @@ class LogStore(Closable):
 
         def decide(image: ClusterImage) -> Sequence[Message]:
             find_topic(image, topic)
+            has_limit = any(configs.get(key, "-1") != "-1" for key in ("retention.bytes", "retention.ms"))
+            if has_limit and "cleanup.policy" not in {*configs, *image.topic_config(topic)}:
+                raise InvalidConfigError(
+                    f"topic {topic} has no cleanup.policy of its own, so a store would not apply this limit: also pass"
+                    ' cleanup_policy="delete", or "compact,delete" if the broker compacts the topic'
+                )
             return config_records(TOPIC_RESOURCE, topic, configs)
 
         self._host.change(decide)

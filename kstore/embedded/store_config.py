@@ -1,7 +1,8 @@
 """The defaults of a store's topics: those that `kstore cluster config` has set for the broker of its directory.
 
 A store never removes a record because of such a default. It leaves retention and compaction to the broker, unless the
-topic itself asks for them. Then it rolls, compacts and drops tombstones no earlier than with Kafka's own defaults.
+topic itself has a `cleanup.policy`, because the broker's file may name any policy, and a store cannot read that file.
+The store then rolls, compacts and drops tombstones no earlier than with Kafka's own defaults.
 """
 
 from typing import cast
@@ -10,7 +11,6 @@ from kstore.cluster.image import BROKER_RESOURCE, ClusterImage
 from kstore.embedded.standalone import config_of
 from kstore.late_imports import load
 from kstore.log.topic_keys import BROKER_SYNONYMS
-from kstore.server.backends.standalone.keep_mark import has_keep_mark
 from kstore.server.config.config_keys import KAFKAS_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
 
@@ -32,8 +32,7 @@ def own_config(directory: str, *, durable: bool = False) -> ServerConfig:
     `durable` sets only the default of `flush.messages`, which a topic or a stored default replaces.
     """
     flushes = ["log.flush.interval.messages=1"] if durable else []
-    policy = ["log.cleanup.policy="] if has_keep_mark(directory) else []
-    return config_of(directory, [KAFKAS_DEFAULTS, "log.retention.ms=-1", *flushes, *policy])
+    return config_of(directory, [KAFKAS_DEFAULTS, "log.cleanup.policy=", "log.retention.ms=-1", *flushes])
 
 
 def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -> ServerConfig:
@@ -48,9 +47,8 @@ def with_broker_defaults(own: ServerConfig, image: ClusterImage, node_id: int) -
     from kstore.server.config.dynamic_config import effective_config
 
     config = effective_config(own, ClusterImage(configs=stored), node_id)
-    ours, theirs = own.default_log_config, config.default_log_config
     keeping = {
-        "log.cleanup.policy": "delete" if ours.delete and theirs.delete else "",
+        "log.cleanup.policy": "",
         "log.retention.bytes": "-1",
         "log.retention.ms": "-1",
     }

@@ -6,7 +6,7 @@ One thread at a time does it: the background thread, or a thread of the program 
 
 import logging
 import weakref
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from kstore._native.monitor import Monitor
@@ -151,14 +151,11 @@ class Tending(Guard):
 
     # --- retention ---
 
-    def _logs_with_known_policy(self) -> Iterable[PartitionLog]:
-        return self.logs.logs.values()
-
     def _begin_retention(self) -> None:
         self._has_retained = True
         if self.logs.has_cleaner:
             self.logs.cleaner.end_rest()
-        self.logs.begin_retention(self._logs_with_known_policy())
+        self.logs.begin_retention(self.logs.logs.values())
 
     def retain_soon(self) -> None:
         """Lets the next background work do retention, without its interval."""

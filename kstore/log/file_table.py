@@ -18,7 +18,6 @@ CLEANER_OFFSET_CHECKPOINT = "cleaner-offset-checkpoint"
 INCARNATION_FILE = ".kstore_incarnation"
 STAMP_FILE = ".kstore_stamp"
 LOST_FILE = ".kstore_lost"
-KEEP_FILE = ".kstore_keep"
 DEFAULTS_FILE = ".kstore_defaults"
 RESERVE_FILE = ".kstore_reserve"
 PROBE_FILE = ".kstore_probe"
@@ -124,13 +123,7 @@ FILES = {
             "the partitions that a standalone broker [has not found](startup-checks.md#a-standalone-broker)",
             "the next startup may create them again, without their records",
         ),
-        KnownFile(
-            KEEP_FILE,
-            "empty; tells [a store](../library/stores.md#open-a-brokers-directory) that `log.cleanup.policy`"
-            " does not include `delete`",
-            "the broker recreates it",
-            is_copied=True,
-        ),
+        KnownFile(".kstore_keep", "empty; left by earlier releases, and has no effect", "nothing happens"),
         KnownFile(
             DEFAULTS_FILE,
             "empty; shows that a broker which keeps records by default has used the directory",
@@ -206,7 +199,7 @@ FILES = {
         KnownFile(
             REMOVED_TOMBSTONE_FILE,
             "the highest offset of a tombstone that compaction has removed",
-            "a cursor that has missed a tombstone gets no warning",
+            "a cursor that has missed a tombstone gets no error",
             is_copied=True,
         ),
         KnownFile(

@@ -85,7 +85,7 @@ def test_store_keeps_a_topic_that_its_broker_compacts_by_default(tmp_path):
     assert has_secret(tmp_path)
 
 
-def test_store_follows_the_default_policy_of_a_broker_that_has_not_compacted_yet(tmp_path):
+def test_store_applies_retention_only_to_a_topic_that_names_its_policy(tmp_path):
     clock = kstore.ManualClock()
     with kstore.Broker(tmp_path, clock=clock, config={"log.cleanup.policy": "compact"}) as broker:
         broker.create("t", retention_ms=DAY)
@@ -94,8 +94,11 @@ def test_store_follows_the_default_policy_of_a_broker_that_has_not_compacted_yet
         clock.advance(days=10)
         store.tend()
     assert has_secret(tmp_path)
-    kstore.Broker(tmp_path, clock=clock).close()
-    kstore.LogStore.open(tmp_path, clock=clock).close()
+    (tmp_path / ".kstore_keep").touch()  # as earlier releases left it
+    with kstore.LogStore.open(tmp_path, clock=clock) as store:
+        with pytest.raises(kstore.InvalidConfigError, match="also pass cleanup_policy"):
+            store.configure("t", retention_ms=DAY)
+        store.configure("t", cleanup_policy="delete")
     assert not has_secret(tmp_path)
 
 

@@ -25,7 +25,6 @@ from kstore.protocol.messages.metadata_records import FeatureLevelRecord, Produc
 from kstore.protocol.schema import Message
 from kstore.server.apis import APIS, Apis
 from kstore.server.backends.standalone.access_stores import MetadataAcls, MetadataUsers
-from kstore.server.backends.standalone.keep_mark import set_keep_mark
 from kstore.server.backends.standalone.lost_partitions import LostPartitions, refusing_losses
 from kstore.server.backends.standalone.metadata_dir import open_metadata, stray_check
 from kstore.server.backends.standalone.metadata_snapshot import write_snapshot
@@ -116,8 +115,6 @@ class StandaloneBackend(MetadataBackend):
         logs.set_aside_strays()
         await self._topics.start(self._topics.first_records)
         lost.forget_found()
-        for log_dir in logs.live_dirs:
-            set_keep_mark(log_dir.path, keeps=not self._context.config.default_log_config.delete)
         accept_connections()
 
     def close(self) -> list[str]:
