@@ -1,5 +1,6 @@
 """Delayed jobs, counts, errors, stops, poison_jobs, and the deletion of finished records."""
 
+import asyncio
 import errno
 import fcntl
 import os
@@ -10,6 +11,7 @@ from pathlib import Path
 import pytest
 
 import kstore
+from kstore._native.system import calls
 from kstore.embedded import tending
 from kstore.embedded.process import locks
 from kstore.embedded.queues import poison_jobs
@@ -132,14 +134,51 @@ def test_cursor_without_a_commit_that_keeps_a_segment_is_named(tmp_path, caplog)
 
 
 def test_traps_are_named(tmp_path, caplog):
-    with open_log(tmp_path, retention_ms=1000) as log:
-        queue = log.queue("mailer", max_deliveries=1)
+    with open_log(tmp_path) as log:
         log.append("dropped")
         log.append("too late", not_before=HOUR)
+    with open_log(tmp_path, retention_ms=1000) as log:
+        queue = log.queue("mailer", max_deliveries=1)
         assert len(list(map(bool, queue))) == 1
         log.queue("mailre")
     for words in ("use `with job:`", "retention may delete a delayed job", "new queue beside mailer"):
         assert words in caplog.text
+
+
+@pytest.mark.parametrize("shared", [False, True])
+def test_delay_beyond_the_retention_is_refused(tmp_path, shared):
+    with open_log(tmp_path, shared=shared, retention_ms=HOUR) as log, log.batch() as batch:
+        headers = {"kstore.not_before": str(log._clock().now_ms() + 3_600_001)}
+        for append in (
+            lambda: log.append("job", not_before=2 * HOUR),
+            lambda: batch.append("job", not_before=2 * HOUR),
+            lambda: asyncio.run(kstore.AsyncLog(log).append("job", not_before=2 * HOUR)),
+            lambda: log.extend(["first", kstore.Message("job", headers=headers)]),
+            lambda: log.table().put("key", "job", replaces=None, headers=headers),
+        ):
+            with pytest.raises(ValueError, match="retention_ms=3600000 could delete the job"):
+                append()
+        assert log.append("job", not_before=HOUR) == 0
+
+
+def test_delay_is_checked_against_the_current_retention_of_a_topic(tmp_path):
+    with kstore.LogStore.open(tmp_path) as store:
+        store.create("jobs")
+        (log := store.log("jobs")).append("job", not_before=HOUR)
+        store.configure("jobs", retention_ms=1000)
+        with pytest.raises(ValueError, match="retention_ms=1000"):
+            log.append("job", not_before=HOUR)
+
+
+@pytest.mark.parametrize("suffix", [".queue", ".state"])
+def test_deletion_searches_no_locks_for_the_files_of_open_queues(writer, suffix, monkeypatch):
+    fill(writer, 1)
+    queues = [writer.queue(path=f"{writer.path}/{number}{suffix}") for number in range(20)]
+    assert [drain(queue) for queue in queues] == [[0]] * 20
+    searches = []
+    monkeypatch.setattr(calls, "has_posix_lock", searches.append)
+    assert writer.delete_finished(queues[0].path) == 1
+    assert len(searches) < 10
 
 
 def test_failed_jobs_keep_their_errors(writer):
