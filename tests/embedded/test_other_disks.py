@@ -138,28 +138,32 @@ def test_store_creates_a_lost_partition_of_its_only_disk_once_it_is_given_up(tmp
 
 
 @pytest.mark.parametrize(("disk", "absent"), [("a", 1), ("b", 0)])
-@pytest.mark.parametrize("look", [lambda store: store.topics, lambda store: store.scan("orders")])
-def test_read_only_store_names_the_partitions_elsewhere_once(disks, disk, absent, look, caplog):
+def test_read_only_store_names_the_partitions_elsewhere_once(disks, disk, absent, caplog):
     with kstore.LogStore.open(getattr(disks, disk), readonly=True) as store:
         store.scan("orders", partitions=[1 - absent])
+        with pytest.raises(kstore.UnknownTopicOrPartitionError, match=f"lacks orders-{absent}.* partitions="):
+            store.scan("orders")
         assert not warnings_in(caplog)
-        look(store), look(store)
+        assert store.topics == store.topics
         [warning] = warnings_in(caplog)
         assert f"lacks orders-{absent}, which must be in another log directory" in warning
         with pytest.raises(kstore.UnknownTopicOrPartitionError, match=f"orders-{absent} must be in another"):
             store.log("orders", absent)
 
 
-def test_reader_of_the_second_disk_is_warned_even_without_a_gap(disks, caplog):
+def test_scan_of_the_second_disk_fails_even_without_a_gap(disks):
     shutil.rmtree(disks.b / "orders-1")
     (disks.a / "orders-0").rename(disks.b / "orders-0")
     with kstore.LogStore.open(disks.b, readonly=True) as store:
-        store.scan("orders")
-    assert "further partitions of orders may be in another log directory" in caplog.text
+        with pytest.raises(kstore.UnknownTopicOrPartitionError, match="further partitions of orders may be on another"):
+            store.scan("orders")
+        store.scan("orders", partitions=[0])
 
 
-def test_export_names_the_partitions_elsewhere(disks, capsys, caplog):
-    assert main(["log", "export", str(disks.a), "--topic", "orders"]) == 0
-    assert "lacks orders-1" in capsys.readouterr().err + caplog.text
+def test_export_names_the_partitions_elsewhere(disks, capsys):
+    assert main(["log", "export", str(disks.a), "--topic", "orders"]) == 2
+    assert "lacks orders-1" in capsys.readouterr().err
+    assert main(["log", "export", str(disks.a), "--topic", "orders", "--partition", "0"]) == 0
+    assert main(["log", "export", str(disks.a / "orders-0")]) == 0
     assert main(["log", "export", str(disks.a), "--topic", "orders", "--partition", "1"]) == 2
     assert "orders-1 must be in another log directory" in capsys.readouterr().err

@@ -50,7 +50,7 @@ class ArchiveStore(ReadonlyStore):
     def _partitions_of(self, topic: str) -> Sequence[int]:
         return range(self._find(topic).partition_count)
 
-    def _warn_of_absent(self, topic: str) -> None:
+    def _require_all_partitions(self, topic: str) -> None:
         """An archive has all partitions of its topic."""
 
     def log(self, topic: str, partition: int = 0) -> ArchivedLog:

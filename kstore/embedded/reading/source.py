@@ -208,6 +208,9 @@ class Source(ABC):
             return self._committed_finder(end_offset)
         raise ValueError(f"isolation must be {READ_UNCOMMITTED!r} or {READ_COMMITTED!r}, not {isolation!r}")
 
+    def _require_head(self, since_ms: int = 0) -> None:  # noqa: B027  Only a broker's directory can lack it.
+        """Raises OffsetOutOfRangeError if the log's oldest records from this time on may be stored elsewhere."""
+
     def _range(self, offset: int | None, until: int | None) -> tuple[int, int]:
         start, end = self._bounds()
         offset = start if offset is None else offset_of("offset", offset)

@@ -9,7 +9,7 @@ from functools import cached_property
 from kstore.cluster.metadata_log.metadata_load import read_image
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.other_directories import listed, partitions_elsewhere
-from kstore.errors import KstoreError
+from kstore.errors import KstoreError, UnknownTopicOrPartitionError
 from kstore.log.dirs.contents import has_partition, partitions_in
 from kstore.log.dirs.meta_properties import MetaProperties, read_meta_properties
 from kstore.model import TopicPartition
@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 
 class AbsentPartitions:
-    """It looks once, when it is first asked, and warns once for each topic."""
+    """For warnings and hints it looks once, when it is first asked. It warns once for each topic."""
 
     def __init__(self, root: str) -> None:
         self._root = root
@@ -63,6 +63,32 @@ class AbsentPartitions:
                 self._root,
                 min(new) if len(new) == 1 else "its topics",
             )
+
+    def require_all(self, topic: str, remedy: str) -> None:
+        """Raises UnknownTopicOrPartitionError unless the directory is known to have all partitions of the topic."""
+        present = {key.partition for key in partitions_in(self._root) if key.topic == topic}
+        count = self._partition_count(topic)
+        numbers = range(max(count or 0, max(present, default=0) + 1))
+        if absent := [TopicPartition(topic, number) for number in numbers if number not in present]:
+            doubt = f"lacks {listed(absent)}, which may be in another log directory or on another broker"
+        elif count is None:
+            doubt = f"has no readable metadata log, so further partitions of {topic} may be on another disk or broker"
+        else:
+            return
+        here = ", ".join(map(str, sorted(present)))
+        raise UnknownTopicOrPartitionError(
+            f"{self._root} {doubt}. To read only the partitions that are here ({here}), name them with {remedy}"
+        )
+
+    def _partition_count(self, topic: str) -> int | None:
+        """None if it is unknown, and 0 if no broker knows the topic. It is read anew, because a topic can grow."""
+        with suppress(KstoreError, OSError):
+            if self._has_metadata:
+                known = read_image(os.path.join(self._root, str(METADATA_PARTITION))).topics.get(topic)
+                return 0 if known is None else len(known.partitions)
+            if read_meta_properties(self._root) is None:
+                return 0
+        return None
 
     def hint(self, topic: str, partition: int | None = None) -> str:
         """The end of an error message about a topic or partition that is not in the directory."""

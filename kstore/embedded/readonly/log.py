@@ -30,7 +30,7 @@ from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationW
 from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
 from kstore.embedded.readonly.flushed_end import FlushedEnd, first_unflushed_offset
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
-from kstore.embedded.readonly.tail_warnings import TailWarnings
+from kstore.embedded.readonly.tail_warnings import TailWarnings, describe_tail
 from kstore.embedded.readonly.transaction_scan import TransactionScan
 from kstore.errors import (
     ClosedError,
@@ -403,11 +403,25 @@ class ReadonlyLog(LogInFiles):
 
     _may_be_kafkas = True
 
-    def __init__(self, root: str, topic_partition: TopicPartition) -> None:
+    def __init__(self, root: str, topic_partition: TopicPartition, tails: TailWarnings | None = None) -> None:
         """Raises KafkaStorageError if a power cut has left records of the log only in a journal. Raises OSError."""
         if (shortfall := unreplayed_partition(os.path.join(root, partition_dir_name(topic_partition)))) is not None:
             raise KafkaStorageError(shortfall.reason)
         super().__init__(root, topic_partition)
+        self._tails = tails or TailWarnings(root)
+
+    def _warn_if_tail(self) -> None:
+        self._tails.check(self._path, self.topic, lambda: self._start(self._names()))
+
+    def _require_head(self, since_ms: int = 0) -> None:
+        if not (start := self._tails.tail_start(self._path, self.topic, lambda: self._start(self._names()))):
+            return
+        # A local record that is too old shows that the wanted time begins within the tail.
+        if since_ms <= 0 or self._find(0) == self._find(since_ms):
+            raise OffsetOutOfRangeError(
+                f"{describe_tail(self._path, start)}. To read only the tail, pass offset={start} (in a command:"
+                f" --from {start})"
+            )
 
     def _rewrite_watch(self) -> Callable[[int], bool]:
         """A rebuilt, restored or repaired log may end with the same batch, so `ChangedBatches` does not notice it."""
@@ -443,10 +457,6 @@ class ReadonlyLog(LogInFiles):
             f"a read-only log cannot write into {self._path}: name the {kind}'s file, as in"
             f' log.{kind}(path="mailer.{kind}")'
         )
-
-
-def warn_if_tail(log: ReadonlyLog, warnings: TailWarnings) -> None:
-    warnings.check(log.path, log.topic, lambda: log._start(log._names()))
 
 
 def _list_segments(directory: str) -> Names:
@@ -485,5 +495,5 @@ def open_readonly(path: str) -> ReadonlyLog:
         log = ReadonlyLog(os.path.realpath(path), partitions[0])
     else:
         raise ConfigError(f"{path} holds {len(partitions)} logs: LogStore.open({path!r}, readonly=True) opens it")
-    warn_if_tail(log, TailWarnings(log._root))
+    log._warn_if_tail()
     return log

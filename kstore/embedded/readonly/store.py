@@ -11,7 +11,7 @@ from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.source import Source
 from kstore.embedded.reading.views.scan import Offsets, Scan, topic_ranges
 from kstore.embedded.readonly.absent_partitions import AbsentPartitions
-from kstore.embedded.readonly.log import ReadonlyLog, warn_if_tail
+from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import ClosedError, UnknownTopicOrPartitionError
 from kstore.log.dirs.contents import has_partition, partitions_in
@@ -52,8 +52,8 @@ class ReadonlyStore(Closable):
             return numbers
         raise UnknownTopicOrPartitionError(f"{self.path} holds no topic {topic!r}{self._absent.hint(topic)}")
 
-    def _warn_of_absent(self, topic: str) -> None:
-        self._absent.warn([topic])
+    def _require_all_partitions(self, topic: str) -> None:
+        self._absent.require_all(topic, "partitions=")
 
     def __contains__(self, topic: object) -> bool:
         return any(each.topic == topic for each in self._partitions())
@@ -71,8 +71,8 @@ class ReadonlyStore(Closable):
         if topic_partition != METADATA_PARTITION and not has_partition(self._root, topic_partition):
             hint = self._absent.hint(topic, partition)
             raise UnknownTopicOrPartitionError(f"{self.path} holds no partition {topic_partition}{hint}")
-        log = ReadonlyLog(self._root, topic_partition)
-        warn_if_tail(log, self._tails)
+        log = ReadonlyLog(self._root, topic_partition, self._tails)
+        log._warn_if_tail()
         self._logs.add(log)
         return log
 
@@ -87,12 +87,15 @@ class ReadonlyStore(Closable):
         before: Time | None = None,
         isolation: Isolation = READ_COMMITTED,
     ) -> Scan:
-        """Returns the records of a topic for a data frame, like `LogStore.scan`. It covers only the partitions that are
-        in this directory, and logs a warning that names the others.
+        """Returns the records of a topic for a data frame, like `LogStore.scan`.
+
+        Raises UnknownTopicOrPartitionError if some partitions may be on another disk or broker, unless you pass
+        `partitions`. Raises OffsetOutOfRangeError if some records may be only in the archive of a tiered topic, unless
+        `offset` or `since` leaves them out.
         """
         known = self._partitions_of(topic)
         if partitions is None:
-            self._warn_of_absent(topic)
+            self._require_all_partitions(topic)
         ranges = topic_ranges(lambda n: self.log(topic, n), known, partitions, offset, until, self._open_all)
         return Scan(ranges, since, before, isolation)
 

@@ -21,18 +21,18 @@ class TailWarnings:
         self._warned: set[str] = set()
 
     def check(self, path: str, topic: str, read_start: Callable[[], int]) -> None:
+        if topic not in self._warned and (start := self.tail_start(path, topic, read_start)):
+            self._warned.add(topic)
+            logging.getLogger(__name__).warning("%s", describe_tail(path, start))
+
+    def tail_start(self, path: str, topic: str, read_start: Callable[[], int]) -> int:
+        """The offset before which the records of a partition may be only in its archive, or 0."""
         is_marked = any(os.path.exists(os.path.join(path, name)) for name in (TIERED_FILE, PARTIAL_FILE))
-        if topic in self._warned or not (is_marked or os.path.isdir(self._metadata)):
-            return
-        with suppress(KstoreError, OSError):  # A read reports the errors that concern it.
-            if (start := read_start()) and (is_marked or topic in self._tiered_topics):
-                self._warned.add(topic)
-                logging.getLogger(__name__).warning(
-                    "%s contains only the tail of a tiered topic, from offset %d on; to read the older records, open"
-                    " the address in the broker's rsm.config.url",
-                    path,
-                    start,
-                )
+        if is_marked or os.path.isdir(self._metadata):
+            with suppress(KstoreError, OSError):  # A read reports the errors that concern it.
+                if (start := read_start()) and (is_marked or topic in self._tiered_topics):
+                    return start
+        return 0
 
     @cached_property
     def _tiered_topics(self) -> list[str]:
@@ -45,6 +45,13 @@ class TailWarnings:
         from kstore.cluster.tiered import tiered_topics
 
         return tiered_topics(read_image(self._metadata))
+
+
+def describe_tail(path: str, start_offset: int) -> str:
+    return (
+        f"{path} contains only the tail of a tiered topic, from offset {start_offset} on; to read the older records,"
+        " open the address in the broker's rsm.config.url"
+    )
 
 
 def _contains(path: str, text: bytes) -> bool:

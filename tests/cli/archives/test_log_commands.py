@@ -33,7 +33,7 @@ def test_cursor_of_an_archive_is_shown_and_moved(tiered, kstore, tmp_path):
     assert shown.rows == [{"log": "t-0", "cursor": "c", "offset": 7, "lag": 3}]
 
 
-def test_offline_commands_accept_the_directory_of_a_tiered_broker(tiered, kstore, tmp_path, caplog):
+def test_offline_commands_accept_the_directory_of_a_tiered_broker(tiered, kstore, tmp_path):
     write_transactions(tiered)
     tiered.broker.stop()
     assert kstore("log", "backup", tiered.directory, tmp_path / "backup").status == 0
@@ -43,11 +43,13 @@ def test_offline_commands_accept_the_directory_of_a_tiered_broker(tiered, kstore
         ["users", "add", "alice", "--password", "made-up", "--data-dir", tiered.directory],
         ["log", "verify", tiered.directory],
         ["log", "verify", tmp_path / "backup", "--strict"],
-        ["log", "export", tiered.directory],
+        ["log", "export", tiered.directory, "--from", "-1"],
     ):
         ran = kstore(*words)
         assert ran.status == 0, ran
-    assert "only the tail" in caplog.text
+    for start in ([], ["--from", "0"], ["--from", "-1000"]):
+        ran = kstore("log", "export", tiered.directory, *start)
+        assert (ran.status, "only the tail" in ran.err) == (1, True)
     assert tiered.start().settle().alarms == {}
 
 

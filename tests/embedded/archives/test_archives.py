@@ -4,6 +4,7 @@ import asyncio
 import socket
 import threading
 from collections import Counter
+from functools import partial
 from pathlib import Path
 
 import polars
@@ -209,6 +210,11 @@ def test_directory_of_the_broker_is_read_with_a_warning_and_not_written(tiered, 
     for log in (store.log("t"), store.log("t"), kstore.Log.open(tiered.directory / "t-0", readonly=True)):
         assert offsets(log) == [10, 11, 12]
     assert caplog.text.count("only the tail of a tiered topic, from offset 10") == 2
+    for scan in (log.scan, partial(store.scan, "t"), partial(store.scan, "t", partitions=[0], since=1)):
+        with pytest.raises(kstore.OffsetOutOfRangeError, match=r"only the tail.* offset=10"):
+            scan()
+    assert len(store.scan("t", offset=10).to_reader().read_all()) == 3
+    assert not len(log.scan(since=log[12].timestamp + 1).to_reader().read_all())
     with pytest.raises(kstore.ConfigError, match="only a broker"):
         kstore.LogStore.open(tiered.directory)
 

@@ -18,7 +18,7 @@ from kstore.cli.values.options import Decoding, should_decode
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.reading.views.scan import Scan
 from kstore.embedded.readonly.absent_partitions import AbsentPartitions
-from kstore.embedded.readonly.log import ReadonlyLog, open_readonly, warn_if_tail
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
 from kstore.embedded.readonly.tail_warnings import TailWarnings
 from kstore.errors import KstoreError
 from kstore.log.dirs.contents import partitions_in
@@ -32,6 +32,9 @@ FORMATS = {".parquet": "parquet", ".csv": "csv", ".jsonl": "jsonl", ".ndjson": "
 class ShownScan(Scan):
     def __init__(self, logs: list[ReadonlyLog], options: argparse.Namespace) -> None:
         is_from_start = options.start.kind == BEGINNING
+        for log in logs:
+            if options.start.kind not in (BEGINNING, END, "time") and _absolute(log, options.start) < log.start_offset:
+                log._require_head()
         super().__init__(
             [
                 (log, None if is_from_start else offset_in(log, options.start), offset_in(log, options.until))
@@ -110,7 +113,8 @@ def choose_format(given: str | None, output: str | None) -> str:
 
 
 def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[ReadonlyLog]:
-    logs = [open_readonly(path)] if has_segments(path) else [ReadonlyLog(path, each) for each in partitions_in(path)]
+    tails = TailWarnings(path)
+    logs = [open_readonly(path)] if has_segments(path) else [ReadonlyLog(path, at, tails) for at in partitions_in(path)]
     topics, absent = sorted({log.topic for log in logs}), AbsentPartitions(path)
     if not topics:
         raise UsageError(f"{path} is neither a log directory nor the directory of a partition")
@@ -127,12 +131,8 @@ def find_logs(path: str, topic: str | None, numbers: list[int] | None) -> list[R
             present, hint = listed(list(map(str, by_number))), absent.hint(topic, number)
             raise UsageError(f"{path} has no partition {number} of '{topic}'; it has {present}{hint}")
     chosen = [by_number[number] for number in sorted(set(numbers or by_number))]
-    if not numbers:
-        absent.warn([topic])
-    if not has_segments(path):
-        tails = TailWarnings(path)
-        for log in chosen:
-            warn_if_tail(log, tails)
+    if not numbers and not has_segments(path):
+        absent.require_all(topic, "--partition")
     return chosen
 
 
@@ -147,7 +147,11 @@ def offset_in(log: ReadonlyLog, requested: RequestedOffset) -> int | None:
     bounds = Bounds(log.start_offset, log.end_offset)
     if requested.kind in (BEGINNING, END):
         return bounds.first_offset if requested.kind == BEGINNING else bounds.end_offset
-    return bounds.within(requested.number + (bounds.end_offset if requested.number < 0 else 0))
+    return bounds.within(_absolute(log, requested))
+
+
+def _absolute(log: ReadonlyLog, requested: RequestedOffset) -> int:
+    return requested.number + (log.end_offset if requested.number < 0 else 0)
 
 
 def time_of(requested: RequestedOffset) -> int | None:

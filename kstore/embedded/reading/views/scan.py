@@ -48,6 +48,8 @@ class Scan:
     def _fix(self, log: Source, offset: int | None, until: int | None) -> Range:
         log._isolate(self._isolation)  # It raises for an unknown one.
         is_stable, is_from_start = self._isolation == READ_COMMITTED, offset is None
+        if is_from_start:
+            log._require_head(self._times.since_ms)
         offset, until, hold = log._held_range(offset, until, is_stable=is_stable)
         watch = log._truncation_watch(until)
         if self._times.since_ms > 0 and not isinstance(log, OwnScanner):
