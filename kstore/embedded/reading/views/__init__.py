@@ -1,1 +1,1 @@
-"""A log as a data frame or as a mapping. In dependency order: parts, log_parts, arrow, scan, table."""
+"""A log as a data frame or as a mapping. In dependency order: parts, log_parts, stream_exit, arrow, scan, table."""

@@ -16,6 +16,7 @@ from kstore._native.system import calls
 from kstore.embedded.process.work_ahead import Job, WorkAhead
 from kstore.embedded.reading.progress import LARGEST_EXPECTED_PIECE
 from kstore.embedded.reading.views.parts import Part, Parts, Times, pieces_of
+from kstore.embedded.reading.views.stream_exit import EndingStream
 from kstore.extras import how_to_install
 
 try:
@@ -55,7 +56,7 @@ NO_HEADERS = pa.nulls(0, HEADER)
 
 def reader_of(parts: Parts, times: Times, on_progress: Callable[[int, int], None]) -> "pa.RecordBatchReader":
     """`on_progress` gets a partition, and the offset up to which it has been read."""
-    return pa.RecordBatchReader.from_batches(SCHEMA, Stream(parts, times, on_progress).batches())
+    return pa.RecordBatchReader.from_batches(SCHEMA, EndingStream(Stream(parts, times, on_progress).batches()))
 
 
 class Decoded(NamedTuple):
