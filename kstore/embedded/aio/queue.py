@@ -11,6 +11,7 @@ from weakref import WeakValueDictionary
 
 from kstore.embedded.aio.threads import Pool, Threads, readers
 from kstore.embedded.aio.waiting import deadline_after
+from kstore.embedded.message import Data
 from kstore.embedded.process.closing import close_all
 from kstore.embedded.queues.counting import DelayedJob, QueueCounts
 from kstore.embedded.queues.queue import POLL_S, FailedJob, Job, JobRecord, Queue
@@ -150,6 +151,10 @@ class AsyncQueue:
         If a wait is cancelled, you can keep using the iterator.
         """
         return JobIterator(partial(self.take, timeout_s=seconds_of("timeout_s", timeout_s)))
+
+    async def every(self, name: str, period_s: Duration, value: Data = None) -> None:
+        """Makes a job recur, like `Queue.every`."""
+        await self._threads.run(self._queue.every, name, period_s, value)
 
     def stop(self) -> None:
         """Ends all loops over this queue object once their running jobs are finished, like `Queue.stop`."""

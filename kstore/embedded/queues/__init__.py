@@ -1,2 +1,2 @@
 """Queues over a log. In dependency order: settings, stored_queue, error_file, queue_file, job_reader,
-damaged_jobs, counting, poison_jobs, resetting, dispenser, queue, queue_source, finished."""
+damaged_jobs, counting, poison_jobs, resetting, recurring, dispenser, queue, queue_source, finished."""

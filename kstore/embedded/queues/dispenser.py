@@ -263,6 +263,11 @@ class Dispenser:
         status = self._file.deliveries.status_of(offset)
         return status is not None and status.state == ACQUIRED and not gone_owners(self._file.worker, {status.owner})
 
+    def has_started(self, offset: int) -> bool:
+        """True if the job has been delivered, or needs no delivery."""
+        status = self._file.deliveries.status_of(offset)
+        return not self._file.is_unfinished(offset) or (status is not None and status.count > 0)
+
     def _running(self) -> dict[int, Change]:
         return state_of(self._file, self._file.worker).running
 

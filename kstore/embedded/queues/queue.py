@@ -10,14 +10,17 @@ from typing import Any, NamedTuple, Self, TypeVar
 from weakref import WeakSet
 
 from kstore._native.batches.record import Record
+from kstore._native.library.encoder import bytes_of
 from kstore._native.queues.deliveries import ACCEPT, REJECT, RELEASE, RENEW
 from kstore.clock import Clock
+from kstore.embedded.message import Data
 from kstore.embedded.process.closing import Closable
 from kstore.embedded.queues.counting import Counter, DelayedJob, QueueCounts
 from kstore.embedded.queues.damaged_jobs import naming_repair
 from kstore.embedded.queues.dispenser import Delivery, Dispenser
 from kstore.embedded.queues.error_file import text_of
 from kstore.embedded.queues.queue_file import QueueFile, RecoveryPendingError
+from kstore.embedded.queues.recurring import RecurringJobs
 from kstore.embedded.queues.settings import Settings, whole_ms
 from kstore.embedded.reading.arguments import offset_of
 from kstore.embedded.reading.places import stored_at
@@ -172,6 +175,7 @@ class Queue(Closable):
         self._settings = settings
         self._counter = Counter(log, settings.isolation)
         self._is_stopped = False
+        self._recurring: RecurringJobs | None = None
         self._become_worker()
         if log._survives_forks:
             _inherited.add(self)
@@ -179,6 +183,8 @@ class Queue(Closable):
     def _become_worker(self) -> None:
         self._file = QueueFile(self.path, self._log, self._settings.new_deliveries)
         self._dispenser = Dispenser(self._log, self._file, self._clock, self._settings)
+        if self._recurring is not None:
+            self._recurring.forked()
 
     def _open(self) -> Self:
         """Creates the file, so that from now on compaction keeps the jobs, and their deletion is noticed."""
@@ -231,6 +237,8 @@ class Queue(Closable):
                 return self._take_now(is_again=True)
             _rarely.log(self.path, logging.WARNING, "%s", error)
             return None
+        if self._recurring is not None:
+            self._recurring.schedule_due(self._has_started)
         return None if delivery is None else Job(self, delivery)
 
     def __iter__(self) -> Iterator[Job]:
@@ -241,6 +249,27 @@ class Queue(Closable):
         """Iterates over the jobs, and waits when none is available. It stops if no job arrives for `timeout_s`."""
         wait_s = seconds_of("timeout_s", timeout_s)
         return iter(lambda: self.take(timeout_s=wait_s), None)
+
+    def every(self, name: str, period_s: Duration, value: Data = None) -> None:
+        """Makes a job recur. Call it in each worker at startup: the log then has exactly one next run, however many
+        workers there are, and however a run ends. After a long pause, the job runs once.
+
+        Runs are due at the multiples of `period_s` since 1970, so an hourly job is due on the hour. Each is a job with
+        this `value`, which defaults to `name`. The job stops recurring when no worker makes this call any longer.
+
+        Raises ValueError if the log is read-only, or if the period is longer than its `retention_ms`.
+        """
+        if not isinstance(name, str):
+            raise TypeError(f"name must be a str, not {name!r:.80}")
+        if (period_ms := whole_ms("period_s", period_s)) == 0:
+            raise ValueError(f"period_s must be above 0, not {period_s!r}")
+        content = bytes_of("value", name if value is None else value) or b""
+        self._open()
+        self._recurring = self._recurring or RecurringJobs(self._log, self._clock)
+        self._recurring.add(name, period_ms, content, self._has_started)
+
+    def _has_started(self, offset: int) -> bool:
+        return self._run(self._dispenser.has_started, offset)
 
     def stop(self) -> None:
         """Ends all loops over this queue object once their running jobs are finished. You can call it from any thread

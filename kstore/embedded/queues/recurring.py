@@ -1,0 +1,76 @@
+"""Recurring jobs: each has a key, whose latest record is its next run.
+
+Once the queue has started that run, any worker appends the following one with a conditional put, so only one of them
+succeeds. Workers check this whenever they ask for a job. So the next run does not depend on how a run ends, or on the
+survival of the worker that has taken it.
+"""
+
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+
+from kstore._native.library.encoder import NOT_BEFORE
+from kstore.clock import Clock
+from kstore.embedded.queues.counting import not_before_ms
+from kstore.embedded.reading.source import Source
+from kstore.embedded.reading.views.table import Table
+from kstore.errors import KstoreError, OffsetConflictError
+from kstore.rate_limited_logger import RateLimitedLogger
+
+_rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=60)
+
+KEY_PREFIX = "kstore.every."
+
+
+@dataclass
+class RecurringJob:
+    key: str
+    period_ms: int
+    value: bytes
+    # The time of the last run that this worker knows. Nothing has to be checked before then.
+    due_ms: int = 0
+
+
+class RecurringJobs:
+    """Threads may share it, because the conditional put decides each race."""
+
+    def __init__(self, log: Source, clock: Clock) -> None:
+        self._log = log
+        self._clock = clock
+        self._jobs: dict[str, RecurringJob] = {}
+        self._table: Table | None = None
+
+    def forked(self) -> None:
+        self._table = None
+
+    def add(self, name: str, period_ms: int, value: bytes, has_started: Callable[[int], bool]) -> None:
+        """Raises ValueError, and the errors of `Table.put`."""
+        if self._log._leader_epoch() is None:
+            raise ValueError(f"every() needs a log that is open for writing, but {self._log.path} is read-only")
+        if 0 <= (retention_ms := self._log._retention_ms()) < period_ms:
+            raise ValueError(f"retention_ms={retention_ms} would delete the next run within a period of {period_ms} ms")
+        job = RecurringJob(KEY_PREFIX + name, period_ms, value)
+        self._schedule(job, has_started)
+        self._jobs = self._jobs | {name: job}
+
+    def schedule_due(self, has_started: Callable[[int], bool]) -> None:
+        """The next call tries again after an error, because a full disk must not stop the workers that free it."""
+        now_ms = self._clock.now_ms()
+        for job in self._jobs.values():
+            if job.due_ms <= now_ms:
+                try:
+                    self._schedule(job, has_started)
+                except (KstoreError, OSError, ValueError) as error:
+                    line = "%s: the next run of %s is not appended yet: %s"
+                    _rarely.log((self._log.path, job.key), logging.WARNING, line, self._log.path, job.key, error)
+
+    def _schedule(self, job: RecurringJob, has_started: Callable[[int], bool]) -> None:
+        if (table := self._table) is None:
+            table = self._table = Table(self._log)
+        latest = table.latest(job.key)
+        job.due_ms = 0 if latest is None else not_before_ms(latest)
+        if latest is None or has_started(latest.offset):
+            due_ms = (max(self._clock.now_ms(), job.due_ms) // job.period_ms + 1) * job.period_ms
+            with suppress(OffsetConflictError):  # Another worker was faster.
+                table.put(job.key, job.value, replaces=latest, headers={NOT_BEFORE: str(due_ms)})
