@@ -293,7 +293,7 @@ class LocalHost(HostCore, Tending):
         """Makes the records below `end_offset` durable, by default all. Calls during an fsync share the next one."""
         log = partition.log
         if end_offset is None:
-            self.check()
+            self.check_partition(partition)
             end_offset = log.log_end_offset
         while log.recovery_point < end_offset:
             if self._is_past_flushes:

@@ -15,6 +15,7 @@ import sys
 import traceback
 import warnings
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -42,7 +43,7 @@ class Told:
 
     def __init__(self) -> None:
         self.acknowledged: dict[int, str] = {}
-        self.keys: dict[str, list[str]] = {}
+        self.keys: dict[str, list[str | None]] = {}
         self.maybe: set[int] = set()
         self.flushed = 0
         self.created: list[str] = []
@@ -67,10 +68,11 @@ def life(directory: Path, told: Told) -> None:
     clock = kstore.ManualClock()
     hit = b""
     for number in range(2):
-        # The second time, each segment gets zeros after its first flush.
+        # The second time, each append is flushed, and each segment gets zeros after its first flush.
         set_min_small_flushes(0 if number else 1000)
         store = told.attempt(
-            lambda: kstore.LogStore.open(directory, clock=clock, background=False), may_raise=(OSError,)
+            partial(kstore.LogStore.open, directory, clock=clock, background=False, durable=bool(number)),
+            may_raise=(OSError,),
         )
         if store is not None:
             work(store, clock, told, number)
@@ -99,9 +101,11 @@ def work(store: kstore.LogStore, clock: kstore.ManualClock, told: Told, number: 
     if keyed is not None:
         for count in range(40):
             key, value = f"k{count % 5}", f"{number}-{count}" + "v" * 60
-            # One that was refused is not there, so the one before counts still.
+            # One that was refused is not there, so the one before counts still. But a failed fsync may leave it.
             if told.attempt(lambda k=key, v=value: keyed.append(v.encode(), key=k.encode())) is not None:
                 told.keys[key] = [value]
+            elif is_unconfirmed(told):
+                told.keys.setdefault(key, [None]).append(value)
         told.attempt(keyed.flush)
     for _ in range(3):
         clock.advance(hours=1)
@@ -120,8 +124,15 @@ def write(log: kstore.Log, told: Told, number: int, count: int) -> None:
                 told.wrong.append(f"offset {offset} was given twice")
             told.acknowledged[offset] = value
             told.maybe.discard(offset)
+        elif is_unconfirmed(told):
+            told.maybe.add(max(told.acknowledged, default=-1) + 1)
         if index % 10 == 1:
             flush(log, told)
+
+
+def is_unconfirmed(told: Told) -> bool:
+    """True if the refused append has written its record, and then failed to flush it."""
+    return "flushing" in "".join(told.refused[-1:])
 
 
 def flush(log: kstore.Log, told: Told) -> None:

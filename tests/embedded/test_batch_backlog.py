@@ -96,7 +96,7 @@ def test_program_may_change_its_buffer_after_the_append(log: kstore.Log) -> None
 
 def test_append_waits_only_until_one_batch_has_room(tmp_path: Path) -> None:
     writes = threading.Semaphore(0)
-    with kstore.Log.open(tmp_path) as log, log.batch(buffer_bytes=(size := 9 * len(VALUES[0]))) as batch:
+    with kstore.Log.open(tmp_path, durable=False) as log, log.batch(buffer_bytes=(size := 9 * len(VALUES[0]))) as batch:
         before_each_write(batch, lambda: writes.acquire(timeout=30))
         for value in VALUES[:9]:
             batch.append(value)

@@ -17,7 +17,7 @@ from kstore.log.segment.segment import Segment
 
 @pytest.fixture
 def log(tmp_path: Path) -> Iterator[kstore.Log]:
-    with kstore.Log.open(tmp_path / "events", background=False) as log:
+    with kstore.Log.open(tmp_path / "events", background=False, durable=False) as log:
         log.append(b"0")
         log.flush()
         yield log
@@ -44,7 +44,7 @@ def test_full_disk_fails_only_the_append(log: kstore.Log, monkeypatch: pytest.Mo
 def test_failed_flush_raises_for_all_waiters_and_is_not_retried(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    log = kstore.Log.open(tmp_path, background=False)
+    log = kstore.Log.open(tmp_path, background=False, durable=False)
     log.append(b"0")
     log.flush()
     log.append(b"1")
@@ -84,7 +84,7 @@ def test_failed_flush_raises_for_all_waiters_and_is_not_retried(
 
 
 def test_failed_close_of_a_store_names_the_logs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    store = kstore.LogStore.open(tmp_path, background=False)
+    store = kstore.LogStore.open(tmp_path, background=False, durable=False)
     store.create("orders", partitions=2)
     store.log("orders", 1).append(b"value")
     monkeypatch.setattr(FlushJob, "run", fail)

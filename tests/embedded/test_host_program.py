@@ -163,7 +163,7 @@ def test_disturbance_that_cannot_be_deferred_loses_no_record(
 @pytest.mark.parametrize("is_reopened", [False, True])
 def test_ordinary_append_runs_no_python_code_that_a_signal_could_interrupt(tmp_path, is_reopened):
     """Such an append does not delay signal handlers. The appends here also write entries of the indexes."""
-    options = {"index_interval_bytes": 1, "background": False}
+    options = {"index_interval_bytes": 1, "background": False, "durable": False}
     if is_reopened:
         with kstore.Log.open(tmp_path, **options) as log:
             log.append("value")

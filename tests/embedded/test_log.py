@@ -470,7 +470,7 @@ def test_threads_that_flush_together_share_an_fsync(tmp_path: Path, monkeypatch:
         assert release.wait(30)
         run(job)
 
-    with kstore.Log.open(tmp_path, background=False) as log:
+    with kstore.Log.open(tmp_path, background=False, durable=False) as log:
         log.append(b"0")
         log.flush()
         monkeypatch.setattr(FlushJob, "run", slow)

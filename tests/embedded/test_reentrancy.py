@@ -164,7 +164,7 @@ def test_close_writes_a_batch_that_was_created_during_the_creation_of_another(tm
 def test_failed_sync_of_one_log_keeps_no_other_from_being_synced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store = kstore.LogStore.open(tmp_path, background=False)
+    store = kstore.LogStore.open(tmp_path, background=False, durable=False)
     store.create("t", partitions=3)
     for partition in range(3):
         store.log("t", partition).append(b"value")

@@ -114,9 +114,9 @@ def broken(name: str, error: int, told: dict[str, Any], found: dict[str, Any]) -
     if refused := there.keys() - acknowledged.keys() - maybe:
         yield f"offsets {sorted(refused)} are there, and nobody was told so"
     last = {key: value for _, key, value in found.get("keyed", ())}
-    for key, (value,) in told["keys"].items():
-        if last.get(key) != value:
-            yield f"key {key} has {last.get(key)!r}, not {value!r}"
+    for key, values in told["keys"].items():
+        if last.get(key) not in values:
+            yield f"key {key} has {last.get(key)!r}, not one of {values!r}"
     # A file that is replaced as a whole is written again when there is space, and its directory is synced again.
     is_anew = error == errno.ENOSPC and not told["hit"].endswith((".log", "index", ".snapshot"))
     if name == "fsync" and error != errno.EINTR and told["syncs_after_hit"] and not is_anew:

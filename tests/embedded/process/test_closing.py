@@ -125,10 +125,10 @@ def test_one_log_that_fails_keeps_no_other_from_being_closed(
 
 @pytest.mark.parametrize("opened", [kstore.LogStore.open, kstore.Broker])
 def test_closing_one_log_object_ends_only_its_own_followers(
-    opened: Callable[[None], kstore.LogStore | kstore.Broker],
+    opened: Callable[[str], kstore.LogStore | kstore.Broker],
 ) -> None:
     """Closing a log of a store or a broker must wake its followers."""
-    with opened(None) as owner:
+    with opened(":memory:") as owner:
         owner.create("orders")
         log, other = owner.log("orders"), owner.log("orders")
         news = other.follow(timeout_s=30)
@@ -145,10 +145,10 @@ def test_closing_one_log_object_ends_only_its_own_followers(
 
 @pytest.mark.parametrize("opened", [kstore.LogStore.open, kstore.Broker])
 def test_async_follow_raises_when_the_log_is_closed(
-    opened: Callable[[None], kstore.LogStore | kstore.Broker],
+    opened: Callable[[str], kstore.LogStore | kstore.Broker],
 ) -> None:
     async def main() -> None:
-        with opened(None) as owner:
+        with opened(":memory:") as owner:
             owner.create("orders")
             log = kstore.AsyncLog(owner.log("orders"))
             coming = asyncio.ensure_future(anext(log.follow()))

@@ -13,7 +13,9 @@ def opened(request):
     def open_it(path, **options):
         closing = stack.enter_context(ExitStack())
         if request.param == "store":
-            store = closing.enter_context(kstore.LogStore.open(path, background=False, clock=kstore.ManualClock(NOW)))
+            store = closing.enter_context(
+                kstore.LogStore.open(path, background=False, durable=False, clock=kstore.ManualClock(NOW))
+            )
             store.create("log", exist_ok=True, **options)
             log = store.log("log")
         else:
