@@ -78,6 +78,8 @@ class StoreHost(LocalHost):
         self.config = with_broker_defaults(self.config, image, logs.node_id)
         logs.reconfigure(log_config(self.config, {}), producer_id_expiration_ms=self.config.producer_id_expiration_ms)
         elsewhere = leave_other_directories(logs, image)
+        for log_dir in logs.dirs:
+            log_dir.is_of_library = True
         with refusing_losses(logs):
             logs.load(now_ms, lambda topic: log_config(self.config, image.topic_config(topic)), stray_check(image))
         lost = LostPartitions(logs, image)

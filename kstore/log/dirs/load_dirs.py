@@ -72,9 +72,13 @@ class PartitionDir(NamedTuple):
 
     @property
     def durable_offset(self) -> int:
-        """The high watermark if it counts only flushed records. A store lacks the broker's setting for that."""
-        flush_messages = self.config.flush_messages
-        is_flushed = flush_messages == 1 or (flush_messages == LONG_MAX and self.log_dir.was_durable)
+        """The high watermark if it counts only flushed records.
+
+        A store lacks the broker's setting for that, and its own says nothing about the program that wrote the files.
+        """
+        flush_messages, log_dir = self.config.flush_messages, self.log_dir
+        is_flushed = log_dir.was_durable if log_dir.is_of_library else flush_messages == 1
+        is_flushed = is_flushed and flush_messages in (1, LONG_MAX)
         return self.high_watermark if is_flushed else 0
 
     def is_new(self) -> bool:
