@@ -175,7 +175,7 @@ class Queue(Closable):
         self._settings = settings
         self._counter = Counter(log, settings.isolation)
         self._is_stopped = False
-        self._recurring: RecurringJobs | None = None
+        self._recurring = RecurringJobs(log, clock)
         self._become_worker()
         if log._survives_forks:
             _inherited.add(self)
@@ -183,8 +183,7 @@ class Queue(Closable):
     def _become_worker(self) -> None:
         self._file = QueueFile(self.path, self._log, self._settings.new_deliveries)
         self._dispenser = Dispenser(self._log, self._file, self._clock, self._settings)
-        if self._recurring is not None:
-            self._recurring.forked()
+        self._recurring.forked()
 
     def _open(self) -> Self:
         """Creates the file, so that from now on compaction keeps the jobs, and their deletion is noticed."""
@@ -237,7 +236,7 @@ class Queue(Closable):
                 return self._take_now(is_again=True)
             _rarely.log(self.path, logging.WARNING, "%s", error)
             return None
-        if self._recurring is not None:
+        if self._recurring.jobs:
             self._recurring.schedule_due(self._has_started)
         return None if delivery is None else Job(self, delivery)
 
@@ -265,7 +264,6 @@ class Queue(Closable):
             raise ValueError(f"period_s must be above 0, not {period_s!r}")
         content = bytes_of("value", name if value is None else value) or b""
         self._open()
-        self._recurring = self._recurring or RecurringJobs(self._log, self._clock)
         self._recurring.add(name, period_ms, content, self._has_started)
 
     def _has_started(self, offset: int) -> bool:

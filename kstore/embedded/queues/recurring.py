@@ -38,7 +38,7 @@ class RecurringJobs:
     def __init__(self, log: Source, clock: Clock) -> None:
         self._log = log
         self._clock = clock
-        self._jobs: dict[str, RecurringJob] = {}
+        self.jobs: dict[str, RecurringJob] = {}
         self._table: Table | None = None
 
     def forked(self) -> None:
@@ -52,12 +52,12 @@ class RecurringJobs:
             raise ValueError(f"retention_ms={retention_ms} would delete the next run within a period of {period_ms} ms")
         job = RecurringJob(KEY_PREFIX + name, period_ms, value)
         self._schedule(job, has_started)
-        self._jobs = self._jobs | {name: job}
+        self.jobs[name] = job
 
     def schedule_due(self, has_started: Callable[[int], bool]) -> None:
         """The next call tries again after an error, because a full disk must not stop the workers that free it."""
         now_ms = self._clock.now_ms()
-        for job in self._jobs.values():
+        for job in list(self.jobs.values()):
             if job.due_ms <= now_ms:
                 try:
                     self._schedule(job, has_started)
@@ -71,6 +71,8 @@ class RecurringJobs:
         latest = table.latest(job.key)
         job.due_ms = 0 if latest is None else not_before_ms(latest)
         if latest is None or has_started(latest.offset):
-            due_ms = (max(self._clock.now_ms(), job.due_ms) // job.period_ms + 1) * job.period_ms
+            due_ms = (self._clock.now_ms() // job.period_ms + 1) * job.period_ms
+            if due_ms == job.due_ms:  # That run was discarded, or the clock was set back since it began.
+                due_ms += job.period_ms
             with suppress(OffsetConflictError):  # Another worker was faster.
                 table.put(job.key, job.value, replaces=latest, headers={NOT_BEFORE: str(due_ms)})

@@ -93,8 +93,8 @@ class Holds:
     def warn(self, log: PartitionLog, limits: Limits) -> None:
         if limits.queue:
             line = (
-                "%s: compaction waits for an unfinished or failed job of %s, end_offset=%d. Finish or discard the job,"
-                " or delete that file if the queue is no longer used"
+                "%s: compaction waits for an unfinished, delayed or failed job of %s, end_offset=%d. It continues once"
+                " the job is finished or discarded. Delete that file if the queue is no longer used"
             )
             logger.warning(line, log.topic_partition, limits.queue, limits.end_offset)
             return

@@ -49,7 +49,7 @@ def test_closed_queue_keeps_its_waiting_and_failed_jobs(log, caplog):
         queue.take().accept()
         queue.take().reject()
     assert compacted(log) == [1, 2, 3, 4]
-    assert f"compaction waits for an unfinished or failed job of {queue.path}" in caplog.text
+    assert f"compaction waits for an unfinished, delayed or failed job of {queue.path}" in caplog.text
     with log.queue("mailer") as queue:
         assert (drain(queue), compacted(log)) == ([3, 4], [1, 2, 3, 4])
         queue.put_back(2)

@@ -17,7 +17,7 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture(params=[False, True], ids=["single", "shared"])
 def log(request, tmp_path):
-    with open_log(tmp_path, shared=request.param) as log:
+    with open_log(tmp_path, shared=request.param, durable=True) as log:
         yield log
 
 
@@ -70,6 +70,15 @@ def test_series_continues_after_a_discarded_run(log):
     for expected in ([], [1]):
         log._clock().advance(hours=1)
         assert drain(queue) == expected
+
+
+def test_shorter_period_applies_once_the_waiting_run_is_discarded(log):
+    queue = log.queue("jobs")
+    queue.every("report", 720 * HOUR)
+    queue.discard(*queue.delayed())
+    queue.every("report", HOUR)
+    log._clock().advance(hours=2)
+    assert drain(queue) == [1]
 
 
 def test_other_worker_appends_the_run_that_a_killed_one_has_not(tmp_path):
