@@ -45,7 +45,7 @@ class LogOptions(TypedDict, total=False):
     file_delete_delay_ms: int | timedelta
     """How long the files of a deleted segment stay on the disk."""
     flush_messages: int
-    """The log is flushed after this many records."""
+    """The log is flushed after this many records. The default is 1, and with more a power cut can lose records."""
     flush_ms: int | timedelta
     """The log is flushed after this time."""
     index_interval_bytes: int

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+import shutil
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -141,10 +142,56 @@ def test_member_without_flushes_shows_its_records_at_once(tmp_path):
         assert (ends, lazy.flushed_offset) == ([2, 2, 2], 1)
 
 
+def append_without_flush(log):
+    log._unflushed_writes().append(log._encoder.encode_all(["unconfirmed"], 0).build(), 0, None, None)
+
+
+def test_member_without_flushes_reads_its_own_record_behind_an_unflushed_one(tmp_path):
+    with (
+        kstore.Log.open(tmp_path, shared=True) as durable,
+        kstore.Log.open(tmp_path, shared=True, durable=False) as lazy,
+    ):
+        append_without_flush(durable)
+        assert (lazy[lazy.append("own")].value, lazy.flushed_offset) == (b"own", 2)
+
+
+def test_store_opens_after_a_power_cut_during_a_bulk_load(tmp_path):
+    clock = kstore.ManualClock()
+    with kstore.LogStore.open(tmp_path / "before", durable=False, background=False, clock=clock) as store:
+        store.create("t")
+        store.log("t").append("flushed")
+        store.log("t").flush()
+        size = store.log("t").size_in_bytes
+        store.log("t").append("lost")
+        clock.advance(seconds=6)
+        store.tend()
+        shutil.copytree(tmp_path / "before", tmp_path / "after")
+    (checkpoint := tmp_path / "after/replication-offset-checkpoint").write_text(checkpoint.read_text())
+    assert "t 0 2" in checkpoint.read_text()
+    os.truncate(tmp_path / f"after/t-0/{0:020}.log", size)
+    with kstore.LogStore.open(tmp_path / "after") as store:
+        assert store.log("t").append("new") == 1
+
+
 def append_and_die(path, shared):
     log = kstore.Log.open(path, shared=shared)
-    log._unflushed_writes().append(log._encoder.encode_all(["unconfirmed"], 0).build(), 0, None, None)
+    append_without_flush(log)
     return {}
+
+
+def test_record_of_a_killed_member_stays_hidden_behind_that_of_a_live_one(tmp_path):
+    with kstore.Log.open(tmp_path, shared=True) as log:
+        in_a_child(partial(append_and_die, tmp_path, True))
+        append_without_flush(log)
+        assert (log.end_offset, kstore.Log.open(tmp_path, readonly=True).end_offset) == (0, 0)
+
+
+def test_reader_flushes_the_record_of_a_killed_member_while_another_has_the_log_open(tmp_path, monkeypatch):
+    with kstore.Log.open(tmp_path, shared=True), monkeypatch.context() as patch:
+        in_a_child(partial(append_and_die, tmp_path, True))
+        synced = []
+        patch.setattr(DiskDirectory, "sync_file", lambda _, name: synced.append(name))
+        assert (kstore.Log.open(tmp_path, readonly=True).end_offset, synced) == (1, [f"{0:020}.log"])
 
 
 def test_member_flushes_the_record_of_a_killed_writer_before_it_reads_it(tmp_path):

@@ -17,6 +17,7 @@ def set_size(records: FileRecords, size: int) -> None: ...
 
 class AppenderCore(Monitor):
     _unflushed_mark: object
+    lazy_offset: int
 
     def append(
         self,

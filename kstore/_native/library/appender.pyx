@@ -101,6 +101,8 @@ cdef class AppenderCore(Monitor):
     # The lock that hides this process's unflushed records (`readonly/flushed_end.py`), and the offset after them.
     cdef public object _unflushed_mark
     cdef int64_t marked_offset
+    # The offset after the last record that this process has appended without waiting for the disk.
+    cdef readonly int64_t lazy_offset
 
     def append(
         self, bytearray data not None, int64_t now_ms, expected_offset, BatchBuilder builder=None, bint wait=True,
@@ -122,7 +124,7 @@ cdef class AppenderCore(Monitor):
         self._rules.stamp(batch, 0, 0, now_ms)
         mark = self._unflushed_mark
         if mark is None and self._flush_messages == 1:
-            mark = mark_unflushed(self._directory.path, self._page.read_end().offset)
+            mark = mark_unflushed(self._directory.path, self.first_unflushed_offset())
         if not self.append_usually(batch, now_ms, expected_offset, wait):
             if not wait:
                 raise DiskWaitError(f"{self.name} has to wait for its lock or for the disk")
@@ -130,9 +132,17 @@ cdef class AppenderCore(Monitor):
         cdef int64_t end_offset = ks_batch_last_offset(batch.data) + 1
         if mark is not None:
             self._unflushed_mark, self.marked_offset = mark, max(self.marked_offset, end_offset)
+        elif self._flush_messages == INT64_MAX:
+            self.lazy_offset = max(self.lazy_offset, end_offset)
         if flush and end_offset - flushed_offset >= self._flush_messages:
             self.sync(end_offset)
         return ks_load64(batch.data + KS_BATCH_BASE_OFFSET)
+
+    cdef int64_t first_unflushed_offset(self) noexcept:
+        """A new mark also covers the records of other durable writers, whose own marks end if they are killed."""
+        cdef int64_t end_offset = self._page.read_end().offset
+        cdef int64_t flushed_offset = self._page.fields.marks[<int>FLUSHED_OFFSET]
+        return flushed_offset if flushed_offset < self._page.fields.marks[<int>DURABLE_OFFSET] else end_offset
 
     def _drop_mark(self, int64_t synced_offset):
         """It is native code, so that no append comes between the comparison and the change."""

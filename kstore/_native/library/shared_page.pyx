@@ -10,6 +10,7 @@ change that a kill has interrupted. So before they append, roll or close, they r
 cimport cython
 from libc.errno cimport errno
 from libc.stdint cimport int32_t, int64_t
+from libc.string cimport memcpy
 from posix.mman cimport MAP_FAILED, MAP_SHARED, PROT_READ, PROT_WRITE, mmap, munmap
 
 from kstore._native.libkstore cimport ks_wait_while, ks_wake_all
@@ -165,3 +166,12 @@ cdef class SharedPage:
         cdef int64_t old = load(place, IN_ORDER)
         while old < value and not replace(place, old, value):
             old = load(place, IN_ORDER)
+
+
+def awaits_flush(str path not None):
+    """True if a durable member has written records that no fsync has covered. It only reads. Raises OSError."""
+    cdef Fields fields
+    with open(path, "rb", buffering=0) as file:
+        content = file.read(sizeof(Fields)).ljust(sizeof(Fields), b"\0")
+    memcpy(&fields, <const char *><bytes>content, sizeof(Fields))
+    return fields.marks[<int>FLUSHED_OFFSET] < fields.marks[<int>DURABLE_OFFSET]

@@ -54,8 +54,8 @@ class ReadableLog(Source):
 
     @property
     def end_offset(self) -> int:
-        """The offset that follows the last readable record. With `flush_messages`, the log may contain further records,
-        which become readable after the next flush.
+        """The offset that follows the last readable record. Records whose write still waits for the disk become
+        readable after their flush.
         """
         return self._bounds()[1]
 

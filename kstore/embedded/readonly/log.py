@@ -19,6 +19,7 @@ from kstore._native.batches.record import Record
 from kstore._native.library.directory_locks import ByteLocks
 from kstore._native.library.file_lookup import FileLookup, FileTimes
 from kstore._native.library.lookup import Place
+from kstore._native.library.shared_page import awaits_flush
 from kstore._native.storage.file_records import FileSlice
 from kstore.embedded.paths.directories import has_segments
 from kstore.embedded.process.closing import Closable
@@ -47,6 +48,7 @@ from kstore.log.file_table import (
     CLEANER_OFFSET_CHECKPOINT,
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
+    SHARED_FILE,
 )
 from kstore.log.journal.readers import unreplayed_partition
 from kstore.log.recoveries import losses_since, read_flushed_offset
@@ -219,7 +221,7 @@ class LogInFiles(QueueSource, Closable):
     def _flush_if_abandoned(self) -> None:
         """A writer that was killed has lost its lock, and perhaps just after a roll. A read-only disk refuses this."""
         with suppress(OSError):
-            if not is_locked(self._root):
+            if not is_locked(self._root) or awaits_flush(f"{self._root}/{SHARED_FILE}"):
                 directory, names = DiskDirectory(self._path), self._names()
                 for base_offset in names.bases[-2:]:
                     directory.sync_file(os.path.basename(self._paths_of(names, base_offset).log))

@@ -133,9 +133,12 @@ class SharedLog(WritableLog, LogInFiles):
         if page[FLUSHED_OFFSET] >= min(page[DURABLE_OFFSET], end_offset):
             return end_offset
         if (first_offset := first_unflushed_offset(self._path)) < end_offset:
-            return max(first_offset, page[FLUSHED_OFFSET], self._noted_flush())
+            visible_end = max(first_offset, page[FLUSHED_OFFSET], self._noted_flush())
+            if visible_end >= self._host.lazy_offset:
+                return visible_end
+        # A writer was killed before its flush, or this process has to see its own records behind unflushed ones.
         if page[FLUSHED_OFFSET] < min(page[DURABLE_OFFSET], end_offset):
-            self._host.flush()  # The writer was killed before its flush.
+            self._host.flush()
         return end_offset
 
     def _bounds_of_files(self) -> tuple[int, int]:
