@@ -62,6 +62,8 @@ HELPER_BATCH_BYTES = 64 * 1024
 
 # A writer that never catches up still flushes after this time.
 LONGEST_UNFLUSHED_S = 0.05
+# Until then it hands its batches to the disk in such groups, so that the disk works while the next ones are copied.
+BATCHES_PER_WRITEBACK = 8
 
 # (batch, its builder) -> its first offset
 WriteBatch = Callable[[bytearray, BatchBuilder], int]
@@ -122,6 +124,7 @@ class Batch(BatchCore):
         encoder: Encoder,
         write: WriteBatch,
         flush_to: Callable[[int], None] | None,
+        start_writeback: Callable[[], None],
         name: str,
         host: Monitor,
         rules_source: Partition | AppendRules,
@@ -143,6 +146,7 @@ class Batch(BatchCore):
         self._rules_source = rules_source
         self._write = write
         self._flush_to = flush_to
+        self._start_writeback = start_writeback
         # The batches that are written and wait for their flush, and its latest time. A full batch follows them.
         self._unflushed: list[Filling] = []
         self._flush_due = 0.0
@@ -338,6 +342,8 @@ class Batch(BatchCore):
         self._unflushed.append(written)
         has_more = len(self._unwritten) > 1 and self._unwritten[1] is not self._filling
         if has_more and written.error is None and time.monotonic() < self._flush_due and not self._has_no_writer():
+            if len(self._unflushed) % BATCHES_PER_WRITEBACK == 0:
+                self._start_writeback()
             return []
         done, self._unflushed = self._unflushed, []
         if stored := [each for each in done if each.error is None]:

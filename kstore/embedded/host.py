@@ -18,6 +18,7 @@ from typing import Protocol, TypeVar
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
+from kstore._native.library.directory_locks import UnflushedMarks
 from kstore._native.library.host import HostCore
 from kstore._native.library.lookup import Place
 from kstore._native.log.flush import Scope
@@ -208,6 +209,7 @@ class LocalHost(HostCore, Tending):
         self._index_blocks = {}
         # The locks that hide unflushed records from other processes (`readonly/flushed_end.py`).
         self._unflushed_marks = {}
+        self._marks = UnflushedMarks()
         self._background = background
         self._maintenance: MaintenanceThread | None = None
         self._has_warned = False
@@ -544,6 +546,7 @@ class LocalHost(HostCore, Tending):
         """Unlocks the directory without closing the logs, as in a crash."""
         self._flush_notes.close()
         self._unflushed_marks.clear()
+        self._marks.close()
         self.logs.close_handles()
         self._is_unlocked = True
 

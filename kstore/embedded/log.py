@@ -26,6 +26,7 @@ from kstore._native.log.log import LOG_END
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.storage.file_records import FileSlice
+from kstore._native.storage.writeback import start_writeback
 from kstore.clock import Clock
 from kstore.embedded.batch import Batch
 from kstore.embedded.compacting import import_cleaner
@@ -280,7 +281,11 @@ class Log(WritableLog):
         if not isinstance(host, LocalHost) or partition.log.config.flush_messages != 1:
             return None
         append = host.append_unflushed
-        return UnflushedWrites(lambda *batch: append(partition, *batch).first_offset, partial(host.flush, partition))
+        return UnflushedWrites(
+            lambda *batch: append(partition, *batch).first_offset,
+            partial(host.flush, partition),
+            lambda: start_writeback([partition.log._active._records]),
+        )
 
     def _add_batch(self, batch: Batch) -> None:
         super()._add_batch(batch)

@@ -54,6 +54,8 @@ class UnflushedWrites(NamedTuple):
     append: AppendBatch
     # Makes the records below an offset durable.
     flush_to: Callable[[int], None]
+    # Lets the disk begin with the records that are written so far, without waiting for it.
+    start_writeback: Callable[[], None]
 
 
 class Background(Protocol):
@@ -174,11 +176,12 @@ class WritableLog(LogCallsCore, QueueSource, Closable):
         """
         self._check()
         config, (lock, append, rules_source), clock = self._config, self._batch_writer(), self._clock()
-        append, flush_to = self._unflushed_writes() or (append, None)
+        append, flush_to, start_writeback = self._unflushed_writes() or (append, None, lambda: None)
         batch = Batch(
             self._encoder,
             lambda data, builder: append(data, clock.now_ms(), None, builder),
             flush_to,
+            start_writeback,
             f"the log {self._topic_partition}",
             lock,
             rules_source,

@@ -4,6 +4,7 @@ from typing import NoReturn, TypeVar, TypeVarTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.batches.builder import BatchBuilder
+from kstore._native.library.directory_locks import UnflushedMarks
 from kstore._native.library.shared_page import SharedPage
 from kstore._native.log.segment import SegmentCore
 from kstore._native.monitor import Monitor
@@ -17,6 +18,7 @@ def set_size(records: FileRecords, size: int) -> None: ...
 
 class AppenderCore(Monitor):
     _unflushed_mark: object
+    _marks: UnflushedMarks
     lazy_offset: int
 
     def append(

@@ -41,7 +41,6 @@ from kstore._native.storage.file_lock cimport lock_file, unlock_file
 from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.zeros_ahead cimport ZerosAhead
 
-from kstore._native.library.directory_locks import mark_unflushed
 from kstore._native.monitor import notice_fork
 from kstore.errors import DiskWaitError
 
@@ -100,6 +99,7 @@ cdef class AppenderCore(Monitor):
     cdef public int64_t _flush_messages
     # The lock that hides this process's unflushed records (`readonly/flushed_end.py`), and the offset after them.
     cdef public object _unflushed_mark
+    cdef public object _marks
     cdef int64_t marked_offset
     # The offset after the last record that this process has appended without waiting for the disk.
     cdef readonly int64_t lazy_offset
@@ -124,7 +124,7 @@ cdef class AppenderCore(Monitor):
         self._rules.stamp(batch, 0, 0, now_ms)
         mark = self._unflushed_mark
         if mark is None and self._flush_messages == 1:
-            mark = mark_unflushed(self._directory.path, self.first_unflushed_offset())
+            mark = self._marks.take(self._directory, self.first_unflushed_offset())
         if not self.append_usually(batch, now_ms, expected_offset, wait):
             if not wait:
                 raise DiskWaitError(f"{self.name} has to wait for its lock or for the disk")

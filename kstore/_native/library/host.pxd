@@ -12,6 +12,7 @@ cdef class HostCore(Monitor):
     cdef public bint _is_tended
     cdef public dict _index_blocks
     cdef public dict _unflushed_marks
+    cdef public object _marks
 
     cdef int check_append(self, PartitionCore partition, expected_offset) except -1
     cdef LogAppendInfo append_batch(

@@ -3,6 +3,7 @@ from collections.abc import Callable
 
 from kstore._native.batches.builder import BatchBuilder
 from kstore._native.batches.record import Record
+from kstore._native.library.directory_locks import UnflushedMarks
 from kstore._native.library.lookup import Place
 from kstore._native.log.log import FetchData
 from kstore._native.monitor import Monitor
@@ -16,6 +17,7 @@ class HostCore(Monitor):
     _is_tended: bool
     _index_blocks: dict[int, bytes]
     _unflushed_marks: dict[Partition, object]
+    _marks: UnflushedMarks
 
     def append(
         self,

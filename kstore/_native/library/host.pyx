@@ -23,7 +23,6 @@ from kstore._native.storage.file cimport FileHandle
 from kstore._native.storage.file_records cimport FileRecords
 from kstore._native.storage.index cimport OffsetIndex
 
-from kstore._native.library.directory_locks import mark_unflushed
 from kstore._native.log.append_rules import CLIENT
 from kstore._native.log.log import HIGH_WATERMARK
 from kstore.errors import KstoreError, OffsetConflictError
@@ -159,7 +158,7 @@ cdef class HostCore(Monitor):
         cdef LeaderCore leader = partition.leader_for_append(CLIENT)
         cdef LogCore log = partition.log
         if log.flush_messages == 1 and partition not in self._unflushed_marks:
-            self._unflushed_marks[partition] = mark_unflushed((<object>log).directory.path, log.log_end_offset)
+            self._unflushed_marks[partition] = self._marks.take((<object>log).directory, log.log_end_offset)
         info = leader.write(data, 0, len(data), now_ms, wait=True, checked=checked, origin=CLIENT)
         leader.raise_high_watermark(leader.own_end())
         if self.waiters:

@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from kstore._native.batches.batch import RecordBatch
 from kstore._native.library.appender import AppenderCore, set_size
+from kstore._native.library.directory_locks import UnflushedMarks
 from kstore._native.library.host import check_next_offset
 from kstore._native.library.shared_page import (
     FLUSHED_OFFSET,
@@ -27,6 +28,7 @@ from kstore._native.library.shared_page import (
     LogEnd,
     SharedPage,
 )
+from kstore._native.storage.writeback import start_writeback
 from kstore._native.storage.zeros_ahead import ZerosAhead
 from kstore._native.system import calls
 from kstore.clock import Clock
@@ -108,7 +110,7 @@ class Appender(Guard, AppenderCore):
         self._zeros = ZerosAhead()
         # The end of the log and the time at the start of its last fsync.
         self._synced_offset = self._synced_ms = 0
-        self._unflushed_mark = None
+        self._unflushed_mark, self._marks = None, UnflushedMarks()
         self._syncing = Guard(self.name)
         self._flush_notes = FlushNotes()
         self._long_wait = LongWait(self.name)
@@ -238,6 +240,10 @@ class Appender(Guard, AppenderCore):
 
     def flush(self) -> None:
         self.sync(self.settled_end().offset)
+
+    def start_writeback(self) -> None:
+        if (segment := self._segment) is not None:
+            start_writeback([segment._records])
 
     def sync(self, end_offset: int) -> None:
         """Threads and processes that wait meanwhile share the next fsync. Appends go on."""

@@ -365,6 +365,7 @@ class SharedHost(Appender):
     def _drop_files(self) -> None:
         def drop() -> None:
             self._lock_descriptor, self._segment, self._unflushed_mark = -1, None, None
+            self._marks.close()
             self._flush_notes.close()
             self._membership.close()
 

@@ -93,9 +93,9 @@ class SharedLog(WritableLog, LogInFiles):
 
     def _unflushed_writes(self) -> UnflushedWrites | None:
         host = self._host
-        return (
-            UnflushedWrites(partial(host.append, flush=False), host.sync) if host.config.flush_messages == 1 else None
-        )
+        if host.config.flush_messages != 1:
+            return None
+        return UnflushedWrites(partial(host.append, flush=False), host.sync, host.start_writeback)
 
     def _batch_writer(self) -> tuple[Monitor, AppendBatch, AppendRules]:
         return self._host, self._host.append, self._host._rules
