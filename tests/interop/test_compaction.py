@@ -15,6 +15,7 @@ from kstore.log.dirs.manager import LogManager
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import read_offsets
 from kstore.model import TopicPartition
+from tests.fix_broker import LIKE_KAFKA
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.home import KAFKA_4
@@ -138,7 +139,7 @@ def wait_until_clean(broker: KafkaBroker | KstoreServer, offset: int) -> None:
 def test_kafka_and_kstore_leave_the_same_of_a_log_of_kstore(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, tmp_path: Path, version: str
 ) -> None:
-    server = start_kstore(overrides=NEVER)
+    server = start_kstore(overrides=LIKE_KAFKA | NEVER)
     # Kafka 4.3 has no segments below 1 MiB. kstore stores a topic's smaller value as 1 MiB, so Kafka 3.9 gets it as the
     # broker's.
     segment_bytes = SMALL.segment_bytes if version == "3.9.1" else 1024 * 1024

@@ -130,7 +130,8 @@ def assert_dump_is_sound(tools: KafkaTools, broker: Broker) -> None:
 def test_kafka_goes_on_with_kstores_groups_and_kstore_with_kafkas(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_39: KafkaTools, version: str, how: str
 ) -> None:
-    kstore = start_kstore(overrides={"node.id": "1", **KSTORE})
+    # Kafka does not start with the journal that a kill leaves.
+    kstore = start_kstore(overrides={"node.id": "1", **KSTORE, "kstore.durable": str(how == "stop").lower()})
     create(kstore)
     known = commit(kstore, salt=0)
     read_as_member(kstore, 30)

@@ -5,6 +5,7 @@ import time
 import pytest
 
 import kstore
+from tests.fix_broker import LIKE_KAFKA
 from tests.fix_kafka import StartKafka
 from tests.fix_kstore import StartKstore
 from tests.judge.home import KAFKA_4
@@ -22,7 +23,7 @@ pytestmark = [pytest.mark.kafka, pytest.mark.slow]
 def test_kafka_recovers_and_serves_a_trimmed_log(
     start_kstore: StartKstore, start_kafka: StartKafka, tools_4: KafkaTools, version: str
 ) -> None:
-    server = start_kstore()
+    server = start_kstore(overrides=LIKE_KAFKA)
     with WireClient(server.port) as client:
         create_topic(client, TP.topic, 1, {"retention.ms": "-1"})
     server.stop()
