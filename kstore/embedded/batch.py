@@ -35,6 +35,7 @@ from kstore._native.library.encoder import Encoder
 from kstore._native.monitor import Monitor
 from kstore._native.signals import uninterrupted
 from kstore._native.system import calls
+from kstore.embedded.process.exiting import is_in_exit_hook
 from kstore.embedded.process.green_threads import has_green_threads
 from kstore.embedded.process.guard import Guard
 from kstore.embedded.process.threads import fail_exit, is_exiting, join, note_progress, start_thread
@@ -282,14 +283,14 @@ class Batch(BatchCore):
 
     def _report_error(self) -> str:
         self._is_error_reported = True
+        if is_exiting() or is_in_exit_hook():  # Python only prints the error of an exit hook.
+            fail_exit()
         return f"records of {self._guard.name} could not be written: {self._error}"
 
     def _log_unreported_error(self) -> None:
         """The program may never call the batch again, and the exit hook has no caller that could get the error."""
         if self._error is not None and not self._is_error_reported and self._has_no_writer():
             logger.error("%s", self._report_error())
-            if is_exiting():
-                fail_exit()
 
     # --- the writer ---
 

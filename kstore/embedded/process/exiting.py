@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 
+_THREAD_NAME = "kstore-exit"
 _functions: list[Callable[[], object]] = []
 
 
@@ -28,7 +29,13 @@ def _call_after_threads() -> None:
 def _on_end_of_main_thread() -> None:
     if is_multiprocessing_child():
         with suppress(RuntimeError):  # Python 3.12.0 to 3.12.2 start no thread now.
-            threading.Thread(target=_call_after_threads, name="kstore-exit", daemon=False).start()
+            threading.Thread(target=_call_after_threads, name=_THREAD_NAME, daemon=False).start()
+
+
+def is_in_exit_hook() -> bool:
+    """True in any `atexit` hook, and in the functions of `call_at_exit`."""
+    this = threading.current_thread()
+    return this.name == _THREAD_NAME or (this is threading.main_thread() and not this.is_alive())
 
 
 def is_multiprocessing_child() -> bool:

@@ -250,11 +250,13 @@ import kstore
 
 def work():
     batch = kstore.Log.open(sys.argv[1]).batch(linger_ms=60_000)
+    if sys.argv[2] == "hook":
+        atexit.register(batch.close)
     if sys.argv[3] == "full":
         resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))
     batch.append("value")
 
-if sys.argv[2] == "main":
+if sys.argv[2] != "child":
     work()
 else:
     (child := multiprocessing.get_context("fork").Process(target=work)).start()
@@ -263,7 +265,7 @@ else:
 """
 
 
-@pytest.mark.parametrize("process", ["main", "child"])
+@pytest.mark.parametrize("process", ["main", "hook", "child"])
 @pytest.mark.parametrize(("disk", "status", "count"), [("free", 0, 1), ("full", 1, 0)])
 def test_open_batch_is_written_at_the_exit_or_the_status_is_1(tmp_path, process, disk, status, count):
     command = [sys.executable, "-c", LOSES_A_BATCH, tmp_path, process, disk]
