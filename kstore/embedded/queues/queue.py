@@ -237,7 +237,7 @@ class Queue(Closable):
             _rarely.log(self.path, logging.WARNING, "%s", error)
             return None
         if self._recurring.jobs:
-            self._recurring.schedule_due(self._has_started)
+            self._recurring.schedule_due(self)
         return None if delivery is None else Job(self, delivery)
 
     def __iter__(self) -> Iterator[Job]:
@@ -264,7 +264,7 @@ class Queue(Closable):
             raise ValueError(f"period_s must be above 0, not {period_s!r}")
         content = bytes_of("value", name if value is None else value) or b""
         self._open()
-        self._recurring.add(name, period_ms, content, self._has_started)
+        self._recurring.add(name, period_ms, content, self)
 
     def _has_started(self, offset: int) -> bool:
         return self._run(self._dispenser.has_started, offset)

@@ -72,13 +72,27 @@ def test_series_continues_after_a_discarded_run(log):
         assert drain(queue) == expected
 
 
-def test_shorter_period_applies_once_the_waiting_run_is_discarded(log):
-    queue = log.queue("jobs")
-    queue.every("report", 720 * HOUR)
-    queue.discard(*queue.delayed())
-    queue.every("report", HOUR)
-    log._clock().advance(hours=2)
-    assert drain(queue) == [1]
+def test_run_that_is_far_ahead_is_replaced(log):
+    """A clock that was ahead leaves the same as a longer period."""
+    start_worker(log).close()
+    log._clock().advance(hours=1)
+    with log.queue("jobs") as queue:
+        queue.every("report", 720 * HOUR)
+        assert drain(queue) == [0]
+    queue = start_worker(log)
+    assert [run.offset for run in queue.delayed()] == [2]
+    log._clock().advance(hours=1)
+    assert drain(queue) == [2]
+
+
+def test_worker_starts_on_a_full_disk(log, monkeypatch):
+    def refuse(*_, **__):
+        raise kstore.KafkaStorageError("the disk is full")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(Table, "put", refuse)
+        queue = start_worker(log)
+    assert (drain(queue), len(queue.delayed())) == ([], 1)
 
 
 def test_other_worker_appends_the_run_that_a_killed_one_has_not(tmp_path):
