@@ -4,6 +4,7 @@ A LogStore is a broker without a network. `kstore-server`, `kstore.Broker` and A
 one at a time.
 """
 
+import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, suppress
@@ -57,6 +58,8 @@ if TYPE_CHECKING:
 
     from kstore.embedded.options import LogOptions
     from kstore.embedded.readonly.store import ReadonlyStore
+
+logger = logging.getLogger(__name__)
 
 
 class StoreHost(LocalHost):
@@ -368,6 +371,13 @@ class LogStore(Closable):
         """
         own_codec = codec(compression)
         found = self._host.call_locked(lambda: self._host.replicas.get(topic, partition))
+        if (stable_end := found.log.last_stable_offset) < found.log.high_watermark:
+            logger.warning(
+                "%s: a broker has left a transaction open at offset %d, so readers get no later record. A store cannot"
+                " end it: run a broker on this directory until the transaction has timed out",
+                found.topic_partition,
+                stable_end,
+            )
         return Log(self._host, found, compression=own_codec, level=compression_level, siblings=self._logs)
 
     def scan(

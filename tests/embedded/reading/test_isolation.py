@@ -347,3 +347,12 @@ def test_log_without_transactions_is_not_searched_for_any(writer, readable, tmp_
     cursor, queue = readable.cursor(path=tmp_path / "cursor"), readable.queue(path=tmp_path / "queue")
     assert queue.counts().waiting == 2
     assert [*map(offsets, (readable, readable.follow(0, timeout_s=0), cursor)), drain(queue)] == [[0, 1]] * 4
+
+
+def test_store_warns_of_a_transaction_that_was_left_open(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    with kstore.LogStore.open(tmp_path) as store:
+        store.create("t")
+        Transactions(store.log("t")).write(1)
+    with kstore.LogStore.open(tmp_path) as store:
+        store.log("t")
+    assert "left a transaction open at offset 0" in caplog.text
