@@ -11,17 +11,21 @@ from contextlib import suppress
 from kstore.log.cleaner.holds import lowest_lock
 from kstore.model import LONG_MAX
 
+# A reader that has found a writer with `durable=False` does not look for a killed durable one for this long.
+LAZY_WRITER_S = 0.1
+
 
 class FlushedEnd:
     """What one reader knows. The records below `offset` need no further look."""
 
-    __slots__ = ("holds", "is_held", "offset")
+    __slots__ = ("holds", "is_held", "offset", "trusted_until")
 
     def __init__(self) -> None:
         self.offset = 0
         # True if the last look has hidden records, and the number of such looks.
         self.is_held = False
         self.holds = 0
+        self.trusted_until = 0.0
 
     def note(self, visible_end: int, end_offset: int) -> int:
         """Returns the end for a reader, which falls only with the end of the files."""

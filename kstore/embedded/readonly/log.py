@@ -29,7 +29,7 @@ from kstore.embedded.reading.isolation import FindCommitted, find_visible
 from kstore.embedded.reading.places import last_recovery_id, recoveries_of
 from kstore.embedded.reading.truncation_watch import ChangedBatches, TruncationWatch
 from kstore.embedded.readonly.changes import LONGEST_PAUSE_S, changes, pauses_s
-from kstore.embedded.readonly.flushed_end import FlushedEnd, first_unflushed_offset
+from kstore.embedded.readonly.flushed_end import LAZY_WRITER_S, FlushedEnd, first_unflushed_offset
 from kstore.embedded.readonly.segment import OpenSegment, SegmentPaths
 from kstore.embedded.readonly.tail_warnings import TailWarnings, describe_tail
 from kstore.embedded.readonly.transaction_scan import TransactionScan
@@ -198,7 +198,9 @@ class LogInFiles(QueueSource, Closable):
         return max(self._start_offsets.get().get(self._topic_partition, 0), names.bases[0] if names.bases else 0)
 
     def _bounds(self) -> tuple[int, int]:
-        start_offset, end_offset = self._bounds_of_files()
+        return self._visible_part(*self._bounds_of_files())
+
+    def _visible_part(self, start_offset: int, end_offset: int) -> tuple[int, int]:
         known = self._flushed_end
         if end_offset != known.offset or known.is_held:
             end_offset = known.note(self._visible_end(end_offset), end_offset)
@@ -208,7 +210,8 @@ class LogInFiles(QueueSource, Closable):
         """The end of the records that no durable writer has left unflushed. The files end at `end_offset`."""
         if (first_offset := first_unflushed_offset(self._path)) < end_offset:
             return max(first_offset, self._noted_flush())
-        if first_offset == LONG_MAX and self._noted_flush() < end_offset and recoveries_of(self):
+        is_due = first_offset == LONG_MAX and time.monotonic() >= self._flushed_end.trusted_until
+        if is_due and self._noted_flush() < end_offset and recoveries_of(self):
             self._flush_if_abandoned()
         return end_offset
 
@@ -221,11 +224,19 @@ class LogInFiles(QueueSource, Closable):
     def _flush_if_abandoned(self) -> None:
         """A writer that was killed has lost its lock, and perhaps just after a roll. A read-only disk refuses this."""
         with suppress(OSError):
-            if not is_locked(self._root) or awaits_flush(f"{self._root}/{SHARED_FILE}"):
-                directory, names = DiskDirectory(self._path), self._names()
-                for base_offset in names.bases[-2:]:
-                    directory.sync_file(os.path.basename(self._paths_of(names, base_offset).log))
-                directory.sync()
+            if is_locked(self._root) and not self._has_abandoned_records():
+                self._flushed_end.trusted_until = time.monotonic() + LAZY_WRITER_S
+                return
+            directory, names = DiskDirectory(self._path), self._names()
+            for base_offset in names.bases[-2:]:
+                directory.sync_file(os.path.basename(self._paths_of(names, base_offset).log))
+            directory.sync()
+
+    def _has_abandoned_records(self) -> bool:
+        """The other members of a shared log keep its directory locked. Raises OSError."""
+        with suppress(FileNotFoundError):
+            return awaits_flush(f"{self._root}/{SHARED_FILE}")
+        return False
 
     def _bounds_of_files(self) -> tuple[int, int]:
         return self._look(self._bounds_of, lambda names: names.between(LONG_MAX, LONG_MAX))

@@ -128,6 +128,13 @@ class SharedLog(WritableLog, LogInFiles):
         self._host.check_online(page)
         return max(super()._start(names), page[START_OFFSET])
 
+    def _bounds(self) -> tuple[int, int]:
+        bounds = self._bounds_of_files()
+        if (page := self._host._page) is None or page[DURABLE_OFFSET]:
+            return self._visible_part(*bounds)
+        self._flushed_end.offset = bounds[1]  # No member has been durable.
+        return bounds
+
     def _visible_end(self, end_offset: int) -> int:
         page = self._host.page
         if page[FLUSHED_OFFSET] >= min(page[DURABLE_OFFSET], end_offset):
