@@ -86,7 +86,7 @@ ROWS = (
     Row("tls-produce-1m", "TLS, batches of 1 MB: CPU per GB", "s", is_in_readme=True),
     Row("fetch-1k", "fetch from the page cache, BBR: CPU per GB", "s"),
     Row("fetch-cubic", "fetch from the page cache, Cubic: CPU per GB", "s"),
-    Row("fetch-disk", "fetch from the disk, BBR: CPU per GB", "s", is_in_readme=True),
+    Row("fetch-disk", "fetch from the disk, BBR: CPU per GB", "s"),
     Row("compaction-seconds", "compaction of 5 million keys: time", "s"),
     Row("compaction-cpu_s", "compaction of 5 million keys: CPU", "s"),
     Row("compaction-written_gb", "compaction of 5 million keys: written", "GB"),

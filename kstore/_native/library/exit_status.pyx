@@ -1,4 +1,4 @@
-"""Makes a program exit with a failure status, which an exit hook in Python cannot do without skipping the later ones."""
+"""Makes a program exit with a failure, which an exit hook in Python cannot do without skipping the later ones."""
 
 from posix.unistd cimport _exit
 
