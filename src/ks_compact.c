@@ -71,7 +71,8 @@ int64_t ks_rebuild_survey(const struct ks_compaction *c, struct ks_rebuild *batc
             batch->base_timestamp = timestamp;
         if (batch->kept == 0 || timestamp > batch->max_timestamp)
             batch->max_timestamp = timestamp;
-        if (wants_horizon && (record.value == NULL || ks_batch_has(batch->header, KS_CONTROL))) {
+        bool is_tombstone = record.key != NULL && record.value == NULL;
+        if (wants_horizon && (is_tombstone || ks_batch_has(batch->header, KS_CONTROL))) {
             batch->has_horizon = true;
             batch->base_timestamp = c->plan->rules.new_horizon;
         }

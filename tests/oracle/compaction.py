@@ -44,7 +44,11 @@ def compact(log: list[OracleBatch], rules: Rules, dirty_offset: int, end_offset:
             elif batch.attributes & CONTROL:
                 expires = not log[0].base_offset < dirty_offset <= record.offset and batch.producer_id not in has_data
                 has_data.discard(batch.producer_id)
-            elif record.key is None or record.offset < rules.log_start_offset or last.get(record.key) != record.offset:
+            elif record.offset < rules.log_start_offset or is_aborted(batch, rules):
+                continue
+            elif record.key is None:
+                expires = False
+            elif last.get(record.key) != record.offset:
                 continue
             else:
                 expires = record.value is None
