@@ -130,5 +130,8 @@ def table_of(records: Iterable[tuple[bytes, bytes | None]]) -> Table:
 
 def offsets_in(content: bytes) -> list[int]:
     """The offsets of the records in a `.log` file with any suffix, without transaction markers."""
-    batches = iter_batches(content, allow_partial_tail=True)
+    size = 0
+    while length := int.from_bytes(content[size + 8 : size + 12]):  # A flushed segment may end with zeros.
+        size += 12 + length
+    batches = iter_batches(content[:size], allow_partial_tail=True)
     return [record.offset for batch in batches if not batch.is_control for record in batch.records()]

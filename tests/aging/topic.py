@@ -92,6 +92,8 @@ class Topic:
     def _end(self, producer_id: int, *, commit: bool) -> None:
         data, append = marker(producer_id, commit=commit, timestamp=self.now_ms), self.log._partition.append_as_leader
         self.owner.do(lambda: append(data, 0, len(data), required_acks=1, now_ms=self.now_ms, origin=COORDINATOR))
+        if self.log._config.flush_messages == 1:
+            self.log.flush()
         self.model.end_transaction(producer_id, self.now_ms, commit=commit)
 
     def delete_some(self) -> None:

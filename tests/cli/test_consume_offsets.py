@@ -99,8 +99,8 @@ def test_group_advances_within_a_batch_behind_a_slow_reader(kstore_broker, comma
         process.kill()
 
 
-def test_share_consumer_says_what_a_full_output_costs(command):
+def test_share_consumer_fails_if_its_output_is_full(command):
     command[command.index("--group")] = "--share-group"
     with open("/dev/full", "w") as full:
         done = subprocess.run([*command, "--from-beginning"], stdout=full, stderr=-1, text=True, timeout=60)
-    assert (done.returncode, "count as failed deliveries" in done.stderr) == (1, True)
+    assert (done.returncode, "No space left" in done.stderr) == (1, True)

@@ -27,7 +27,7 @@ CLEAN, SPARE, TORN, DAMAGED = EndState
 
 def write(path, flushed=RECORDS, *, is_closed=True, **options):
     """A copy of an open log is what a kill leaves."""
-    with kstore.Log.open(source := path.with_name("source"), background=False, **options) as log:
+    with kstore.Log.open(source := path.with_name("source"), background=False, durable=False, **options) as log:
         for number in range(1, RECORDS + 1):
             log.append(b"x" * 1000)
             if number == flushed:
@@ -214,13 +214,13 @@ def test_repair_resolves_a_lost_segment(tmp_path, caplog, monkeypatch, lost, is_
     assert read(path, caplog, by_cursor, readonly=True) == Seen(records)
 
 
-def test_readers_warn_and_continue_if_the_history_is_unknown(tmp_path, caplog, capsys):
+def test_cursor_stops_at_a_gap_even_if_the_history_is_unknown(tmp_path, caplog, capsys):
     remove(write(path := tmp_path / "data", segment_bytes=5500)[1])
     (path / "log-0" / RECOVERIES_FILE).unlink()
     assert statuses(path) == {"verify": 1, "dump": 0, "repair": 1, "backup": 1}
     assert "offsets 5 to 9 are missing" in capsys.readouterr().err
-    assert read(path, caplog, by_cursor, readonly=True) == Seen(15, "WARNING")
-    assert read(path, caplog, by_cursor) == Seen(15, "WARNING")
+    assert read(path, caplog, by_cursor, readonly=True) == Seen(5, "CursorError")
+    assert read(path, caplog, by_cursor) == Seen(5, "CursorError")
 
 
 @pytest.fixture
@@ -250,12 +250,12 @@ def test_interrupted_compaction_of_another_release_only_causes_a_warning(interru
     assert read(interrupted, caplog, by_cursor, readonly=True) == Seen(18, "WARNING")
 
 
-@pytest.mark.parametrize("lost", [1, 2])
-def test_segment_that_is_lost_above_the_compacted_part_is_reported(interrupted, caplog, lost):
+@pytest.mark.parametrize(("lost", "seen"), [(1, Seen(13, "WARNING")), (2, Seen(8, "CursorError"))])
+def test_segment_that_is_lost_above_the_compacted_part_is_reported(interrupted, caplog, lost, seen):
     with kstore.Log.open(interrupted, cleanup_policy="compact", background=False):
         (interrupted / "cleaner-offset-checkpoint").write_text("0\n1\nlog 0 5\n")
         remove(sorted(interrupted.glob("log-0/*.log"))[lost])
-        assert read(interrupted, caplog, by_cursor, readonly=True) == Seen(13, "WARNING")
+        assert read(interrupted, caplog, by_cursor, readonly=True) == seen
 
 
 def test_truncation_lowers_the_offset_below_which_gaps_are_legitimate(interrupted):

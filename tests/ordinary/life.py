@@ -19,7 +19,8 @@ from tests.ordinary.program import CURSOR, QUEUE, TOPIC, Program, Warnings, cont
 
 # The manual announces these warnings for the steps below. Every other one fails the check.
 EXPECTED = re.compile(
-    "compaction waits for an unfinished or failed job|finished records are kept|this cursor has never committed"
+    "compaction waits for an unfinished, delayed or failed job"
+    "|finished records are kept|this cursor has never committed"
     "|lets a power cut lose"
 )
 # A single log may become a shared one and a store, and a broker may serve a store.

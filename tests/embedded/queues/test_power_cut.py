@@ -76,7 +76,15 @@ def test_worker_and_monitor_that_have_opened_before_the_recovery(tmp_path):
             assert (monitor.counts().waiting, drain(queue)) == (8, list(range(4, 12)))
 
 
-@pytest.mark.parametrize("kind", ["owned", "shared", "store"])
+def test_store_refuses_a_log_that_has_lost_flushed_records(tmp_path):
+    with Machine(tmp_path, "store") as machine:
+        fill(machine.log, 10)
+        machine.log.flush()
+        with pytest.raises(kstore.KafkaStorageError, match="offsets 9 to 9 are missing"):
+            machine.crash(9)
+
+
+@pytest.mark.parametrize("kind", ["owned", "shared"])
 def test_loss_of_records_that_are_flushed_and_in_no_checkpoint_is_an_error(tmp_path, kind):
     with Machine(tmp_path, kind) as machine:
         fill(machine.log, 10)

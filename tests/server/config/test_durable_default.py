@@ -58,8 +58,8 @@ def test_broker_in_a_program_flushes_if_it_has_a_directory(tmp_path, has_directo
         assert broker.log("t")._config.flush_messages == flush_messages
 
 
-def test_store_neither_flushes_nor_keeps_a_later_broker_from_flushing(tmp_path):
-    with kstore.LogStore.open(tmp_path) as store:
+def test_store_without_flushes_keeps_no_later_broker_from_flushing(tmp_path):
+    with kstore.LogStore.open(tmp_path, durable=False) as store:
         store.create("t")
         assert store.log("t")._config.flush_messages == LONG_MAX
     with kstore.Broker(tmp_path) as broker:

@@ -354,6 +354,7 @@ def test_changed_broker_defaults_count_at_the_next_election(tmp_path: Path) -> N
         durability = scene.controller.executor._durability
         assert await durability.guaranteed_copies(["orders"]) == {"orders": MIN_ISR_BY_REPLICAS}
         changed = [Property("min.insync.replicas", "2", "test"), Property("broker.id", "1", "test")]
+        changed.append(Property("log.dirs", str(tmp_path), "test"))
         scene.context.config = ServerConfig(changed)
         assert await durability.guaranteed_copies(["orders"]) == {"orders": 2}
         scene.context.config = ServerConfig([*changed, Property("unclean.leader.election.enable", "true", "test")])
