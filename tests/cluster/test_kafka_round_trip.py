@@ -144,8 +144,10 @@ def test_kafka_skips_the_damaged_end_that_kstore_set_aside(
     segment = kstore.log_directory / "letters-0" / "00000000000000000000.log"
     content = segment.read_bytes()
     segment.write_bytes(content[:-1])
+    # The broker would keep the partition offline if it knew that the record was flushed.
+    (kstore.log_directory / "recovery-point-offset-checkpoint").unlink()
 
-    again = start_kstore(kstore.log_directory)
+    again = start_kstore(kstore.log_directory, overrides=LIKE_KAFKA)
     assert read(tools, again, "letters", 1) == ["a"]
     again.stop()
     kept = list(segment.parent.glob("*.damaged"))

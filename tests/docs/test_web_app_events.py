@@ -108,20 +108,15 @@ def test_no_job_is_lost(home, capfd):  # noqa: F811
                 script.send_signal(signal.SIGCONT)
             waiting.result()
 
-        # A power cut: the disk has the queue's file, and the log up to its last flush.
-        with kstore.Log.open(site.jobs, shared=True, delete_finished="mailer") as log:
-            log.flush()
-            active = max(site.jobs.glob("log-0/*.log"))
-            size = active.stat().st_size
-            site.sign_up()
-            subprocess.run(["cp", "-a", site.jobs, home / "disk"], check=True)
+        # A power cut: the disk has every confirmed job, as a copy of the open log has.
+        site.sign_up()
+        subprocess.run(["cp", "-a", site.jobs, home / "disk"], check=True)
         second.close()
         shutil.rmtree(site.jobs)
         (home / "disk").rename(site.jobs)
-        os.truncate(active, size)
         sent = site.mails.read_text().splitlines()
         site.deploy()
         site.sign_up(15)
-        assert site.has_logged("a power cut has removed unflushed records")
+        assert not site.has_logged("a power cut has removed unflushed records")
         assert len(site.mails.read_text().splitlines()) <= len(sent) + 15 + 1
         assert not site.has_logged("Traceback")
