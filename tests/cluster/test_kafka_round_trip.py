@@ -2,6 +2,8 @@
 stop and after kill -9, with voters in the configuration file and in the log."""
 
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -34,6 +36,9 @@ def leave(broker: ServerProcess, how: str) -> None:
         broker.stop()
     else:
         broker.kill()
+        if isinstance(broker, KstoreServer):  # The manual's step, which replays the journal for Kafka.
+            repair = ["log", "repair", "--execute", broker.log_directory]
+            subprocess.run([Path(sys.executable).with_name("kstore"), *repair], check=True, timeout=60)
 
 
 def voters_in_the_log(controller_port: int) -> dict[str, str]:

@@ -151,7 +151,8 @@ def test_kafka_39_opens_the_directory_again_after_the_feature_is_lowered(start_k
     server = start_kstore(overrides=LIVE)
     with connect(server) as client:
         assert client.heartbeat("a", 0, **JOIN)[0] == client.heartbeat("a", -1)[0] == 0
-        update = UpdateFeaturesRequest.FeatureUpdateKey(feature="group.version", max_version_level=0, upgrade_type=2)
-        assert client.ask(UpdateFeaturesRequest(feature_updates=[update]), 1).error_code == 0
+        for feature in ("group.version", "transaction.version"):
+            update = UpdateFeaturesRequest.FeatureUpdateKey(feature=feature, max_version_level=0, upgrade_type=2)
+            assert client.ask(UpdateFeaturesRequest(feature_updates=[update]), 1).error_code == 0
     server.stop()
     assert start_kafka("3.9.1", server.log_directory).is_running
