@@ -1,4 +1,4 @@
-"""With default options, a write returns when its records are on the disk, and nobody reads them before."""
+"""With default options, a write returns when its records are on the disk, and no reader gets them earlier."""
 
 import asyncio
 import os

@@ -63,7 +63,7 @@ def read_settings(survey: Survey, kind: int, names: Iterable[str]) -> Iterator[D
 
 
 def read_broker_choices(survey: Survey) -> Settings:
-    """The keys that somebody has set on a broker, and the default number of replicas whatever its source.
+    """The explicit settings of a broker, and its default number of replicas even if that is built in.
 
     Only a broker's own description shows that, because a topic's calls `log.retention.hours` a default. It is
     empty without the permission to describe brokers.

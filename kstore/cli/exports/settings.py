@@ -27,7 +27,7 @@ INHERITED_KEYS = (
     "min.compaction.lag.ms",
     MIN_ISR,
 )
-# These keys of the old brokers are saved with the inherited settings, to show which values somebody has chosen.
+# An export saves these broker keys too, so that an import can tell explicit values from built-in defaults.
 CHOSEN_RETENTION, DEFAULT_REPLICAS = "log.retention.ms", "default.replication.factor"
 # The built-in defaults of Kafka and of kstore.
 BUILT_IN = {

@@ -81,7 +81,7 @@ class AbsentPartitions:
         )
 
     def _partition_count(self, topic: str) -> int | None:
-        """None if it is unknown, and 0 if no broker knows the topic. It is read anew, because a topic can grow."""
+        """The number of partitions: None if unknown, 0 for a missing topic. Not cached, because a topic can grow."""
         with suppress(KstoreError, OSError):
             if self._has_metadata:
                 known = read_image(os.path.join(self._root, str(METADATA_PARTITION))).topics.get(topic)

@@ -363,7 +363,7 @@ class ServerConfig:
         return name in self.broker or name in self.cluster or name in self.static
 
     def require_listeners_for(self, hosts: Iterable[str]) -> None:
-        """Raises ConfigError if nobody has chosen an address, and one of these `hosts` of the cluster is elsewhere."""
+        """Raises ConfigError if no listener is configured, and one of the cluster's `hosts` is another machine."""
         if not (self.has_safe_defaults and self.is_for_localhost) or self.value("advertised.listeners"):
             return
         for host in hosts:
