@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from kstore import __version__
 from kstore.errors import ConfigError, KstoreError
+from kstore.local_path import local_path
 from kstore.server.config.config_keys import durable_override, without_secrets
 from kstore.server.config.safe_defaults import SAFE_DEFAULTS
 from kstore.server.config.server_config import ServerConfig
@@ -44,7 +45,10 @@ def new_parser() -> argparse.ArgumentParser:
         "--from-environment", action="store_true", help="read KAFKA_* and CLUSTER_ID, as Kafka's container images do"
     )
     parser.add_argument(
-        "--data-dir", metavar="DIR", help="the directory for the logs, if you give no configuration file"
+        "--data-dir",
+        type=local_path,
+        metavar="DIR",
+        help="the directory for the logs, if you give no configuration file",
     )
     parser.add_argument(
         "--port",

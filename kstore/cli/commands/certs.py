@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import CommandError, UsageError
+from kstore.local_path import local_path
 
 if TYPE_CHECKING:
     from kstore.security.authority import Identity
@@ -51,7 +52,7 @@ def add_commands(commands: Commands) -> None:
     )
     parser.add_argument(
         "--dir",
-        type=Path,
+        type=lambda text: Path(local_path(text)),
         default=Path("certs"),
         help="the output directory; a CA that is already there is reused (default: certs)",
     )

@@ -11,6 +11,7 @@ from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.output import Column, print_table
 from kstore.cluster.access.users import MECHANISM_IDS, MECHANISMS
+from kstore.local_path import local_path
 from kstore.protocol.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from kstore.security.names import scram_name_mistake
 from kstore.security.scram_credential import MAX_ITERATIONS, MIN_ITERATIONS, SALT_BYTES, ScramCredential, salt_password
@@ -54,6 +55,7 @@ def add_commands(commands: Commands) -> None:
     offline = add.add_argument_group("without a running broker").add_mutually_exclusive_group()
     offline.add_argument(
         "--data-dir",
+        type=local_path,
         metavar="DIR",
         help="write to the directory of a standalone broker; a new directory gets node id 1",
     )

@@ -9,6 +9,7 @@ from kstore.cli.clients.options import add_connection
 from kstore.cli.terminal.arguments import Commands, add_command, integer
 from kstore.cli.terminal.errors import UsageError, reporting
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
+from kstore.local_path import local_path
 
 EXPORT_EXAMPLES = """
 kstore cluster export saved/ --records _schemas
@@ -33,7 +34,9 @@ def add_export(group: Commands) -> None:
         " in DIR/previous-export.\nRun it as a super user, because brokers hide what a user may not describe.",
         examples=EXPORT_EXAMPLES,
     )
-    parser.add_argument("directory", metavar="DIR", help="the directory of the export, which is created if necessary")
+    parser.add_argument(
+        "directory", type=local_path, metavar="DIR", help="the directory of the export, which is created if necessary"
+    )
     parser.add_argument(
         "--records",
         type=lambda text: text.replace(",", " ").split() or [text],
@@ -56,7 +59,9 @@ def add_import(group: Commands) -> None:
         " adds what is missing.",
         examples=IMPORT_EXAMPLES,
     )
-    parser.add_argument("directory", metavar="DIR", help="the directory of the export, which stays unchanged")
+    parser.add_argument(
+        "directory", type=local_path, metavar="DIR", help="the directory of the export, which stays unchanged"
+    )
     parser.add_argument(
         "--store",
         dest="url",

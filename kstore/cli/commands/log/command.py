@@ -12,6 +12,7 @@ from kstore.cli.terminal.places import parse_offset
 from kstore.cli.terminal.store_options import add_store_options, refuse_unused_store_options
 from kstore.cli.values.options import add_decoding
 from kstore.errors import KstoreError
+from kstore.local_path import local_path
 from kstore.model import LONG_MAX
 
 if TYPE_CHECKING:
@@ -173,10 +174,11 @@ def add_repair(group: Commands) -> None:
         ),
         examples=REPAIR_EXAMPLES,
     )
-    repair.add_argument("path", metavar="DIR", help="a log directory, or a partition's directory")
+    repair.add_argument("path", type=local_path, metavar="DIR", help="a log directory, or a partition's directory")
     repair.add_argument(
         "--from",
         dest="backup",
+        type=local_path,
         metavar="DIR",
         help="take the records from this backup, or from another replica's directory",
     )
@@ -232,6 +234,7 @@ def add_export(group: Commands) -> None:
     export.add_argument(
         "-o",
         "--output",
+        type=local_path,
         metavar="FILE",
         help="write to this file instead of standard output; its suffix chooses the format",
     )
@@ -255,7 +258,9 @@ def add_backup(group: Commands) -> None:
     backup.add_argument(
         "sources", nargs="+", metavar="SRC", help="a log directory; for a broker, name all of its directories"
     )
-    backup.add_argument("target", metavar="DST", help="a new or empty directory, or the previous backup")
+    backup.add_argument(
+        "target", type=local_path, metavar="DST", help="a new or empty directory, or the previous backup"
+    )
     backup.add_argument("--quiet", action="store_true", help="do not print the progress or the summary")
     add_json(backup)
 

@@ -9,6 +9,7 @@ from kstore.cli.clients.options import TopicOrClientConfig, add_connection, key_
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, UsageError, reporting
 from kstore.cli.terminal.store_options import add_store_options
+from kstore.local_path import local_path
 from kstore.units import without_units
 
 if TYPE_CHECKING:
@@ -172,7 +173,9 @@ def add_adopt(group: Commands) -> None:
     )
     source = parser.add_mutually_exclusive_group(required=True)
     source.add_argument("--server-config", metavar="FILE", help="the broker's server.properties")
-    source.add_argument("--data-dir", metavar="DIR", help="the directory of a broker that has no such file")
+    source.add_argument(
+        "--data-dir", type=local_path, metavar="DIR", help="the directory of a broker that has no such file"
+    )
     parser.add_argument(
         "--override", action="append", default=[], metavar="KEY=VALUE", help="set a broker key; repeatable"
     )
