@@ -41,6 +41,7 @@ BENCHMARKS = {
     "console": Benchmark("tools.console", "the console with 10,000 partitions, and with a million Avro records"),
     "export": Benchmark("tools.export", "`cluster export` and `cluster import` with 200 and 2,000 topics and groups"),
     "commands": Benchmark("tools.commands", "`kstore produce` and `consume` beside an earlier release (3 minutes)"),
+    "forward": Benchmark("tools.forward", "`kstore forward` on loopback, on a slow link and while idle (2 minutes)"),
     "release": Benchmark("library.library_releases", "the library beside an earlier release"),
     "idle-workers": Benchmark("library.idle_workers", "the CPU time and the wake-up of idle asyncio workers"),
     "fixtures": Benchmark("tools.fixtures", "the start of the test fixtures"),

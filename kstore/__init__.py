@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from kstore.embedded.backups.backup import BackupResult, backup
     from kstore.embedded.batch import Batch, Pending
     from kstore.embedded.broker import Broker
+    from kstore.embedded.forwarding.forward import forward
     from kstore.embedded.log import Log
     from kstore.embedded.message import Message
     from kstore.embedded.queues.counting import DelayedJob, QueueCounts
@@ -62,6 +63,7 @@ if TYPE_CHECKING:
         CursorError,
         DirectoryInUseError,
         ForkedError,
+        ForwardError,
         InvalidConfigError,
         JobLostError,
         KafkaError,
@@ -104,6 +106,7 @@ __all__ = [
     "FailedJob",
     "Finding",
     "ForkedError",
+    "ForwardError",
     "InvalidConfigError",
     "Job",
     "JobLostError",
@@ -134,6 +137,7 @@ __all__ = [
     "TopicAlreadyExistsError",
     "UnknownTopicOrPartitionError",
     "backup",
+    "forward",
     "verify",
 ]
 
@@ -171,6 +175,7 @@ _MODULES = {
     "SharedLog": "kstore.embedded.shared.log",
     "Table": "kstore.embedded.reading.views.table",
     "backup": "kstore.embedded.backups.backup",
+    "forward": "kstore.embedded.forwarding.forward",
     "verify": "kstore.embedded.verifying.verify",
 }
 

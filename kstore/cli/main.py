@@ -6,7 +6,7 @@ import sys
 from collections.abc import Sequence
 
 from kstore.cli.clients.completers import complete_if_asked
-from kstore.cli.commands import acls, certs, completion, groups, quotas, users
+from kstore.cli.commands import acls, certs, completion, forward, groups, quotas, users
 from kstore.cli.commands.cluster import command as cluster
 from kstore.cli.commands.consume import command as consume
 from kstore.cli.commands.log import command as log
@@ -31,6 +31,7 @@ GROUPS = (
     topics,
     produce,
     consume,
+    forward,
     groups,
     transactions,
     cluster,

@@ -145,6 +145,9 @@ class NoSuchRecordError(OffsetOutOfRangeError, IndexError):
 class CursorError(KstoreError):
     """A cursor cannot continue without skipping records, or its file is damaged. The message says how to reset it."""
 
+    # For a forwarder, which has another way on: the message without its advice, and the offset at which to continue.
+    _obstacle: tuple[str, int] | None = None
+
 
 class QueueError(KstoreError):
     """A queue cannot continue without skipping jobs, or its file is not a queue file. The message says what to do."""
@@ -152,6 +155,10 @@ class QueueError(KstoreError):
 
 class BackupError(KstoreError):
     """A backup was refused or has failed, and the message says why. The previous backup is unchanged."""
+
+
+class ForwardError(KstoreError):
+    """A forwarder has stopped, for example because it would skip or repeat records. The message says what to do."""
 
 
 class JobLostError(KstoreError):

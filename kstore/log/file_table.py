@@ -47,6 +47,7 @@ TIERED_FILE = ".kstore_tiered"
 TRUNCATION_MARK = ".kstore_truncated"
 REINDEX_FILE = ".kstore_reindex"
 RECOVERIES_FILE = ".kstore_recoveries"
+LOG_ID_FILE = ".kstore_id"
 
 # File managers leave these in the folders that they show. macOS also stores the attributes of NAME in `._NAME`.
 DESKTOP_FILES = (".DS_Store", ".directory", "Thumbs.db", "desktop.ini")
@@ -246,6 +247,12 @@ FILES = {
             "in a log of the library, the end offset at the last flush, and after each crash and truncation",
             "a [queue](../library/failures.md#queues-and-cursors-after-a-power-cut) or cursor may need a reset"
             " after a power cut",
+        ),
+        KnownFile(
+            LOG_ID_FILE,
+            "in a single log, the id by which [a forwarder](../growing.md#from-a-gateway-to-a-centre) recognizes it",
+            "the forwarder may take the log for a new one, and ask for a reset",
+            is_copied=True,
         ),
         KnownFile(".kstore_settled", "empty; release 0.3.0 wrote it for compacted replicas", "no effect"),
     ),

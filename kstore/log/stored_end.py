@@ -4,6 +4,7 @@ The bytes before that end do not change any more. Zeros and a torn append lie be
 that the reader finds it.
 """
 
+import errno
 import os
 import time
 from contextlib import suppress
@@ -25,7 +26,7 @@ from kstore.log.segment.end_verdict import EndState, EndVerdict, Writer, flushed
 from kstore.log.segment.segment_reader import BatchPosition
 from kstore.log.segment.torn_writes import Rest, start_of_zeros
 from kstore.log.storage.cached_file import stored_offset
-from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, offset_of
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, DiskDirectory, offset_of
 
 # Most searches meet zeros within the smaller chunk.
 CHUNK_BYTES, LARGE_CHUNK_BYTES = 16 * 1024, 1024 * 1024
@@ -79,6 +80,27 @@ def has_log_dir_files(path: str) -> bool:
 def stored_flushed_offset(directory: str, writer: Writer) -> int:
     """Raises OSError."""
     return flushed_offset_of(directory, max(stored_offset(directory, RECOVERY_POINT_CHECKPOINT), 0), writer)
+
+
+def sync_tail(path: str, end_offset: int, durable_offset: int = 0) -> int:
+    """Makes a log durable up to `end_offset`, which it returns. It is so below `durable_offset`. Raises OSError."""
+    if (writer := writer_of(os.path.dirname(path))) is Writer.CLOSED:
+        return end_offset
+    directory, durable_offset = DiskDirectory(path), max(durable_offset, stored_flushed_offset(path, writer))
+    if durable_offset >= end_offset:
+        return end_offset
+    try:
+        names = sorted((name for name in os.listdir(path) if name.endswith(LOG_SUFFIX)), reverse=True)
+        for name in names:
+            directory.sync_file(name)
+            if offset_of(name) < durable_offset:
+                break
+        if names and offset_of(names[0]) >= durable_offset:
+            directory.sync()
+    except OSError as error:
+        if error.errno not in (errno.EROFS, errno.EINVAL, errno.ENOENT):  # It is read-only, or was deleted.
+            raise
+    return end_offset
 
 
 def find_end(records: FileRecords, writer: Writer, position: int | None = None) -> End:

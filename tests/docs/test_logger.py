@@ -6,7 +6,6 @@ from contextlib import ExitStack
 from itertools import count
 
 import pytest
-from confluent_kafka import KafkaError, KafkaException
 
 import kstore
 from examples import logger
@@ -29,7 +28,7 @@ def cut_power(log, lost):
 @pytest.mark.parametrize(
     "file_system",
     [
-        None,
+        pytest.param(None, marks=pytest.mark.extended),
         slow("tmpfs"),
         *(pytest.param(*each.values, marks=[*each.marks, pytest.mark.slow]) for each in REAL_FILE_SYSTEMS),
     ],
@@ -39,6 +38,9 @@ def test_logger_forwards_each_stored_reading_without_help(tmp_path, caplog, file
         is_stored = logger.store(log, reading := [next(numbers), "x" * 500])
         stored.extend(reading[:1] * is_stored)
         return is_stored
+
+    def forward(bootstrap_servers, **options):
+        return kstore.forward(log, logger.TOPIC, bootstrap_servers, cursor="uplink", exit_at_end=True, **options)
 
     fills_disk = file_system is not None
     if fills_disk and (reason := why_no_small_disk()):
@@ -50,36 +52,20 @@ def test_logger_forwards_each_stored_reading_without_help(tmp_path, caplog, file
         path = disk / "readings"
         absent = stack.enter_context(socket.socket())
         absent.bind(("127.0.0.1", 0))
-        with logger.open_log(path) as (log, cursor):
+        with logger.open_log(path) as log:
+            with pytest.raises(kstore.ForwardError, match="refused"):
+                forward(f"127.0.0.1:{absent.getsockname()[1]}", timeout_s=0.05)
             while store() and (fills_disk or len(stored) < 10):
                 pass
-            assert logger.forward(cursor, logger.connect(f"127.0.0.1:{absent.getsockname()[1]}", 50)) == 0
         broker = stack.enter_context(kstore.Broker())
-        broker.create(logger.TOPIC)
-        producer = logger.connect(broker.bootstrap_servers, 120_000)
         for lost in (3, 0, 5, None):
-            with ExitStack() as life:
-                log, cursor = life.enter_context(logger.open_log(path))
-                while logger.forward(cursor, producer):
-                    pass
+            with logger.open_log(path) as log:
+                forward(broker.bootstrap_servers)
                 for _ in range(5):
                     wait_for(store)
-                assert logger.forward(cursor, producer) == 5
+                assert forward(broker.bootstrap_servers) == 5
                 if lost is not None:
                     log._deletes_at_close = False
                     cut_power(log, lost)
         assert [record.json()[0] for record in broker.log(logger.TOPIC)] == stored
     assert fills_disk or kstore.Log.open(path, readonly=True).start_offset == log._partition.log.log_end_offset
-
-
-def test_reading_that_the_producer_refuses_stays_stored(tmp_path):
-    class RefusingProducer:
-        def produce(self, *_arguments, **_options):
-            raise KafkaException(KafkaError(KafkaError._UNKNOWN_TOPIC))
-
-        def flush(self):
-            pass
-
-    with logger.open_log(tmp_path) as (log, cursor):
-        logger.store(log, "reading")
-        assert (logger.forward(cursor, RefusingProducer()), cursor.offset) == (0, 0)

@@ -112,6 +112,10 @@ class Connection:
             **self._client_options,
         }
 
+    def own_options(self) -> ClientConfig:
+        """The options of librdkafka that the user has given."""
+        return dict(self._client_options)
+
     def own_option(self, *names: str) -> str | None:
         """The value that the user has given to an option of librdkafka, which may have several names."""
         return next((self._client_options[name] for name in names if name in self._client_options), None)

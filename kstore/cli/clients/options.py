@@ -28,7 +28,8 @@ def add_connection(
     *,
     client_options: bool = True,
     outlasts_failover: bool = False,
-    timeout: float = DEFAULT_TIMEOUT,
+    timeout: float | None = DEFAULT_TIMEOUT,
+    timeout_help: str | None = None,
 ) -> None:
     """Adds the options for the connection. `client_options` adds -X for commands that use librdkafka.
 
@@ -50,7 +51,8 @@ def add_connection(
         type=seconds,
         default=timeout,
         metavar="S",
-        help=f"seconds to wait for a broker (default: {timeout:g})"
+        help=timeout_help
+        or f"seconds to wait for a broker (default: {timeout:g})"
         + (" and for a new leader (default: 60)" if outlasts_failover else ""),
         action=BothTimeouts if outlasts_failover else "store",
     )

@@ -30,6 +30,7 @@ from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.file_table import (
     CLEANER_NOTES_FILE,
     CLEANER_OFFSET_CHECKPOINT,
+    LOG_ID_FILE,
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
     RECOVERY_POINT_CHECKPOINT,
@@ -37,6 +38,7 @@ from kstore.log.file_table import (
     names_in_backup,
 )
 from kstore.log.journal.readers import unreplayed
+from kstore.log.log_id import read_log_id
 from kstore.log.partition.gaps import lost_segments
 from kstore.log.segment.end_verdict import flushed_offset_of
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_file, read_offsets
@@ -216,6 +218,8 @@ def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
         log.pins = [pin for pin in found if log.end_offset is None or pin.base_offset <= log.end_offset]
         # The first producer snapshot knows the producers whose records are deleted.
         log.small_files |= _read_files(log.path, [*PARTITION_FILES, file_name(base_offset, SNAPSHOT_SUFFIX)])
+        if PARTITION_METADATA not in log.small_files and (log_id := read_log_id(log.path)):
+            log.small_files[LOG_ID_FILE] = f"{log_id}\n".encode()
         # The times in the cleaner's notes may be newer than the pinned files, so only its offset is kept.
         clean_offset = read_notes(DiskDirectory(log.path)).clean_offset
         if clean_offset >= 0:

@@ -7,7 +7,7 @@ from weakref import ref
 
 from kstore._native.batches.record import Record
 from kstore.embedded.reading.arguments import limit_of
-from kstore.embedded.reading.cursor_file import Commit, CursorFile, Place, place_after
+from kstore.embedded.reading.cursor_file import Commit, CursorFile, Place, blocked, place_after
 from kstore.embedded.reading.isolation import READ_COMMITTED, Isolation
 from kstore.embedded.reading.missed_tombstones import MissedTombstones
 from kstore.embedded.reading.places import (
@@ -242,9 +242,10 @@ class Cursor:
         gap = judge_stored_gap(log.path, missing[-1], is_compacted=log._is_compacted() or None)
         if gap in (Gap.LOST, Gap.UNEXPLAINED):
             seek = command_for(log, self.path, "seek", f"--to {missing.stop}")
-            raise CursorError(
-                f"the cursor {self.path} would skip records. {gap_warning(log.path, missing)}. To continue without"
-                f" them, call cursor.reset({missing.stop}), or run {seek}"
+            raise blocked(
+                f"the cursor {self.path} would skip records. {gap_warning(log.path, missing)}",
+                missing.stop,
+                f"To continue without them, call cursor.reset({missing.stop}), or run {seek}",
             )
 
     def _check_place(self) -> None:
@@ -269,10 +270,11 @@ class Cursor:
         elif (commit := self._file.read()) is not None:
             losses = losses_since(recoveries_of(log), commit.recovery_id, commit.place.offset)
             offset = max(offset, min((each.end_offset for each in losses), default=0))
-        return CursorError(
-            f"the cursor {self.path} has lost its place in {log._topic_partition}: {error}. Call cursor.reset() to"
-            f" continue at the start of the log. cursor.reset({offset}) skips no record that still exists, and neither"
-            f" does {command_for(log, self.path, 'seek', f'--to {offset}')}"
+        return blocked(
+            f"the cursor {self.path} has lost its place in {log._topic_partition}: {error}",
+            offset,
+            f"Call cursor.reset() to continue at the start of the log. cursor.reset({offset}) skips no record that"
+            f" still exists, and neither does {command_for(log, self.path, 'seek', f'--to {offset}')}",
         )
 
     # --- delivered records ---

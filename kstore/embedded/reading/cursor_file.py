@@ -36,6 +36,13 @@ class DamagedCursorError(CursorError):
     """Nothing of the file can be used."""
 
 
+def blocked(problem: str, offset: int, advice: str) -> CursorError:
+    """The error of a cursor that could continue at `offset`."""
+    error = CursorError(f"{problem}. {advice}")
+    error._obstacle = problem, offset
+    return error
+
+
 class Place(NamedTuple):
     """The next offset, and the last record or transaction marker before it (-1 if unknown). That record shows a later
     truncation, also when the log has grown again."""

@@ -8,9 +8,10 @@ reached that offset, it keeps it in a file beside its own, because earlier relea
 import os
 from contextlib import suppress
 
+from kstore.embedded.reading.cursor_file import blocked
 from kstore.embedded.reading.places import command_for, stored_at
 from kstore.embedded.reading.source import Source
-from kstore.errors import CursorError, NotCachedError
+from kstore.errors import NotCachedError
 from kstore.log.file_table import REMOVED_TOMBSTONE_FILE
 from kstore.log.storage.checkpoint_file import replace_file
 from kstore.log.storage.directory import KNOWN_SUFFIX
@@ -45,11 +46,13 @@ class MissedTombstones:
         if removed >= self._log._bounds()[1] or (record is not None and record.value is not None):
             return  # The offset is from before a truncation.
         seek = command_for(self._log, self._cursor_path, "seek", f"--to {offset}")
-        raise CursorError(
+        raise blocked(
             f"the cursor {self._cursor_path} has missed tombstones that compaction has removed, between the offsets"
-            f" {offset} and {removed}. If it fills a copy of the data, empty the copy and call cursor.reset(). To"
-            f" continue without the tombstones, call cursor.reset({offset}), or run {seek}. A larger"
-            " delete_retention_ms lets a cursor stay idle for longer"
+            f" {offset} and {removed}",
+            offset,
+            "If it fills a copy of the data, empty the copy and call cursor.reset(). To continue without the"
+            f" tombstones, call cursor.reset({offset}), or run {seek}. A larger delete_retention_ms lets a cursor stay"
+            " idle for longer",
         )
 
     def on_commit(self, offset: int, wait: bool) -> None:

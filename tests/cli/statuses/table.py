@@ -116,6 +116,12 @@ RECORDS = [
         prints='"offset":1999',
         cut_input=halved("input"),
     ),
+    asks(
+        "forward {data} orders -e",
+        "EndTxn",
+        changes=has_all_lines,
+        cut_input=Scene.damage,
+    ),
     asks("consume orders -e", "Fetch", prints=LINES[-1]),
     asks("consume orders -e --group new", "OffsetCommit", prints=LINES[-1], consumed=committed),
     asks(

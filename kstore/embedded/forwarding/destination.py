@@ -1,0 +1,298 @@
+"""One connection of a forwarder to its topic, from the initialization of the producer to its first error.
+
+Each forwarder has a compacted topic for its position, named like its transactional id. With a shared one, it would have
+to read the positions of all others over its slow link, and to wait for their transactions.
+"""
+
+import logging
+from collections.abc import Mapping
+from contextlib import closing, suppress
+from typing import NamedTuple
+from zlib import crc32
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic, TopicMetadata
+
+from kstore._native.batches.record import Record
+from kstore.embedded.forwarding.clients import STEP_S, WAITING, AttemptFailedError, ClientConfig, Clients, SetupError
+from kstore.embedded.forwarding.origin import Portion
+from kstore.embedded.forwarding.position import Landmark, Position, checksum_of, parse_position
+from kstore.errors import ForwardError
+from kstore.rate_limited_logger import RateLimitedLogger
+
+_rarely = RateLimitedLogger(logging.getLogger(__name__), seconds=3600)
+
+POSITION_KEY = b"position"
+POSITION_SETTINGS = {
+    "cleanup.policy": "compact",
+    "segment.ms": str(4 * 3600 * 1000),
+    # The response then tells the destination's time, and a wrong clock of the source does no harm.
+    "message.timestamp.type": "LogAppendTime",
+}
+# The position is searched among so many offsets at the end of its topic, and then among so many times more.
+FIRST_SEARCH = 8
+MAX_BATCH_BYTES = 1_000_000
+# A batch can grow if the broker compresses it again.
+BATCH_SHARE = 0.9
+REFUSALS = (
+    "INVALID_RECORD",
+    "INVALID_TIMESTAMP",
+    "MSG_SIZE_TOO_LARGE",
+    "RECORD_LIST_TOO_LARGE",
+)
+PRODUCER_CONFIG: ClientConfig = {
+    # Every client reads gzip, while some need a library for zstd.
+    "compression.type": "gzip",
+    "partitioner": "murmur2_random",
+    "linger.ms": 20,
+    # The broker decides which records are too large.
+    "message.max.bytes": 100_000_000,
+}
+
+
+class RefusedError(Exception):
+    """The destination does not take one of the records, and the transaction is not committed."""
+
+
+class LossError(Exception):
+    """The destination has lost a record that it had acknowledged."""
+
+
+class Rules(NamedTuple):
+    """What the forwarder has to know of its topic."""
+
+    partitions: int
+    batch_bytes: int
+    # The age at which a record is deleted, by its own timestamp. -1 without such a limit.
+    retention_ms: int
+
+
+class Destination:
+    """Its methods raise as those of `Clients`."""
+
+    def __init__(self, clients: Clients, topic: str, transactional_id: str) -> None:
+        self._clients = clients
+        self._topic = topic
+        self._position_topic = transactional_id
+        self._producer: Producer | None = None
+        self._is_in_transaction = False
+        # Its callbacks fill these with the last acknowledged record by topic and partition, and with the errors.
+        self._delivered: dict[tuple[str | None, int | None], Message] = {}
+        self._failures: list[KafkaError] = []
+
+    def open(self, transaction_timeout_s: float) -> None:
+        """Ends the transaction that an earlier producer has left open, and fences that producer."""
+        self.timeout_s = transaction_timeout_s
+        self._rules = self._prepare_topics()
+        delivered, failures = self._delivered, self._failures
+
+        def on_delivery(error: KafkaError | None, message: Message) -> None:
+            if error is None:
+                delivered[message.topic(), message.partition()] = message
+            else:
+                failures.append(error)
+
+        config = {
+            **PRODUCER_CONFIG,
+            "transactional.id": self._position_topic,
+            "transaction.timeout.ms": round(1000 * transaction_timeout_s),
+            "batch.size": self._rules.batch_bytes,
+            "on_delivery": on_delivery,
+        }
+        producer = self._producer = self._clients.producer(config)
+        self._clients.wait(producer, producer.init_transactions)
+        for topic in (self._topic, self._position_topic):  # Otherwise the first record waits for a timer.
+            self._clients.ask(producer.list_topics, topic)
+        producer.poll(0)
+        self._clients.forget_errors()
+
+    def is_disturbed(self) -> bool:
+        """True if a connection has failed. Only a new producer fences a request that may still be on its way."""
+        assert self._producer is not None
+        with suppress(KafkaException):
+            self._producer.poll(0)
+            return self._clients.has_errors
+        return True
+
+    def close(self) -> None:
+        """An open transaction would hold back the readers of the topic until its timeout."""
+        producer, self._producer = self._producer, None
+        if producer is not None and self._is_in_transaction:
+            with suppress(KafkaException):
+                producer.abort_transaction(4 * STEP_S)
+
+    # --- the topics ---
+
+    def _prepare_topics(self) -> Rules:
+        admin = self._clients.admin()
+        own = self._settings_of(admin, self._position_topic)
+        found = self._find_topic(admin)
+        if (settings := self._settings_of(admin, self._topic)) is None:
+            raise AttemptFailedError(f"the topic {self._topic} is not ready")
+        if own is None:
+            new = NewTopic(self._position_topic, 1, len(found.partitions[0].replicas), config=POSITION_SETTINGS)
+            if error := self._clients.error_of(admin, admin.create_topics([new])[self._position_topic]):
+                raise self._clients.explained(error)
+        elif (policy := own["cleanup.policy"]) != "compact":
+            raise ForwardError(
+                f"the topic {self._position_topic} has cleanup.policy={policy}, which would delete the forwarder's"
+                " position: set it to compact"
+            )
+        limit = min(int(settings[key]) for key in ("max.message.bytes", "segment.bytes") if key in settings)
+        expires = "delete" in settings["cleanup.policy"] and settings["message.timestamp.type"] == "CreateTime"
+        batch_bytes = max(1, min(int(BATCH_SHARE * limit), MAX_BATCH_BYTES))
+        return Rules(len(found.partitions), batch_bytes, int(settings["retention.ms"]) if expires else -1)
+
+    def _find_topic(self, admin: AdminClient) -> TopicMetadata:
+        """The request creates the topic if the broker does that for producers."""
+        for _ in range(5):
+            topic = self._clients.ask(admin.list_topics, self._topic).topics[self._topic]
+            if topic.error is None and topic.partitions:
+                return topic
+            self._clients.pause()
+        if topic.error is not None and topic.error.name() == "UNKNOWN_TOPIC_OR_PART":
+            raise SetupError("there is no such topic: create it with `kstore topics create`")
+        raise self._clients.explained(topic.error or KafkaError(KafkaError.LEADER_NOT_AVAILABLE))
+
+    def _settings_of(self, admin: AdminClient, topic: str) -> Mapping[str, str] | None:
+        """None if the topic does not exist."""
+        (future,) = admin.describe_configs([ConfigResource("topic", topic)]).values()
+        if (error := self._clients.error_of(admin, future)) is None:
+            return {key: entry.value for key, entry in future.result().items()}
+        if error.name() == "UNKNOWN_TOPIC_OR_PART":
+            return None
+        if error.name() == "TOPIC_AUTHORIZATION_FAILED":
+            raise ForwardError(f"the forwarder needs the permissions Read, Write and DescribeConfigs on {topic}")
+        raise self._clients.explained(error)
+
+    # --- the position ---
+
+    def read_position(self) -> Position | None:
+        """None before the first transaction. Raises LossError."""
+        with (
+            closing(self._clients.consumer("read_uncommitted")) as everything,
+            closing(self._clients.consumer("read_committed")) as committed,
+        ):
+            offsets = self._offsets_of(everything, self._position_topic, 0)
+            if (content := self._last_committed(committed, offsets)) is None:
+                return None
+            try:
+                position = parse_position(content)
+            except ValueError as error:
+                raise ForwardError(f"the last record of {self._position_topic} is not a position: {error}") from None
+            for landmark in position.landmarks:
+                self._check_landmark(everything, landmark)
+            return position
+
+    def _offsets_of(self, consumer: Consumer, topic: str, partition: int) -> range:
+        return range(*self._clients.ask(consumer.get_watermark_offsets, TopicPartition(topic, partition)))
+
+    def _last_committed(self, consumer: Consumer, offsets: range) -> bytes | None:
+        count, found = FIRST_SEARCH, None
+        self._offsets_of(consumer, self._position_topic, 0)  # Otherwise its first fetch waits for a timer.
+        while offsets:
+            consumer.assign([TopicPartition(self._position_topic, 0, offsets[-count:].start)])
+            while (message := self._next_message(consumer)).error() is None:
+                found = message.value() or b""
+            if (message.offset() or 0) < offsets.stop:
+                raise AttemptFailedError(
+                    f"{self._position_topic} has an open transaction of another forwarder, or one that hangs"
+                )
+            if found is not None or count >= len(offsets):
+                break
+            count *= FIRST_SEARCH
+        return found
+
+    def _check_landmark(self, consumer: Consumer, landmark: Landmark) -> None:
+        """Retention and compaction may have removed the record, but nothing else may have taken its offset."""
+        partition, offset, checksum = landmark
+        offsets = self._offsets_of(consumer, self._topic, partition) if partition < self._rules.partitions else range(0)
+        is_lost = offset >= offsets.stop
+        if offset in offsets:
+            consumer.assign([TopicPartition(self._topic, partition, offset)])
+            message = self._next_message(consumer)
+            consumer.unassign()
+            is_present = message.error() is None and message.offset() == offset
+            is_lost = is_present and checksum_of(message.key(), message.value()) != checksum
+        if is_lost:
+            raise LossError(f"{self._topic}-{partition} no longer has the record that it got at offset {offset}")
+
+    def _next_message(self, consumer: Consumer) -> Message:
+        """A record, or the end of the partition."""
+        while True:
+            self._clients.check()
+            if (message := consumer.poll(STEP_S)) is None:
+                continue
+            if (error := message.error()) is None or error.name() == "_PARTITION_EOF":
+                return message
+            if error.name() not in (*WAITING, "GROUP_AUTHORIZATION_FAILED"):  # It does not use its group.
+                raise self._clients.explained(error)
+
+    # --- transactions ---
+
+    def send(self, portion: Portion, position: Position) -> Position:
+        """Commits the records with the position after them, which it returns. Raises RefusedError, LossError."""
+        producer = self._producer
+        assert producer is not None
+        self._delivered.clear()
+        self._clients.allow(self.timeout_s)
+        try:
+            producer.begin_transaction()
+            self._is_in_transaction = True
+            self._produce(producer, portion.records)
+            self._flush(producer)
+            position = position.moved(portion.place, self._landmarks_after(position))
+            producer.produce(self._position_topic, position.encode(), POSITION_KEY, 0)
+            self._flush(producer)
+        except KafkaException as error:
+            raise self._explained(error.args[0]) from None
+        self._check_age(portion.records, now_ms=self._delivered[self._position_topic, 0].timestamp()[1])
+        self._clients.wait(producer, producer.commit_transaction)
+        self._is_in_transaction = False
+        return position
+
+    def _produce(self, producer: Producer, records: list[Record]) -> None:
+        """Records without a key share one partition, so that they keep their order too."""
+        produce, topic = producer.produce, self._topic
+        keyless = crc32(self._position_topic.encode()) % self._rules.partitions
+        for record in records:
+            key, timestamp, headers = record.key, record.timestamp, record.headers
+            if timestamp == 0:
+                timestamp = 1
+                _rarely.log(topic, logging.WARNING, "%s: the timestamp 0 becomes 1, as librdkafka cannot send 0", topic)
+            if headers and any("\0" in name for name, _ in headers):
+                raise RefusedError("librdkafka cannot send a header whose name contains a NUL")
+            produce(topic, record.value, key, keyless if key is None else -1, None, None, timestamp, list(headers))
+
+    def _flush(self, producer: Producer) -> None:
+        while producer.flush(STEP_S) and not self._failures:
+            self._clients.check()
+        if self._failures:
+            # After the first error the client drops all other records, with errors of its own.
+            raise self._explained(min(self._failures, key=lambda error: error.name().startswith("_")))
+
+    def _explained(self, error: KafkaError) -> Exception:
+        error = next((each for each in self._failures if each.name() in REFUSALS), error)
+        return RefusedError(error.str()) if error.name() in REFUSALS else self._clients.explained(error)
+
+    def _landmarks_after(self, position: Position) -> list[Landmark]:
+        """The client knows no offset for some records that it had to send twice."""
+        found = [
+            Landmark(partition or 0, offset, checksum_of(message.key(), message.value()))
+            for (_, partition), message in self._delivered.items()
+            if (offset := message.offset()) is not None and offset >= 0
+        ]
+        earlier = {each.partition: each.offset for each in position.landmarks}
+        for partition, offset, _ in found:
+            if offset <= earlier.get(partition, -1):
+                raise LossError(f"{self._topic}-{partition} has given offset {offset} to a second record")
+        return found
+
+    def _check_age(self, records: list[Record], now_ms: int) -> None:
+        if (retention_ms := self._rules.retention_ms) >= 0:
+            oldest_ms = min((each.timestamp for each in records if each.timestamp >= 0), default=now_ms)
+            if oldest_ms < now_ms - retention_ms:
+                raise RefusedError(
+                    f"its timestamp {oldest_ms} is older than the topic's retention.ms={retention_ms}, so it would be"
+                    " deleted at once"
+                )

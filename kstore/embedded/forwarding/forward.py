@@ -1,0 +1,82 @@
+"""`kstore.forward`: checks its arguments, and runs a forwarder."""
+
+import os
+import re
+import threading
+from collections.abc import Mapping
+from typing import Any
+
+from kstore.cluster.topic_names import validate_topic_name
+from kstore.embedded.forwarding.origin import Origin
+from kstore.embedded.paths.home import expand_home
+from kstore.embedded.reading.readable import READER_NAME, ReadableLog
+from kstore.errors import ConfigError, ForwardError, InvalidTopicError
+from kstore.extras import how_to_install
+from kstore.late_imports import load
+from kstore.times import Duration, seconds_of
+
+# A name has no dot, so that two forwarders never get the same transactional id.
+NAME = r"[A-Za-z0-9_-]{1,100}"
+
+
+def forward(
+    source: str | os.PathLike[str] | ReadableLog,
+    topic: str,
+    bootstrap_servers: str,
+    *,
+    name: str | None = None,
+    cursor: str | None = None,
+    config: Mapping[str, Any] | None = None,
+    exit_at_end: bool = False,
+    timeout_s: Duration | None = None,
+    stop: threading.Event | None = None,
+    reset_to: int | None = None,
+) -> int:
+    """Sends the records of a log to a topic of any Kafka broker, each one exactly once. It requires confluent-kafka.
+
+    `source` is a log or its directory, or a partition of a store or of a standalone broker. The call follows the log
+    until another thread sets `stop`, or with `exit_at_end` until the present records have arrived. It returns the
+    number of records that it has sent. It outlasts outages, unless nothing has succeeded for `timeout_s`.
+
+    `name` identifies the forwarder at the destination, and is by default the id of the log. `cursor` is the name of
+    its cursor in the log, by default `forward-TOPIC`. `config` has options of librdkafka, such as those for TLS and
+    the login. With `reset_to`, the call sends nothing, but moves the forwarder to that offset of the log.
+
+    Raises ForwardError if it cannot continue without skipping or repeating records, or if the destination refuses it.
+    Raises ConfigError for invalid arguments, and the errors of a read.
+    """
+    cursor = f"forward-{topic}" if cursor is None else cursor
+    _check_names(topic, name, cursor)
+    try:
+        load("confluent_kafka", "kstore.embedded.forwarding.forwarder")
+    except ImportError as error:
+        cure = how_to_install("cli", "confluent-kafka")
+        raise ForwardError(f"forwarding needs confluent-kafka ({error}): {cure}") from None
+    from kstore.embedded.forwarding.clients import client_config
+    from kstore.embedded.forwarding.forwarder import Forwarder, Route
+
+    settings = client_config(bootstrap_servers, config or {})
+    with Origin(source.path if isinstance(source, ReadableLog) else expand_home(source), cursor) as origin:
+        route = Route(settings, topic, _transactional_id(name or origin.log_id, topic))
+        forwarder = Forwarder(origin, route, stop or threading.Event(), seconds_of("timeout_s", timeout_s))
+        if reset_to is None:
+            forwarder.run(until=origin.end_offset if exit_at_end else None)
+        else:
+            forwarder.reset(reset_to)
+        return forwarder.sent
+
+
+def _transactional_id(name: str, topic: str) -> str:
+    return f"kstore-forward.{name}.{topic}"
+
+
+def _check_names(topic: str, name: str | None, cursor: str) -> None:
+    if name is not None and not re.fullmatch(NAME, name):
+        raise ConfigError(f"the name must have 1 to 100 of the characters A-Z a-z 0-9 _ -, not {name!r:.120}")
+    try:
+        validate_topic_name(topic)
+        validate_topic_name(_transactional_id(name or 16 * "0", topic))
+    except InvalidTopicError as error:
+        raise ConfigError(str(error)) from None
+    if not re.fullmatch(READER_NAME, cursor):
+        raise ConfigError(f"the cursor must have 1 to 200 of the characters A-Z a-z 0-9 . _ -, not {cursor!r:.250}")

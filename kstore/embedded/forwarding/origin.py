@@ -1,0 +1,190 @@
+"""The log that a forwarder reads, and the cursor that shows how much of it has arrived.
+
+The position at the destination decides where the forwarder continues. The cursor follows it, and is never ahead of it.
+"""
+
+import os
+from contextlib import ExitStack
+from typing import NamedTuple
+
+from kstore._native.batches.record import Record
+from kstore.cluster.metadata_log.metadata_load import read_image
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.embedded.forwarding.position import Position
+from kstore.embedded.process.locks import try_flock
+from kstore.embedded.reading.cursor import Cursor
+from kstore.embedded.reading.cursor_file import Place
+from kstore.embedded.reading.places import check_place, place_at
+from kstore.embedded.readonly.log import ReadonlyLog, open_readonly
+from kstore.errors import CursorError, ForwardError, KstoreError, OffsetOutOfRangeError
+from kstore.log.dirs.contents import has_partition
+from kstore.log.dirs.meta_properties import read_meta_properties
+from kstore.log.file_table import STAMP_FILE
+from kstore.log.log_id import keep_log_id, read_log_id
+from kstore.log.stored_end import sync_tail
+
+# The size of a record without its key, value and headers.
+RECORD_BYTES = 10
+
+
+class Portion(NamedTuple):
+    """The records of one transaction, and the place after them."""
+
+    records: list[Record]
+    place: Place
+    size: int
+    # True if a limit has ended it, and not the end of the log.
+    is_full: bool
+
+
+def way_on(offset: int, effect: str) -> str:
+    return f"To {effect}, forward once with --reset-to {offset} (in a program: reset_to={offset})"
+
+
+class _ExactCursor(Cursor):
+    def _pass_markers(self, place: Place, wait: bool) -> Place:
+        """Passing them would take the cursor ahead of the destination."""
+        return place
+
+
+class Origin(ExitStack):
+    """Its methods raise KstoreError and OSError."""
+
+    def __init__(self, path: str, cursor: str) -> None:
+        super().__init__()
+        with ExitStack() as stack:
+            self._log = log = stack.enter_context(open_readonly(path))
+            _refuse_replica(log)
+            self._cursor = _ExactCursor(log, log._reader_file("cursor", None, f"{log.path}/{cursor}.cursor"))._open()
+            if not try_flock(stack.enter_context(open(self._cursor.path, "rb")).fileno()):
+                raise ForwardError(f"another forwarder is using the cursor {self._cursor.path}")
+            self.path, self.log_id = log.path, keep_log_id(log.path)
+            self.push(stack.pop_all())
+        self._flushed_offset = 0
+
+    @property
+    def offset(self) -> int:
+        return self._cursor.offset
+
+    @property
+    def start_offset(self) -> int:
+        return self._log.start_offset
+
+    @property
+    def end_offset(self) -> int:
+        return self._log.end_offset
+
+    def place_at(self, offset: int) -> Place:
+        start_offset, end_offset = self._log._bounds()
+        if not start_offset <= offset <= end_offset:
+            raise ForwardError(f"cannot reset to {offset}: {self.path} has the offsets {start_offset} to {end_offset}")
+        sync_tail(self.path, end_offset)
+        return place_at(self._log, offset)
+
+    def begin(self) -> None:
+        """Stores the start of a new cursor, so that a deletion is noticed even before the first record has arrived."""
+        if self._cursor._file.read() is None:
+            try:
+                self._log._require_head()
+            except OffsetOutOfRangeError:
+                advice = way_on(self._log.start_offset, "send only the records on this disk")
+                raise ForwardError(f"the oldest records of {self.path} are in an archive. {advice}") from None
+            self._cursor.reset()
+
+    def resume(self, position: Position | None, destination: str) -> Position:
+        """Checks that the log continues at the destination's position, and moves the cursor there."""
+        self._check_identity()
+        own = self._cursor._committed().place
+        if position is None and own.record_offset < 0:
+            position = Position(self.log_id, own)
+        if position is None or (position.log_id == self.log_id and position.place.offset < own.offset):
+            known = 0 if position is None else position.place.offset
+            found = "has no position for it" if position is None else f"has it only up to offset {known}"
+            advice = way_on(max(known, self._log.start_offset), "send the rest again, as far as the log still has it")
+            raise ForwardError(
+                f"the cursor {self._cursor.path} is at offset {own.offset}, but {destination} {found}. The destination"
+                f" has lost records, or the cursor was moved or belongs to another destination or name. {advice}"
+            )
+        if position.log_id != self.log_id:
+            advice = way_on(self._safe_offset(), "send this log in its place")
+            raise ForwardError(
+                f"{destination} has got another log than {self.path} under this name. If both are in use, give each"
+                f" its own name. {advice}"
+            )
+        try:
+            check_place(self._log, position.place)
+        except OffsetOutOfRangeError as error:
+            advice = way_on(self._safe_offset(), "skip no record that the log still has, but perhaps repeat some")
+            raise ForwardError(f"{self.path} does not continue what {destination} has got: {error}. {advice}") from None
+        if position.place != own:
+            self.commit(position.place)
+        return position
+
+    def _safe_offset(self) -> int:
+        """An offset from which the forwarder skips no record that the log has."""
+        try:
+            self._cursor._check_place()
+        except CursorError as error:
+            if error._obstacle is None:
+                raise
+            return error._obstacle[1]
+        return min(self.offset, self.end_offset)
+
+    def reset(self, offset: int) -> None:
+        self._cursor.reset(offset)
+
+    def read(self, max_bytes: int, max_records: int) -> Portion | None:
+        """The committed records after the cursor, which are durable when it returns. None at the end of the log."""
+        self._check_identity()
+        records: list[Record] = []
+        size, is_full = 0, False
+        try:
+            for record in self._cursor.read():
+                records.append(record)
+                size += RECORD_BYTES + len(record.key or b"") + len(record.value or b"")
+                for name, value in record.headers:
+                    size += len(name) + len(value or b"")
+                if is_full := size >= max_bytes or len(records) >= max_records:
+                    break
+        except KstoreError as error:
+            if not records:  # Otherwise they go first, and the next read fails.
+                raise self._explained(error) from None
+        if (place := self._cursor._place_to_commit(None)) is None:
+            return None
+        # The end counts, because the marker that commits these records may lie behind them.
+        self._flushed_offset = sync_tail(self.path, self.end_offset, self._flushed_offset)
+        return Portion(records, place, size, is_full)
+
+    def wait(self, timeout_s: float) -> None:
+        """Returns early if the log has a new record."""
+        try:
+            next(self._cursor.follow(timeout_s=timeout_s), None)
+        except KstoreError as error:
+            raise self._explained(error) from None
+
+    def commit(self, place: Place) -> None:
+        self._cursor._store(place, flush=False)
+
+    def _check_identity(self) -> None:
+        if read_log_id(self.path) != self.log_id:
+            raise ForwardError(f"{self.path} was deleted or replaced. Start the forwarder again to send a new log")
+
+    def _explained(self, error: KstoreError) -> KstoreError:
+        if not isinstance(error, CursorError) or error._obstacle is None:
+            return error
+        problem, offset = error._obstacle
+        return ForwardError(f"{problem}. {way_on(offset, 'continue with the records that the log has')}")
+
+
+def _refuse_replica(log: ReadonlyLog) -> None:
+    root = os.path.dirname(log.path)
+    owner = read_meta_properties(root)
+    is_replica = owner is not None and (owner.version == 0 or os.path.exists(f"{root}/{STAMP_FILE}"))
+    if owner is not None and not is_replica and has_partition(root, METADATA_PARTITION):
+        topic = read_image(f"{root}/{METADATA_PARTITION}").topics.get(log.topic)
+        is_replica = topic is not None and any(len(each.replicas) > 1 for each in topic.partitions.values())
+    if is_replica:
+        raise ForwardError(
+            f"{root} belongs to a broker of a cluster, whose files can have records that the cluster later drops."
+            " Copy its topics with MirrorMaker"
+        )

@@ -1,0 +1,34 @@
+"""The id of a log, by which a forwarder recognizes it. A restore keeps the id, and a new log gets another.
+
+A partition has the id of its topic. A single log has the id of its first recovery. That one changes in a restore, so a
+forwarder and a backup store it in a file of its own.
+"""
+
+import os
+from hashlib import blake2b
+
+from kstore.log.file_table import LOG_ID_FILE, PARTITION_METADATA
+from kstore.log.recoveries import read_recoveries
+from kstore.log.storage.checkpoint_file import read_file, replace_file
+from kstore.log.storage.directory import parse_partition_metadata
+
+
+def read_log_id(directory: str) -> str | None:
+    """None for a log of an early release, until `keep_log_id`. Raises OSError."""
+    if stored := read_file(f"{directory}/{LOG_ID_FILE}"):
+        return stored.decode("latin-1").strip()
+    if topic_id := parse_partition_metadata(read_file(f"{directory}/{PARTITION_METADATA}") or b""):
+        return _id_from(topic_id + directory.rpartition("-")[2].encode())
+    return next((_id_from(b"%d" % first.id) for first in read_recoveries(directory)), None)
+
+
+def keep_log_id(directory: str) -> str:
+    """Raises OSError."""
+    log_id = read_log_id(directory) or _id_from(os.urandom(16))
+    if not any(os.path.exists(f"{directory}/{name}") for name in (LOG_ID_FILE, PARTITION_METADATA)):
+        replace_file(f"{directory}/{LOG_ID_FILE}", f"{log_id}\n".encode())
+    return log_id
+
+
+def _id_from(seed: bytes) -> str:
+    return blake2b(seed, digest_size=8).hexdigest()
