@@ -14,13 +14,18 @@ Racks = Mapping[int, str | None]
 
 
 def spread(
-    current: Mapping[Key, Sequence[int]], brokers: Sequence[int], racks: Racks, *, copies: int | None = None
+    current: Mapping[Key, Sequence[int]],
+    brokers: Sequence[int],
+    racks: Racks,
+    *,
+    copies: int | None = None,
+    least_copies: int = 0,
 ) -> Placement:
-    """New replicas for each partition on `brokers`: as many as it has now, or `copies`.
+    """New replicas for each partition on `brokers`: `copies`, or as many as it has, but at least `least_copies`.
 
     Raises ValueError if a partition needs more replicas than there are brokers.
     """
-    wanted = {key: len(replicas) if copies is None else copies for key, replicas in sorted(current.items())}
+    wanted = {key: copies or max(len(replicas), least_copies) for key, replicas in sorted(current.items())}
     for (topic, number), count in wanted.items():
         if count > len(brokers):
             raise ValueError(f"{topic}-{number}: {count} replicas do not fit on {len(brokers)} brokers; see --copies")

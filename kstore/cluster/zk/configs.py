@@ -59,9 +59,9 @@ class ConfigStore:
         return found
 
     async def _read_existing(self, resources: list[Resource]) -> dict[Resource, StoredConfig]:
-        found_znodes = await self._session.get_all([_path(resource) for resource in resources])
+        found_znodes = await self._session.get_all([path_of(resource) for resource in resources])
         return {
-            resource: StoredConfig(znodes.parse_config(_path(resource), znode.data), znode.version)
+            resource: StoredConfig(znodes.parse_config(path_of(resource), znode.data), znode.version)
             for resource, znode in zip(resources, found_znodes, strict=True)
             if znode is not None
         }
@@ -69,7 +69,7 @@ class ConfigStore:
     async def write(self, resource: Resource, configs: Mapping[str, str], version: int) -> bool:
         """Writes a configuration and notifies all brokers, in one transaction. Returns False if the znode's version has
         changed. Raises UnknownTopicOrPartitionError for a deleted topic."""
-        path, data = _path(resource), znodes.config_json(configs)
+        path, data = path_of(resource), znodes.config_json(configs)
         change: Operation = Create(path, data) if version < 0 else SetData(path, data, version)
         operations = [
             change,
@@ -106,7 +106,7 @@ def _entity(resource: Resource) -> str:
     return f"topics/{name}" if kind == TOPIC_RESOURCE else f"brokers/{name or ALL_BROKERS}"
 
 
-def _path(resource: Resource) -> str:
+def path_of(resource: Resource) -> str:
     return f"/config/{_entity(resource)}"
 
 

@@ -53,8 +53,10 @@ class ClusterStore:
         return None if znode is None else znodes.parse_cluster_id(znode.data)
 
     async def cluster_id(self) -> str:
-        """The cluster id. The first broker of a new cluster generates it. Raises CorruptMetadataError."""
+        """The cluster id. The first broker of a new cluster generates it. Raises CorruptMetadataError, ConfigError."""
         while (found := await self.stored_cluster_id()) is None:
+            if await self.session.exists(znodes.JOINING):
+                raise ConfigError("`kstore cluster join` has not finished: repeat it, and then start this broker")
             await self.session.create(znodes.CLUSTER_ID, znodes.cluster_id_json(uuid_to_text(random_uuid())))
         return found
 

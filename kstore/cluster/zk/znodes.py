@@ -38,6 +38,8 @@ HANDOVER = "/kstore_handover_"
 STALLED = "/kstore_stalled"
 # Only kstore has these: a child for each broker, with the stamp of its log directories (kstore/log/dirs/stamp.py).
 STAMPS = "/kstore_stamps"
+# Only kstore has this: `kstore cluster join` has begun to write the cluster, which has no id yet.
+JOINING = "/kstore_joining"
 
 # Each broker creates the missing ones of these (ZkData.PersistentZkPaths).
 PERSISTENT = (

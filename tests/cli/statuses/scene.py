@@ -185,6 +185,12 @@ class Scene(ExitStack):
 
     # --- ZooKeeper ---
 
+    def with_standalone_broker(self):
+        with LogStore.open("data") as store:
+            store.create("orders")
+        connect = self._request.getfixturevalue("empty_zookeeper").connect
+        write_properties({"log.dirs": "data", "zookeeper.connect": connect})
+
     def with_stopped_cluster(self):
         """Its znodes are open, but `server.properties` asks for closed ones."""
         authority = Authority(Path().absolute())

@@ -235,6 +235,13 @@ CLUSTER = [
 ]
 WITH_ZOOKEEPER = [
     Row(
+        "kstore cluster join --server-config server.properties --execute",
+        prepare=Scene.with_standalone_broker,
+        prints="joined",
+        changes=lambda _: not Path("data/__cluster_metadata-0").exists(),
+        cut_input=halved("data/meta.properties"),
+    ),
+    Row(
         "kstore cluster after-restore --server-config server.properties",
         prepare=Scene.with_stopped_cluster,
         prints="start all brokers",

@@ -6,6 +6,7 @@ from kstore.cli.commands.cluster.broker_config import add_config
 from kstore.cli.commands.cluster.close_zookeeper import add_close_zookeeper
 from kstore.cli.commands.cluster.disk_use import add_disks
 from kstore.cli.commands.cluster.export_import import add_export, add_import
+from kstore.cli.commands.cluster.join import add_join
 from kstore.cli.commands.cluster.moving_options import add_moving
 from kstore.cli.commands.cluster.status import add_status
 from kstore.cli.terminal.arguments import Commands, add_group
@@ -19,6 +20,7 @@ def add_commands(commands: Commands) -> None:
     )
     add_status(group)
     add_moving(group)
+    add_join(group)
     add_config(group)
     add_disks(group)
     add_export(group)

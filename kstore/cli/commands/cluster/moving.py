@@ -11,10 +11,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import groupby
 
+from kstore.cli.admin.alter_configs import alter_topics
 from kstore.cli.admin.elections import elect_preferred
+from kstore.cli.admin.min_isr import MIN_ISR
 from kstore.cli.clients.cluster_client import ClusterClient
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
+from kstore.cli.inspection.configs import read_topic_values
 from kstore.cli.inspection.topics import is_internal, total
 from kstore.cli.moves.alter_replicas import start_moves
 from kstore.cli.moves.cluster_state import State
@@ -34,16 +37,19 @@ from kstore.units import size_text
 COLUMNS = (*PLAN_COLUMNS, Column("TO COPY", "bytes", right=True, text=size_text))
 # A topic that is created meanwhile needs another round. Only another command that works against this one needs many.
 MAX_ROUNDS = 5
+SAFE_MIN_ISR = 2
 
 
 def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
-    deadline = Deadline.after(options.wait)
+    deadline, raises_min_isr = Deadline.after(options.wait), (options.copies or 0) > SAFE_MIN_ISR
     for is_first, state in _states(client, deadline):
-        target = _plan_rebalance(state)
+        target = _plan_rebalance(state, options.copies or 0)
         if not is_first and target == state.placement:
             break
         if is_first:
             _warn_of_uneven_totals(state, target)
+            if raises_min_isr:
+                _say(options, f"after the moves, each {MIN_ISR} that is still 1 becomes {SAFE_MIN_ISR}")
         copied = [state.survey.partitions[key] for key, new in target.items() if set(new) - set(state.placement[key])]
         if offline := [each for each in copied if each.leader is None]:
             raise CommandError(f"nothing was moved, because {_offline_text(offline)}")
@@ -51,8 +57,23 @@ def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
             return 0
         if not moves.has_work:
             break
+    if raises_min_isr:
+        _raise_min_isr(client, options)
     _say(options, "replicas and leaders are spread evenly")
     return 0
+
+
+def _raise_min_isr(client: ClusterClient, options: argparse.Namespace) -> None:
+    """It follows the moves, because a partition refuses records while it has fewer replicas in sync."""
+    survey = Survey(client)
+    described = read_topic_values(survey, survey.brokers, sorted(survey.topics), [MIN_ISR]).values()
+    if unknown := sorted(survey.topics.keys() - {topic for own in described for topic in own}):
+        raise CommandError(f"the replicas are complete, but the {MIN_ISR} of {some_of(unknown)} cannot be read")
+    low = sorted({topic for own in described for topic, values in own.items() if values[MIN_ISR] == "1"})
+    if low and options.execute:
+        alter_topics(client, {topic: {MIN_ISR: str(SAFE_MIN_ISR)} for topic in low})
+    if low:
+        _say(options, f"{'set' if options.execute else '--execute sets'} {MIN_ISR}={SAFE_MIN_ISR} for {some_of(low)}")
 
 
 def drain(client: ClusterClient, options: argparse.Namespace) -> int:
@@ -96,14 +117,16 @@ def _states(client: ClusterClient, deadline: Deadline) -> Iterator[tuple[bool, S
     raise CommandError("the replicas keep changing: is another command moving them, or creating topics?")
 
 
-def _plan_rebalance(state: State) -> Placement:
+def _plan_rebalance(state: State, least_copies: int) -> Placement:
     if absent := state.absent_in(state.placement):
         raise CommandError(
             f"nothing was moved, because there are replicas on {brokers_text(absent)}, which the cluster does not list"
             f" as live. Start it, or run `kstore cluster drain {absent[0]}` if it is lost"
         )
     state.check_racks(state.brokers)
-    return spread(state.placement, state.brokers, state.survey.racks)
+    if least_copies > len(state.brokers):
+        raise CommandError(f"--copies {least_copies} needs as many brokers, not only {brokers_text(state.brokers)}")
+    return spread(state.placement, state.brokers, state.survey.racks, least_copies=least_copies)
 
 
 def _warn_of_uneven_totals(state: State, target: Placement) -> None:
@@ -201,7 +224,7 @@ class Round:
     def _execute(self, deadline: Deadline) -> None:
         client, options = self._client, self._options
         with throttling(client, options.throttle, self._plan, deadline, covers_all_topics=True):
-            refused = deadline.retry(partial(start_moves, client, self._plan, keeps_counts=True))
+            refused = deadline.retry(partial(start_moves, client, self._plan, keeps_counts=not options.copies))
             self._print_plan(refused)
             if refused:
                 reasons = some_of([f"{self._plan.name_of(key)}: {reason}" for key, reason in refused.items()])

@@ -9,6 +9,7 @@ from kstore.cli.terminal.arguments import Commands, add_command, integer
 REBALANCE_EXAMPLES = """
 kstore cluster rebalance                          shows the plan
 kstore cluster rebalance --execute --wait 3600    after adding a broker
+kstore cluster rebalance --copies 3 --execute --wait 3600
 kstore cluster rebalance --execute --wait 86400 --throttle 20MB
 """
 DRAIN_EXAMPLES = """
@@ -34,6 +35,12 @@ def add_moving(group: Commands) -> None:
         ),
         examples=REBALANCE_EXAMPLES,
     )
+    rebalance.add_argument(
+        "--copies",
+        type=integer(1, 2**15 - 1),
+        metavar="N",
+        help="give each partition at least N replicas; from 3 on, also raise each min.insync.replicas of 1 to 2",
+    )
     add_execution(rebalance)
     drain = add_command(
         group,
@@ -44,6 +51,7 @@ def add_moving(group: Commands) -> None:
         f" down.{CONTINUES}",
         examples=DRAIN_EXAMPLES,
     )
+    drain.set_defaults(copies=None)
     drain.add_argument("brokers", nargs="+", type=integer(0, 2**31 - 1), metavar="BROKER", help="the id of a broker")
     add_execution(drain)
 

@@ -51,7 +51,7 @@ class QuotaZnodes:
     async def change(self, entity: Entity, changes: QuotaChanges) -> None:
         """Changes the quotas of an entity after `check_names`, and notifies all brokers. Raises KafkaError."""
         path = f"/config/{entity_path(entity)}"
-        texts = {key: _format_value(key, value) for key, value in with_changes({}, changes).items()}
+        texts = {key: format_value(key, value) for key, value in with_changes({}, changes).items()}
         if not texts and not await self._session.exists(path):
             return
 
@@ -116,6 +116,6 @@ def _decode_name(name: str) -> str | None:
     return DEFAULT if name == DEFAULT_NAME else unquote(name)
 
 
-def _format_value(key: str, value: float) -> str:
+def format_value(key: str, value: float) -> str:
     # Kafka fails on a whole number that is written with a fraction.
     return str(min(int(value), LARGEST[key])) if key in LARGEST else repr(value)

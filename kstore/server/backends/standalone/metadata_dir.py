@@ -170,7 +170,10 @@ def stray_check(image: ClusterImage) -> IsStray:
 
 def refuse_zookeeper_mode(path: str, found: MetaProperties | None) -> None:
     if found is not None and found.version == 0:
-        raise ConfigError(f"{path} belongs to a Kafka in ZooKeeper mode, which keeps its topics in ZooKeeper")
+        raise ConfigError(
+            f"{path} belongs to a broker in ZooKeeper mode, which keeps its topics in ZooKeeper: set zookeeper.connect."
+            " If `kstore cluster join` was interrupted, repeat it"
+        )
 
 
 def own_metadata_dir(path: str, found: MetaProperties | None, cluster_id: str, node_id: int) -> bytes:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from kstore._native.system import calls
 from kstore.client.broker_client import BrokerClient
 from kstore.cluster.image import BROKER_RESOURCE, BrokerEndpoint, BrokerImage, ClusterImage
+from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.tiered import tiered_topics
 from kstore.cluster.zk.admin_znodes import AdminZnodes
 from kstore.cluster.zk.client_calls import zookeeper_call
@@ -26,6 +27,7 @@ from kstore.errors import (
     CorruptMetadataError,
     SessionLostError,
 )
+from kstore.log.dirs.contents import has_partition
 from kstore.log.dirs.incarnation import NO_EPOCH, Incarnation
 from kstore.log.dirs.manager import LogManager
 from kstore.log.dirs.meta_properties import read_meta_properties
@@ -123,8 +125,7 @@ class ClusterMember:
 
     async def connect(self, logs: LogManager) -> None:
         """Reads the metadata that loading the logs needs. Raises ConfigError, CorruptMetadataError."""
-        for live in logs.live_dirs:
-            refuse_kraft_mode(live.path)
+        refuse_standalone(self._config, [live.path for live in logs.live_dirs])
         await self.session.start(makes_chroot=not logs.cluster_id)
         cluster_id = await self.session.with_retries(lambda: self._find_cluster_id(logs))
         await self.session.with_retries(self.store.prepare)
@@ -409,15 +410,20 @@ class ClusterMember:
 def check_member(config: ServerConfig, paths: list[str]) -> None:
     """The steps of the start that need no ZooKeeper. Raises ConfigError."""
     sasl_options_of(config.zookeeper_security.login)
+    refuse_standalone(config, paths)
+
+
+def refuse_standalone(config: ServerConfig, paths: list[str]) -> None:
+    """Raises ConfigError for the directories of a standalone broker, also while it is joining a cluster."""
+    command = "`kstore cluster join --server-config FILE`"
     for path in paths:
-        refuse_kraft_mode(path)
-
-
-def refuse_kraft_mode(path: str) -> None:
-    """Raises ConfigError for a directory that contains its own metadata log."""
-    found = read_meta_properties(path)
-    if found is not None and found.version != 0:
-        raise ConfigError(
-            f"{path} contains the metadata of its own topics (meta.properties version {found.version}), which would be"
-            " lost with zookeeper.connect. Name an empty directory in log.dirs, or remove zookeeper.connect"
-        )
+        found = read_meta_properties(path)
+        if found is not None and found.version != 0:
+            raise ConfigError(
+                f"{path} contains the metadata of its own topics (meta.properties version {found.version}). To turn"
+                f" this standalone broker into the first broker of a cluster, run {command}. For a further broker, name"
+                " an empty directory in log.dirs"
+            )
+    for path in (*paths, config.metadata_dir):
+        if has_partition(path, METADATA_PARTITION):
+            raise ConfigError(f"{path} still contains {METADATA_PARTITION}: finish {command} with --execute")
