@@ -24,7 +24,8 @@ TOPICS = {
         "Cursors, tables and scans": "Cursor Table Scan",
         "Queues": "Queue Job QueueCounts DelayedJob FailedJob",
         "Stores and brokers": "LogStore ReadonlyStore Broker",
-        "Backups and checks": "backup BackupResult verify Finding",
+        "Backups and checks": "backup BackupResult restore RestoreResult verify Finding",
+        "Forwarding": "forward",
         "Clocks": "ManualClock clock.Clock",
         "asyncio": """AsyncLog AsyncReadonlyLog AsyncBatch AsyncCursor AsyncTable AsyncQueue AsyncJob AsyncLogStore
             AsyncReadonlyStore embedded.aio.threads.Opening""",
@@ -33,9 +34,9 @@ TOPICS = {
             embedded.reading.isolation.Isolation embedded.options.Reader embedded.reading.views.scan.Offsets
             embedded.reading.sending.Sent embedded.backups.backup.Path embedded.backups.building.OnProgress""",
         "Errors": """KstoreError ClosedError ForkedError ReentrantCallError ConfigError DirectoryInUseError
-            OffsetConflictError CursorError QueueError JobLostError BackupError KafkaError CorruptRecordError
-            InvalidConfigError KafkaStorageError MessageTooLargeError OffsetOutOfRangeError LogTruncatedError
-            NoSuchRecordError TopicAlreadyExistsError UnknownTopicOrPartitionError""",
+            OffsetConflictError CursorError QueueError JobLostError BackupError ForwardError KafkaError
+            CorruptRecordError InvalidConfigError KafkaStorageError MessageTooLargeError OffsetOutOfRangeError
+            LogTruncatedError NoSuchRecordError TopicAlreadyExistsError UnknownTopicOrPartitionError""",
     },
     "api-testing.md": {
         "Brokers and clusters": "EphemeralBroker EphemeralCluster TopicRecord Snapshot",

@@ -38,7 +38,9 @@ if TYPE_CHECKING:
     from kstore.embedded.aio.queue import AsyncJob, AsyncQueue
     from kstore.embedded.aio.store import AsyncLogStore, AsyncReadonlyStore
     from kstore.embedded.aio.table import AsyncTable
-    from kstore.embedded.backups.backup import BackupResult, backup
+    from kstore.embedded.backups.backup import backup
+    from kstore.embedded.backups.building import BackupResult
+    from kstore.embedded.backups.points.restore import RestoreResult, restore
     from kstore.embedded.batch import Batch, Pending
     from kstore.embedded.broker import Broker
     from kstore.embedded.forwarding.forward import forward
@@ -131,6 +133,7 @@ __all__ = [
     "Record",
     "RecordBatch",
     "ReentrantCallError",
+    "RestoreResult",
     "Scan",
     "SharedLog",
     "Table",
@@ -138,6 +141,7 @@ __all__ = [
     "UnknownTopicOrPartitionError",
     "backup",
     "forward",
+    "restore",
     "verify",
 ]
 
@@ -152,7 +156,7 @@ _MODULES = {
     "AsyncReadonlyLog": "kstore.embedded.aio.log",
     "AsyncReadonlyStore": "kstore.embedded.aio.store",
     "AsyncTable": "kstore.embedded.aio.table",
-    "BackupResult": "kstore.embedded.backups.backup",
+    "BackupResult": "kstore.embedded.backups.building",
     "Batch": "kstore.embedded.batch",
     "Broker": "kstore.embedded.broker",
     "Cursor": "kstore.embedded.reading.cursor",
@@ -171,11 +175,13 @@ _MODULES = {
     "ReadonlyStore": "kstore.embedded.readonly.store",
     "Record": "kstore._native.batches.record",
     "RecordBatch": "kstore._native.batches.batch",
+    "RestoreResult": "kstore.embedded.backups.points.restore",
     "Scan": "kstore.embedded.reading.views.scan",
     "SharedLog": "kstore.embedded.shared.log",
     "Table": "kstore.embedded.reading.views.table",
     "backup": "kstore.embedded.backups.backup",
     "forward": "kstore.embedded.forwarding.forward",
+    "restore": "kstore.embedded.backups.points.restore",
     "verify": "kstore.embedded.verifying.verify",
 }
 

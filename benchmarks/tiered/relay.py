@@ -16,6 +16,7 @@ class Relay:
         self.delay_s = 0.0
         # The bytes of the responses, for "manifest" and "other".
         self.downloaded: Counter[str] = Counter()
+        self.requests = self.uploaded_bytes = 0
         self._subjects: dict[socket.socket, str] = {}
         self._server = socket.create_server(("127.0.0.1", 0), backlog=512)
         self.endpoint = f"http://127.0.0.1:{self._server.getsockname()[1]}"
@@ -31,7 +32,9 @@ class Relay:
     def _pass_requests(self, client: socket.socket, store: socket.socket) -> None:
         with suppress(OSError):
             while chunk := client.recv(1 << 16):
+                self.uploaded_bytes += len(chunk)
                 if chunk.startswith(METHODS):
+                    self.requests += 1
                     self._subjects[client] = "manifest" if b"/manifest HTTP" in chunk else "other"
                     time.sleep(self.delay_s)
                 store.sendall(chunk)

@@ -26,6 +26,7 @@ APPENDS_FILE = ".kstore_appends"
 SNAPSHOT_OFFSETS_FILE = ".kstore_cut"
 BACKUP_FILE = ".kstore_backup"
 ADOPT_FILE = ".kstore_adopt"
+RESTORED_FILE = ".kstore_restored"
 DELETED_TOPICS_FILE = ".kstore_deleted_topics"
 FAILED_FILE = ".kstore_failed"
 PULSE_FILE = ".kstore_pulse"
@@ -156,6 +157,11 @@ FILES = {
             BACKUP_FILE,
             "in a backup, names the source and lists the files",
             "the next backup refuses this directory as its target",
+        ),
+        KnownFile(
+            RESTORED_FILE,
+            "a random id that `kstore log restore` gives to its copy",
+            "the copy can add points to the backup of its original",
         ),
         KnownFile(
             ADOPT_FILE,

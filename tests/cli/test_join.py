@@ -102,6 +102,10 @@ def take_new_file(kstore, node):
     node.keys = {each.key: each.value for each in read_properties(str(node.file))}
 
 
+def status_of(kstore, node):
+    return kstore("cluster", "status", "--json", "-b", node.bootstrap).rows[0]
+
+
 def succeeds(ran):
     assert ran.status == 0, ran
     return ran
@@ -119,12 +123,12 @@ def test_clients_lose_nothing_through_power_cuts_in_the_join_and_the_rebalance(k
         clients, address = Clients(first.bootstrap), ("-b", first.bootstrap)
         with clients.running():
             clients.wait_for_progress(chance)
-            before = kstore("cluster", "status", "--json", *address).rows[0]
+            before = status_of(kstore, first)
             first.configure(zookeeper)
             take_new_file(kstore, first)
             assert "stop the broker first" in join(kstore, first, "--execute").err
             first.kill()
-            for step in (0, 1, 2, *count_up(chance)):
+            for step in count_up(chance):
                 command = [sys.executable, "-c", KILLING, str(step), "cluster", "join", "--server-config", first.file]
                 status = subprocess.run([*command, "--execute"], stdout=subprocess.DEVNULL).returncode
                 volume.cut_power()
@@ -136,11 +140,11 @@ def test_clients_lose_nothing_through_power_cuts_in_the_join_and_the_rebalance(k
             clients.wait_for_progress(chance)
             for number in (2, 3):
                 stack.enter_context(Node(tmp_path / f"node-{number}", tmp_path, **{"broker.id": number}, **zookeeper))
-            wait_until(lambda: "3 brokers" in kstore("cluster", "status", *address).out, timeout=60, what="all brokers")
+            wait_until(lambda: len(status_of(kstore, first)["brokers"]) == 3, timeout=60, what="all brokers")
             succeeds(kstore("cluster", "rebalance", "--copies", 3, "--execute", "--wait", 300, *address))
             clients.wait_for_progress(chance)
         clients.check()
-        assert kstore("cluster", "status", "--json", *address).rows[0]["cluster_id"] == before["cluster_id"]
+        assert status_of(kstore, first)["cluster_id"] == before["cluster_id"]
         for topic in ("records", "orders", "__consumer_offsets", "__transaction_state"):
             rows = kstore("topics", "describe", topic, "--json", *address).rows
             assert "min.insync.replicas=1" not in kstore("topics", "describe", topic, *address).out
@@ -150,7 +154,7 @@ def test_clients_lose_nothing_through_power_cuts_in_the_join_and_the_rebalance(k
 
 def count_up(chance):
     """Each run repeats the writes of the one before it. The long form stops at every one of them."""
-    step = 2
+    yield from range((step := 2) + 1)
     while True:
         yield (step := step + chance.randint(1, amount(40, long=1)))
 
@@ -188,7 +192,7 @@ def test_users_acls_quotas_settings_and_groups_carry_over(kstore, tmp_path):
             "acls add --user ann/1 --operation Read --topic ord --prefixed",
             "acls add --user ann/1 --operation Read --group g",
             "quotas set --user ann/1 --producer-byte-rate 1MB",
-            "quotas set --user ann/1 --client app --consumer-byte-rate 2MB",
+            "quotas set --user ann/1 --client-id app --consumer-byte-rate 2MB",
             "cluster config --set log.retention.bytes=999999999",
         ):
             run(line)

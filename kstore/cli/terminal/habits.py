@@ -46,7 +46,7 @@ ADDRESS_OPTIONS = ("--brokers", "--broker-list", "--bootstrap-servers")
 # These options have a value, and may stand before the command.
 CONNECTION_OPTIONS = ("-b", "--bootstrap-server", "--config", "--command-config", "--timeout", "-X")
 # argparse would take their value -1h for an option.
-PLACE_OPTIONS = ("--from", "--until", "--to")
+PLACE_OPTIONS = ("--from", "--until", "--to", "--at")
 
 
 class NoCommandError(UsageError):

@@ -1,4 +1,4 @@
-"""Builds a log directory from pinned logs. The engine's recovery makes its indexes, so no damaged one is copied."""
+"""Builds a log directory from pinned logs, and from the segments of the previous backup that have not changed."""
 
 import os
 import shutil
@@ -7,41 +7,42 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import dropwhile, pairwise, takewhile
 from pathlib import Path
+from typing import NamedTuple
 
 from kstore._native.storage.new_files import Rights, set_rights
-from kstore._native.system_clock import SystemClock
-from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
+from kstore.embedded.backups.indexing import Indexing
 from kstore.embedded.backups.pins import Pin
 from kstore.embedded.backups.segment_copy import copy_segment, is_whole
 from kstore.embedded.backups.source import Content, SourceLog
-from kstore.embedded.backups.target import Target
+from kstore.embedded.backups.target import Target, link_or_copy
 from kstore.errors import BackupError
-from kstore.log.config import LogConfig
-from kstore.log.dirs.checkpoints import Checkpoints
 from kstore.log.file_table import LEADER_EPOCH_CHECKPOINT
 from kstore.log.partition.leader_epoch import LeaderEpochCache
-from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError
 from kstore.log.storage.directory import (
     INDEX_SUFFIXES,
     LOG_SUFFIX,
-    OFFSET_INDEX_SUFFIX,
     SNAPSHOT_SUFFIX,
-    TIME_INDEX_SUFFIX,
     DiskDirectory,
     file_name,
 )
-from kstore.log.storage.log_dir import CHECKPOINTS, LogDir
-from kstore.model import LONG_MAX, TopicPartition
-
-# The policy of a log is unknown here. With this one recovery takes no gap for a loss, and the copy has checked them.
-CONFIG = LogConfig(cleanup_policy=("compact",))
 
 # The source keeps 1 % of its disk, at most so much.
 SPARE_BYTES = 256 << 20
 
 OnProgress = Callable[[int, int], object]
 """A function that `backup` calls with the number of bytes copied so far, and the total number to copy."""
+
+
+class BackupResult(NamedTuple):
+    """The result of `backup`, as a named tuple."""
+
+    partitions: int
+    """The number of partitions in the backup, not counting the metadata log."""
+    copied_bytes: int
+    """The number of bytes that this call copied."""
+    unchanged_bytes: int
+    """The size of the segments that were not copied, because the previous backup already contained them."""
 
 
 class Building:
@@ -52,8 +53,7 @@ class Building:
         self._content = content
         self._target = target
         self._on_progress = on_progress
-        self._log_dir = LogDir(target.new)
-        self._logs: dict[TopicPartition, PartitionLog] = {}
+        self._indexing = Indexing(target.new)
         self.segments = {
             _name_of(log, pin): f"{pin.version} {following.base_offset}"
             for log in content.logs
@@ -83,15 +83,12 @@ class Building:
                 self._reuse(name)
             else:
                 copy_segment(log, pin, following, f"{self._target.new}/{name}", self._advance)
-        # The recovery of a tiered log keeps the producers of its archived records (rule keep-producers).
-        self._recover(log, directory, self._reuse_indexes(log), CONFIG._replace(remote_storage_enable=is_tiered))
+        offset = self._reuse_indexes(log)
+        self._indexing.recover(log.name, log.start_offset, log.clean_offset, is_tiered=is_tiered, indexed_offset=offset)
         _complete(directory, [log.path], log.pins[0].status)
 
     def finish(self) -> None:
-        """It leaves no mark of a clean shutdown, so that a restore begins a new leader epoch."""
-        self._logs.pop(METADATA_PARTITION, None)
-        for name in CHECKPOINTS:
-            Checkpoints(self._logs).write(self._log_dir, name)
+        self._indexing.write_checkpoints()
         _write_files(self._target.new, self._content.small_files)
         logs = self._content.logs
         _complete(self._target.new, list(dict.fromkeys(log.root for log in logs)), logs[0].pins[0].status)
@@ -112,10 +109,7 @@ class Building:
         """Takes a file from the previous backup. A link would let a change reach that one."""
         old, new = Path(self._target.path, name), Path(self._target.new, name)
         new.unlink(missing_ok=True)
-        try:
-            (shutil.copy2 if may_change else os.link)(old, new)
-        except OSError:  # The file system may have no links.
-            shutil.copy2(old, new)
+        (shutil.copy2 if may_change else link_or_copy)(old, new)
 
     def _reuse_indexes(self, log: SourceLog) -> int:
         """Returns the offset from which they have to be built: that of the first segment that has changed."""
@@ -129,37 +123,10 @@ class Building:
         for name in names:
             if os.path.exists(f"{self._target.path}/{log.name}/{name}"):
                 self._reuse(f"{log.name}/{name}", may_change=name.startswith(last))
-        for pin in log.pins[count:]:
-            for suffix in (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX):
-                Path(self._target.new, str(log.name), file_name(pin.base_offset, suffix)).touch()
         if not count:
             return 0
         _cut_epochs(f"{self._target.new}/{log.name}", log.pins[count].base_offset)
         return log.pins[count].base_offset
-
-    def _recover(self, source: SourceLog, directory: str, recovery_point: int, config: LogConfig) -> None:
-        now_ms = SystemClock().now_ms()
-        log = self._logs[source.name] = PartitionLog.open(
-            directory,
-            source.name,
-            config,
-            log_dir=self._log_dir,
-            log_start_offset=source.start_offset,
-            recovery_point=recovery_point,
-            clean_shutdown=False,
-            now_ms=now_ms,
-            producer_id_expiration_ms=LONG_MAX // 2,
-        )
-        try:
-            if self._log_dir.has_lost_batches:
-                raise BackupError(f"{source.path} is damaged. `kstore log verify` shows the details")
-            log.update_high_watermark(log.log_end_offset)
-            log.first_dirty_offset = min(source.clean_offset, log.segments.active.base_offset)
-            if (job := log.begin_close()) is not None:
-                job.run()
-                job.complete(now_ms)
-        finally:
-            log.close()
 
 
 def _name_of(log: SourceLog, pin: Pin) -> str:

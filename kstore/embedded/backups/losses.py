@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from itertools import pairwise
 
 from kstore.embedded.backups.pins import ChangedError, list_segments
-from kstore.embedded.backups.source import SourceLog
+from kstore.embedded.backups.source import Content, SourceLog
 from kstore.embedded.reading.places import stored_at
 from kstore.embedded.readonly.log import ReadonlyLog
 from kstore.errors import BackupError
@@ -13,6 +13,7 @@ from kstore.log.dirs.contents import partitions_in
 from kstore.log.file_table import PARTITION_METADATA
 from kstore.log.storage.checkpoint_file import read_file
 from kstore.log.storage.directory import offset_of
+from kstore.model import LONG_MAX
 
 
 def check_continued(root: str, target: str) -> None:
@@ -28,6 +29,19 @@ def check_continued(root: str, target: str) -> None:
                     f"{new.path} does not continue the records in {target}. It was truncated, is damaged, or is"
                     " another source: name a new directory"
                 )
+
+
+def deleted_topics(content: Content, target: str) -> list[str]:
+    """The topics that have records in the previous backup, and were deleted or recreated since."""
+    topic_ids = {log.name: log.small_files.get(PARTITION_METADATA) for log in content.logs}
+    return sorted(
+        {
+            name.topic
+            for name in partitions_in(target)
+            if name not in topic_ids or topic_ids[name] != read_file(f"{target}/{name}/{PARTITION_METADATA}")
+            if _has_records(f"{target}/{name}", range(LONG_MAX))
+        }
+    )
 
 
 def check_segments(log: SourceLog, target: str, previous: Mapping[str, str]) -> None:

@@ -1,20 +1,21 @@
 """Pins the segments of a log that another process changes: an open file outlives retention and compaction."""
 
-import errno
 import os
 import resource
-from collections.abc import Container, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Container, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from io import FileIO
 from time import monotonic, sleep
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 from zlib import crc32
 
 from kstore._native.storage.file_records import FileRecords
 from kstore.errors import BackupError
-from kstore.log.segment.end_verdict import Writer
-from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, DiskDirectory, offset_of
-from kstore.log.stored_end import find_end, stored_flushed_offset, writer_of
+from kstore.log.storage.cached_file import is_settled
+from kstore.log.storage.directory import DELETED_SUFFIX, LOG_SUFFIX, SWAP_SUFFIX, offset_of
+from kstore.log.stored_end import find_end, writer_of
+
+Result = TypeVar("Result")
 
 PATIENCE_S = 30.0
 PAUSE_S = 0.01
@@ -29,6 +30,20 @@ class ChangedError(BackupError):
         self.patience_s = patience_s
 
 
+def until_unchanged(attempt: Callable[[], Result]) -> Result:
+    """Repeats an attempt that a change of the source has ended. Raises its BackupError when the patience ends."""
+    # Errors of one patience share a deadline, so that a passing change does not use up the second look at damage.
+    deadlines: dict[float, float] = {}
+    while True:
+        try:
+            return attempt()
+        except (ChangedError, FileNotFoundError) as error:
+            patience_s = error.patience_s if isinstance(error, ChangedError) else PATIENCE_S
+            if (now_s := monotonic()) > deadlines.setdefault(patience_s, now_s + patience_s):
+                raise error if isinstance(error, ChangedError) else BackupError(str(error)) from None
+        sleep(PAUSE_S)
+
+
 class Pin(NamedTuple):
     """A segment up to the size that it had. `file` is None if it is copied already, or descriptors are scarce."""
 
@@ -39,6 +54,10 @@ class Pin(NamedTuple):
     # Equal versions mean equal content. Name and mtime would not do, because compaction keeps them.
     version: str
     file: FileIO | None
+    # True if any later change of the file shows in its status.
+    is_settled: bool
+    # That of the last batch of an active segment, if it is known.
+    last_position: int | None
 
     @property
     def base_offset(self) -> int:
@@ -50,11 +69,12 @@ class Pin(NamedTuple):
         return self.status.st_ino == inode and self.status.st_mtime_ns == self.status.st_ctime_ns > changed_ns
 
     @contextmanager
-    def opened(self) -> Iterator[int]:
+    def opened(self, *, closes: bool = True) -> Iterator[int]:
         """Its descriptor. Raises ChangedError if the segment was replaced or truncated."""
-        with self.file or self._reopen() as file:
+        file = self._reopen() if self.file is None or self.file.closed else self.file
+        with file if closes or file is not self.file else nullcontext():
             yield file.fileno()
-            if _tail_crc(file, self.size) != self.tail_crc:
+            if tail_crc_of(file.fileno(), self.size) != self.tail_crc:
                 raise ChangedError(f"{self.path} was truncated or replaced during the backup")
 
     def _reopen(self) -> FileIO:
@@ -70,9 +90,9 @@ class Pin(NamedTuple):
         )
 
 
-def _tail_crc(file: FileIO, end: int) -> int:
+def tail_crc_of(descriptor: int, end: int) -> int:
     size = min(end, TAIL_BYTES)
-    return crc32(os.pread(file.fileno(), size, end - size))
+    return crc32(os.pread(descriptor, size, end - size))
 
 
 def list_segments(directory: str) -> list[tuple[str, int]]:
@@ -91,8 +111,10 @@ def list_segments(directory: str) -> list[tuple[str, int]]:
 class Pins(ExitStack):
     """The open files of one backup. It leaves half of the descriptors to the program."""
 
-    def __init__(self, copied_versions: Container[str]) -> None:
+    def __init__(self, copied_versions: Container[str], earlier: Mapping[str, Pin]) -> None:
+        """`earlier` has the pins of the last point by their paths, so that an unchanged segment is not read again."""
         super().__init__()
+        self._earlier = earlier
         self._copied_versions = copied_versions
 
     def pin(self, directory: str) -> list[Pin]:
@@ -103,36 +125,28 @@ class Pins(ExitStack):
             raise ChangedError(f"the segments of {directory} are missing or keep changing")
         return pins
 
-    def sync(self, path: str, pins: list[Pin]) -> None:
-        """Makes the pinned records durable, or a power cut could leave the source behind its backup. Raises OSError."""
-        if all(not pin.size or pin.version in self._copied_versions for pin in pins):
-            return
-        if (writer := writer_of(os.path.dirname(path))) is Writer.CLOSED:
-            return
-        directory, flushed_offset = DiskDirectory(path), stored_flushed_offset(path, writer)
-        try:
-            for pin in reversed(pins):
-                directory.sync_file(os.path.basename(pin.path))
-                if pin.base_offset < flushed_offset:
-                    break
-            if pins[-1].base_offset >= flushed_offset:
-                directory.sync()
-        except OSError as error:
-            if error.errno not in (errno.EROFS, errno.EINVAL, errno.ENOENT):  # It is read-only, or was deleted.
-                raise
-
     def _pin(self, path: str, *, is_active: bool) -> Pin:
+        earlier = self._earlier.get(path)
+        if earlier is not None and earlier.is_settled and _stamp_of(os.stat(path)) == _stamp_of(earlier.status):
+            return earlier
         file = FileIO(path)
         self.callback(file.close)
         status = os.fstat(file.fileno())
-        size = status.st_size
+        size, last_position, was_settled = status.st_size, None, is_settled(changed_ns := status.st_ctime_ns)
         # If the name leads to another file by now, `pin` notices that.
         if is_active:
-            end = find_end(FileRecords(path, writable=False), writer_of(os.path.dirname(os.path.dirname(path))))
-            status = os.fstat(file.fileno())
+            known = earlier.last_position if earlier and earlier.status.st_ino == status.st_ino else None
+            writer = writer_of(os.path.dirname(os.path.dirname(path)))
+            end = find_end(FileRecords(path, writable=False), writer, known)
+            status, last_position = os.fstat(file.fileno()), end.last and end.last.position
             size = status.st_size if end.is_damaged else end.position  # The copy reports the damage.
-        tail_crc = _tail_crc(file, size)
+        tail_crc = tail_crc_of(file.fileno(), size)
         version = f"{status.st_ino} {size} {status.st_ctime_ns} {tail_crc}"
         if version in self._copied_versions or file.fileno() > resource.getrlimit(resource.RLIMIT_NOFILE)[0] // 2:
             file.close()
-        return Pin(path, status, size, tail_crc, version, None if file.closed else file)
+        was_settled &= status.st_ctime_ns == changed_ns
+        return Pin(path, status, size, tail_crc, version, None if file.closed else file, was_settled, last_position)
+
+
+def _stamp_of(status: os.stat_result) -> tuple[int, int, int]:
+    return status.st_ino, status.st_size, status.st_ctime_ns

@@ -5,53 +5,50 @@ list of recoveries from which the reader could learn that, so its copy gets the 
 """
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 
 from kstore._native.library.cursor_commit import cursor_lines
-from kstore.embedded.backups.source import Content, SourceLog
-from kstore.embedded.queues.finished import CURSOR_MAGIC, reader_files
+from kstore.embedded.queues.finished import reader_files
 from kstore.embedded.queues.stored_queue import read_queue
 from kstore.embedded.reading.cursor_file import parse_commit
 from kstore.embedded.reading.places import place_at
 from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.log.recoveries import NO_RECOVERY, Kind, lost_offset, read_recoveries
+from kstore.log.recoveries import NO_RECOVERY, Kind, Recovery, lost_offset
 from kstore.log.storage.directory import DiskDirectory
 from kstore.log.storage.reader_files import QUEUE_MAGIC
+from kstore.model import TopicPartition
 
 
-def forget_lost_records(content: Content, directory: str) -> None:
-    """`directory` is the complete new backup. Raises KstoreError, OSError."""
-    for source in content.logs:
-        if any(
-            each.startswith((QUEUE_MAGIC, CURSOR_MAGIC)) for each in (content.small_files | source.small_files).values()
-        ):
-            with ReadonlyLog(directory, source.name) as log:
-                for path in reader_files(log):
-                    if (changed := _without_lost_records(path, source, log)) is not None:
-                        Path(path).write_bytes(changed)
-                        DiskDirectory(os.path.dirname(path)).sync_file(os.path.basename(path))
+def forget_lost_records(directory: str, name: TopicPartition, recoveries: Sequence[Recovery]) -> None:
+    """`directory` is the complete new copy, and `recoveries` are those of the source. Raises KstoreError, OSError."""
+    if not recoveries:
+        return
+    with ReadonlyLog(directory, name) as log:
+        for path in reader_files(log):
+            if (changed := _without_lost_records(path, recoveries, log)) is not None:
+                Path(path).write_bytes(changed)
+                DiskDirectory(os.path.dirname(path)).sync_file(os.path.basename(path))
 
 
-def _without_lost_records(path: str, source: SourceLog, log: ReadonlyLog) -> bytes | None:
+def _without_lost_records(path: str, recoveries: Sequence[Recovery], log: ReadonlyLog) -> bytes | None:
     """None if the file needs no change."""
-    stored = Path(path).read_bytes()
-    if stored.split(b" ", 3)[2:3] != [str(source.name).encode()]:
+    stored, name = Path(path).read_bytes(), str(log._topic_partition)
+    if stored.split(b" ", 3)[2:3] != [name.encode()]:
         return None
     if stored.startswith(QUEUE_MAGIC):
         queue = read_queue(path, log)
-        if (offset := _lost_offset(source, log, queue.recovery_id, queue.deliveries.end_offset)) is None:
+        if (offset := _lost_offset(recoveries, log, queue.recovery_id, queue.deliveries.end_offset)) is None:
             return None
         queue.cut_at(offset)
         return queue.content
-    commit = parse_commit(stored, path, str(source.name))
-    if commit is None or (offset := _lost_offset(source, log, commit.recovery_id, commit.place.offset)) is None:
+    commit = parse_commit(stored, path, name)
+    if commit is None or (offset := _lost_offset(recoveries, log, commit.recovery_id, commit.place.offset)) is None:
         return None
-    return cursor_lines(str(source.name), *place_at(log, offset), NO_RECOVERY)
+    return cursor_lines(name, *place_at(log, offset), NO_RECOVERY)
 
 
-def _lost_offset(source: SourceLog, log: ReadonlyLog, recovery_id: int, end_offset: int) -> int | None:
+def _lost_offset(recoveries: Sequence[Recovery], log: ReadonlyLog, recovery_id: int, end_offset: int) -> int | None:
     """The end of the backup counts as one more crash, because the source may not have been recovered yet."""
-    if not (recoveries := read_recoveries(source.path)):
-        return None
     own = recoveries[-1]._replace(id=-1, kind=Kind.CRASH, end_offset=log.end_offset)
     return lost_offset([*recoveries, own], recovery_id, end_offset)

@@ -54,25 +54,37 @@ def is_whole(path: str) -> bool:
 
 
 def _check(log: SourceLog, pin: Pin, following: Pin | None, records: FileRecords) -> int:
-    """Returns the size of the batches that belong into the backup."""
+    """Returns the size of the batches that belong in the backup."""
+    check = new_check(pin, pin.base_offset, following)
+    size = feed_sound_batches(records, check, _size_below(records, pin.base_offset, log.end_offset))
+    if size < records.size_in_bytes and check.next_offset != log.end_offset:
+        raise damage(pin, f"there is no valid batch at position {size}")
+    check_gaps(log, pin, pin.base_offset, check)
+    check_end(log, pin, following, check.next_offset)
+    return size
+
+
+def new_check(pin: Pin, offset: int, following: Pin | None) -> BatchCheck:
+    """For the batches of the segment from `offset` on."""
 
     def report(text: str, position: int) -> None:
         raise damage(pin, f"{text}, at position {position}")
 
-    check = BatchCheck(pin.base_offset, LONG_MAX if following is None else following.base_offset, report)
-    size = feed_sound_batches(records, check, _size_below(records, pin.base_offset, log.end_offset))
-    next_offset = check.next_offset
-    if size < records.size_in_bytes and next_offset != log.end_offset:
-        raise damage(pin, f"there is no valid batch at position {size}")
-    if check.runs and check.runs[0].first_offset > pin.base_offset:
+    return BatchCheck(offset, LONG_MAX if following is None else following.base_offset, report)
+
+
+def check_gaps(log: SourceLog, pin: Pin, offset: int, check: BatchCheck) -> None:
+    if check.runs and check.runs[0].first_offset > offset:
         _check_gap(log, pin, check.runs[0].first_offset - 1)
     if check.gaps:
         _check_gap(log, pin, check.last_gap_offset)
+
+
+def check_end(log: SourceLog, pin: Pin, following: Pin | None, next_offset: int) -> None:
     if following is not None and following.base_offset > next_offset:
         _check_gap(log, pin, following.base_offset - 1)
     if following is None and (next_offset < log.least_end_offset or log.end_offset not in (None, next_offset)):
         raise damage(pin, f"it ends at offset {next_offset}, not at {log.least_end_offset}")
-    return size
 
 
 def _size_below(records: FileRecords, base_offset: int, end_offset: int | None) -> int:

@@ -11,9 +11,12 @@ meanwhile.
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from kstore.cluster import tiered
+from kstore.cluster.image import ClusterImage
 from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.embedded.backups.broker_offsets import SnapshotClient, broker_of
@@ -34,16 +37,22 @@ from kstore.log.file_table import (
     LOG_START_OFFSET_CHECKPOINT,
     PARTITION_METADATA,
     RECOVERY_POINT_CHECKPOINT,
+    TIERED_FILE,
     Location,
     names_in_backup,
 )
+from kstore.log.journal.presence import has_journal
 from kstore.log.journal.readers import unreplayed
 from kstore.log.log_id import read_log_id
 from kstore.log.partition.gaps import lost_segments
-from kstore.log.segment.end_verdict import flushed_offset_of
+from kstore.log.partition.leader_epoch import LeaderEpochCache
+from kstore.log.recoveries import Recovery, read_recoveries
+from kstore.log.segment.end_verdict import Writer, flushed_offset_of
 from kstore.log.storage.checkpoint_file import CorruptCheckpointError, read_file, read_offsets
 from kstore.log.storage.cleaner_notes import CleanerNotes, read_notes
 from kstore.log.storage.directory import (
+    DELETED_SUFFIX,
+    LOG_SUFFIX,
     READER_SUFFIXES,
     SNAPSHOT_SUFFIX,
     DiskDirectory,
@@ -58,6 +67,7 @@ from kstore.model import TopicPartition
 ROOT_FILES = names_in_backup(Location.LOG_DIR)
 PARTITION_FILES = names_in_backup(Location.PARTITION)
 METADATA_SNAPSHOT_SUFFIX = ".checkpoint"
+CLUSTER_ADVICE = "a cluster cannot be backed up consistently: see `kstore cluster export` and docs/cluster/restore.md"
 
 
 @dataclass
@@ -71,6 +81,9 @@ class SourceLog:
     least_end_offset: int
     # The copy ends here. None: at the last whole batch.
     end_offset: int | None = None
+    # A running broker has made the records below this offset durable.
+    durable_offset: int = 0
+    recoveries: Sequence[Recovery] = ()
     pins: list[Pin] = field(default_factory=list)
     small_files: dict[str, bytes] = field(default_factory=dict)
 
@@ -104,8 +117,8 @@ class Source:
         if self.owner is not None and not homes:
             raise BackupError(
                 f"{roots[0]} has no metadata log. For a standalone broker, name all directories in log.dirs and"
-                " metadata.log.dir. A broker in a cluster has only part of the data, so it cannot be backed up"
-                " consistently"
+                " metadata.log.dir. A broker in a cluster has only part of the data, so"
+                f" {CLUSTER_ADVICE}"
             )
         if not homes and not partitions_in(roots[0]):
             raise BackupError(f"{roots[0]} has no log")
@@ -122,9 +135,26 @@ class Source:
             content.small_files |= _read_files(root, ROOT_FILES)
         if self._topic_ids() != topic_ids:
             raise ChangedError("partitions keep being created, moved or deleted")
-        for log in content.logs:
-            pins.sync(log.path, log.pins)
         return content
+
+    def check_complete(self, content: Content, cluster: ClusterImage) -> None:
+        """Raises BackupError, or ChangedError if a partition is missing."""
+        assert self.owner is not None
+        names = {log.name for log in content.logs}
+        for topic, image in cluster.topics.items():
+            if tiered.is_tiered(cluster, topic) and tiered.has_kafkas_archives(cluster):
+                raise BackupError(
+                    f"topic {topic} has {tiered.KEY}=true, so a backup would lack Kafka's remote records. While Kafka"
+                    " serves the topic, copy its records to a topic without tiered storage, and delete the original"
+                )
+            for number, partition in image.partitions.items():
+                name = TopicPartition(topic, number)
+                if tuple(partition.replicas) != (self.owner.node_id,):
+                    raise BackupError(f"{name} has replicas on other brokers: {CLUSTER_ADVICE}")
+                if name not in names:  # It may be a new one.
+                    raise ChangedError(
+                        f"{name} is not in {', '.join(self.roots)}: name all directories in log.dirs", patience_s=3
+                    )
 
     def _topic_ids(self) -> dict[tuple[str, TopicPartition], bytes | None]:
         found = ((root, name) for root in self.roots for name in partitions_in(root))
@@ -149,6 +179,7 @@ class Source:
                 raise ChangedError(f"the partition {name} is offline", patience_s=3)
             log.start_offset = first.start_offsets[name]
             log.end_offset = log.least_end_offset = offsets.end_offsets[name]
+            log.durable_offset = offsets.durable_offsets.get(name, 0)
         _pin_logs(content.logs, pins)
         broker.confirm(offsets)
         return content
@@ -195,16 +226,32 @@ def _find_logs(root: str, names: Sequence[TopicPartition]) -> list[SourceLog]:
     checkpoints = LOG_START_OFFSET_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT
     starts, cleaned, flushed = (_read_checkpoint(f"{root}/{name}") for name in checkpoints)
     writer, logs = writer_of(root), []
+    has_stored_starts = writer is Writer.CLOSED or has_journal(root)
     for name in names:
         if not (segments := list_segments(f"{root}/{name}")):
             raise ChangedError(f"{root}/{name} has no segment", patience_s=3)
         directory = DiskDirectory(f"{root}/{name}")
-        if lost := lost_segments(directory, directory.names(), starts.get(name, 0)):
+        files, stored_start = directory.names(), starts.get(name, 0)
+        lost = lost_segments(directory, files, stored_start)
+        if has_stored_starts and name != METADATA_PARTITION:
+            lost += _lost_head(directory, files, stored_start, offset_of(segments[0][0]))
+        if lost:
             raise ChangedError(f"{root}/{name} has lost the segment at offset {lost[0]}", patience_s=1)
         start = max(starts.get(name, 0), offset_of(segments[0][0]))
         least_end = flushed_offset_of(directory.path, flushed.get(name, 0), writer)
         logs.append(SourceLog(name, root, segments[0], start, cleaned.get(name, -1), least_end))
     return logs
+
+
+def _lost_head(directory: DiskDirectory, files: list[str], stored_start: int, first_base_offset: int) -> list[int]:
+    """The former start of a log whose oldest segments were removed by hand (rule start-before-unlink), or nothing."""
+    is_explained = TIERED_FILE in files or any(name.endswith(LOG_SUFFIX + DELETED_SUFFIX) for name in files)
+    if is_explained or stored_start >= first_base_offset:
+        return []
+    epochs = LeaderEpochCache(directory)
+    with suppress(CorruptCheckpointError):
+        epochs.load()
+    return [each.start_offset for each in epochs.entries[:1] if each.start_offset < first_base_offset]
 
 
 def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
@@ -216,6 +263,7 @@ def _pin_logs(logs: list[SourceLog], pins: Pins) -> list[SourceLog]:
         if (base_offset := found[0].base_offset) > log.start_offset:
             raise ChangedError(f"the first records of {log.path} keep being deleted")
         log.pins = [pin for pin in found if log.end_offset is None or pin.base_offset <= log.end_offset]
+        log.recoveries = read_recoveries(log.path)
         # The first producer snapshot knows the producers whose records are deleted.
         log.small_files |= _read_files(log.path, [*PARTITION_FILES, file_name(base_offset, SNAPSHOT_SUFFIX)])
         if PARTITION_METADATA not in log.small_files and (log_id := read_log_id(log.path)):

@@ -3,13 +3,16 @@
 DST/.kstore_backup         the manifest
 .DST.kstore-backup/new     the next backup. The directory above it is locked during a run
 .DST.kstore-backup/old     the previous one, between two renames on a file system that cannot exchange them
+DST.before-deletion-TIME   a backup that has the records of a topic which was then deleted
 """
 
 import json
 import os
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
@@ -38,7 +41,7 @@ class Target:
         self._source = source
         self._parent, name = os.path.split(path)
         self._work = f"{self._parent}/.{name}.kstore-backup"
-        self.new, self._old = f"{self._work}/new", f"{self._work}/old"
+        self.new, self._old, self._kept = (f"{self._work}/{each}" for each in ("new", "old", "kept"))
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -75,7 +78,7 @@ class Target:
         """Removes the rest of an attempt, also of one that was killed."""
         if os.path.exists(self._old) and not os.path.exists(f"{self.path}/{BACKUP_FILE}"):
             os.rename(self._old, self.path)  # It replaces an empty directory, and fails for any other.
-        for path in filter(os.path.exists, (self.new, self._old)):
+        for path in filter(os.path.exists, (self.new, self._old, self._kept)):
             shutil.rmtree(path)
 
     def previous(self) -> Manifest | None:
@@ -96,6 +99,16 @@ class Target:
             raise BackupError(f"{self.path} was written to since its backup ({min(changed)[0]}): name a new directory")
         return manifest
 
+    def keep_previous(self) -> str:
+        """Links its files into a directory of its own, which it returns. A run never changes a linked file."""
+        shutil.copytree(self.path, self._kept, copy_function=link_or_copy)
+        calls.sync_file_system(self._kept)
+        made = time.gmtime(os.stat(f"{self.path}/{BACKUP_FILE}").st_mtime)
+        names = (f"{self.path}.before-deletion-{time.strftime('%Y%m%dT%H%M%SZ', made)}{'+' * each}" for each in count())
+        os.rename(self._kept, path := next(each for each in names if not os.path.lexists(each)))
+        fsync_directory(self._parent)
+        return path
+
     def install(self, segments: dict[str, str]) -> None:
         """The files in `new` are durable already."""
         with suppress(OSError):  # A private target stays private.
@@ -111,6 +124,13 @@ class Target:
             os.rename(self.path, self._old)
             os.rename(self.new, self.path)
         fsync_directory(self._parent)
+
+
+def link_or_copy(old: str | Path, new: str | Path) -> None:
+    try:
+        os.link(old, new)
+    except OSError:  # The file system may have no links.
+        shutil.copy2(old, new)
 
 
 def _list_files(directory: str) -> dict[str, str]:

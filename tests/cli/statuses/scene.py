@@ -161,6 +161,9 @@ class Scene(ExitStack):
             file.seek(path.stat().st_size // 2)
             file.write(bytes(300))
 
+    def with_point(self):
+        backup(self.data, self.store)
+
     def with_damage_and_backup(self):
         backup(self.data, "backup")
         self.damage()

@@ -92,6 +92,10 @@ def cut_saved_records(scene):
     halved(next(Path("saved").rglob("*.jsonl")))(scene)
 
 
+def cut_pack(scene):
+    halved(max(Path("store/data").iterdir(), key=lambda each: each.stat().st_size))(scene)
+
+
 def cut_object(scene):
     halved(scene.objects()[0])(scene)
 
@@ -351,6 +355,20 @@ FILES = [
         changes=lambda scene: scene.values_in("copy") == LINES,
         cut_input=Scene.damage,
     ),
+    Row(
+        "kstore log backup {data} {store} --keep 2d",
+        prints="1 partition",
+        changes=lambda _: Path("store/points").exists(),
+        cut_input=Scene.damage,
+    ),
+    Row(
+        "kstore log restore {store} copy",
+        prepare=Scene.with_point,
+        prints="1 partition",
+        changes=lambda scene: scene.values_in("copy") == LINES,
+        cut_input=cut_pack,
+    ),
+    Row("kstore log points {store} --max-age 1h", prepare=Scene.with_point, prints="1 point", cut_input=cut_pack),
     Row(
         "kstore log repair {data} --from backup --execute",
         prepare=Scene.with_damage_and_backup,

@@ -321,10 +321,10 @@ def test_topic_in_the_remote_storage_of_kafka_is_refused(root, monkeypatch):
 
 @pytest.mark.parametrize("kind", [CorruptIndexError, CorruptMetadataError])
 def test_errors_of_the_engine_become_backup_errors(root, log, monkeypatch, kind):
-    def fail(*_):
+    def fail(*_, **_options):
         raise kind("wrong checksum")
 
-    monkeypatch.setattr(building.Building, "_recover", fail)
+    monkeypatch.setattr(building.Indexing, "recover", fail)
     with pytest.raises(kstore.BackupError, match="wrong checksum"):
         back_up(root)
 
@@ -355,7 +355,7 @@ def test_unchanged_segments_keep_no_descriptor(root, log):
 
 
 def test_segment_without_a_descriptor_is_found_until_it_is_unlinked(log, monkeypatch):
-    with monkeypatch.context() as patch, pins.Pins(()) as held:
+    with monkeypatch.context() as patch, pins.Pins((), {}) as held:
         patch.setattr(pins.resource, "getrlimit", lambda _: (0, 0))
         pin = held.pin(log.path)[0]
     log.close()

@@ -4,5 +4,5 @@ Only `repair` locks the directory, so a broker may use it during the others. Mem
 and a chunk, not by the size of a segment.
 
 In dependency order: files, rows, small_files, dump, archives, archive_dump, verify, repair, export_formats, export,
-backup, queues, queue_changes, cursors, command.
+backup, backup_options, queues, queue_changes, cursors, command.
 """

@@ -1,40 +1,117 @@
-"""`kstore log backup`: `kstore.backup` with a progress bar."""
+"""`kstore log backup`, `restore` and `points`."""
 
+import argparse
 import os
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from kstore.cli.terminal.errors import CommandError, UsageError
-from kstore.cli.terminal.output import count_text, print_json
+from kstore.cli.terminal.output import Column, count_text, print_json, print_table
 from kstore.cli.terminal.progress import Progress
+from kstore.cli.terminal.store_options import refuse_unused_store_options
 from kstore.embedded.backups.backup import backup
+from kstore.embedded.backups.building import OnProgress
+from kstore.embedded.paths.home import is_store_address
 from kstore.errors import KstoreError
 from kstore.log.file_table import ADOPT_FILE
 from kstore.server.descriptors import raise_descriptor_limit
+from kstore.times import timestamp_text
 from kstore.units import size_text
 
+COLUMNS = (
+    Column("POINT", "point", right=True),
+    Column("TIME", "timestamp", text=timestamp_text),
+    Column("SIZE", "bytes", right=True, text=size_text),
+    Column("SENT", "sent_bytes", right=True, text=size_text),
+)
 
-def back_up(sources: list[str], target: str, *, as_json: bool, quiet: bool) -> None:
-    for source in sources:
-        if not os.path.isdir(source):
-            raise UsageError(f"{source} is not a directory")
-    raise_descriptor_limit()  # Each segment stays open until it is copied.
-    progress = Progress("copying", 0, enabled=not quiet, has_bar=True)
+
+@contextmanager
+def _working(title: str, place: str, *, is_shown: bool) -> Iterator[OnProgress]:
+    """Shows the progress, and turns errors into one line."""
+    progress = Progress(title, 0, enabled=is_shown, has_bar=True)
 
     def show(done: int, total: int) -> None:
         progress.total = total
         progress.advance(done - progress.done)
 
     try:
-        result = backup(sources, target, on_progress=show)
+        yield show
     except KstoreError as error:
         raise CommandError(str(error)) from error
     except OSError as error:
-        raise CommandError(f"{error.filename or target}: {error.strerror or error}") from error
+        raise CommandError(f"{error.filename or place}: {error.strerror or error}") from error
     finally:
         progress.clear()
-    if as_json:
+
+
+def back_up(options: argparse.Namespace) -> None:
+    target = options.target
+    for source in options.sources:
+        if not os.path.isdir(source):
+            raise UsageError(f"{source} is not a directory")
+    refuse_unused_store_options(options, target)
+    if (options.every or options.keep) and not is_store_address(target):
+        raise UsageError(f"--every and --keep need a store as the target, such as file://{os.path.abspath(target)}")
+    if options.every and options.json:
+        raise UsageError("--json cannot be used with --every, which has no result; see `kstore log points`")
+    raise_descriptor_limit()  # Each segment stays open until it is copied.
+    with _working("copying", target, is_shown=not (options.quiet or options.every)) as show:
+        try:
+            result = backup(
+                options.sources,
+                target,
+                every_s=options.every,
+                keep_s=options.keep,
+                endpoint=options.endpoint,
+                region=options.region,
+                on_progress=show,
+            )
+        except KeyboardInterrupt as interrupt:
+            interrupt.args = ("stopped; the backup is as complete as before the unfinished run",)
+            raise
+    if options.json:
         print_json(result._asdict())
-    elif not quiet:
+    elif not options.quiet:
         sizes = f"{size_text(result.copied_bytes)} copied, {size_text(result.unchanged_bytes)} unchanged"
         print(f"{target}: {count_text(result.partitions, 'partition')}, {sizes}")
         if os.path.exists(os.path.join(target, ADOPT_FILE)):
             print("of tiered topics, the backup has only the records on the broker's disk, and not their archives")
+
+
+def restore_point(options: argparse.Namespace) -> None:
+    from kstore.embedded.backups.points.restore import restore
+
+    refuse_unused_store_options(options, options.url)
+    with _working("restoring", options.directory, is_shown=True) as show:
+        place = {"endpoint": options.endpoint, "region": options.region}
+        result = restore(options.url, options.directory, at=options.at, on_progress=show, **place)
+    if options.json:
+        print_json(result._asdict())
+        return
+    content = f"{count_text(result.partitions, 'partition')} ({size_text(result.restored_bytes)})"
+    print(f"{options.directory}: {content}, as of {timestamp_text(result.timestamp_ms)}")
+    print("a backup of this directory needs a new prefix")
+    if result.needs_adoption:
+        print("it has tiered topics: to replace the old broker, first run `kstore remote adopt --server-config FILE`")
+
+
+def show_points(options: argparse.Namespace) -> None:
+    from kstore.embedded.backups.points.health import check_newest, list_points
+    from kstore.embedded.backups.points.history import History
+
+    refuse_unused_store_options(options, options.url)
+    with _working("", options.url, is_shown=False):
+        history = History(options.url, endpoint=options.endpoint, region=options.region)
+        sequences = history.require_sequences()
+        rows = [
+            {"point": each.sequence, "timestamp": each.time_ms, "bytes": each.size, "sent_bytes": each.sent_bytes}
+            for each in list_points(history, sequences, shows_all=options.all)
+        ]
+        print_table(COLUMNS, rows, as_json=options.json)
+        current_ms = check_newest(history, sequences[-1])
+    if not options.json:
+        print(f"{count_text(len(sequences), 'point')}; current as of {timestamp_text(current_ms)}")
+    if options.max_age and abs(age_s := time.time() - current_ms / 1000) > options.max_age:
+        raise CommandError(f"{history.address} has not been current for {age_s:.0f} s: check `kstore log backup`")

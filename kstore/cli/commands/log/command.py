@@ -6,6 +6,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from kstore.cli.commands.log.backup_options import add_backup
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json, integer
 from kstore.cli.terminal.errors import FAILED, UsageError, reporting
 from kstore.cli.terminal.places import parse_offset
@@ -45,12 +46,6 @@ EXPORT_EXAMPLES = """
 kstore log export data --topic orders -o orders.parquet           a topic, for DuckDB, Polars or pandas
 kstore log export data/orders-0 --from -1000 -o last.csv          the last 1000 offsets, for a spreadsheet
 kstore log export data --topic orders --from 2026-05-01 | jq .value
-"""
-
-BACKUP_EXAMPLES = """
-kstore log backup /var/lib/kstore /backup/kstore                  a later run copies only what has changed
-kstore log backup /disk1/kafka /disk2/kafka /backup/kafka         a broker with two directories
-kstore log backup jobs /backup/jobs && restic backup /backup/jobs
 """
 
 QUEUES_EXAMPLES = """
@@ -243,26 +238,6 @@ def add_export(group: Commands) -> None:
     )
     add_decoding(export)
     add_store_options(export)
-
-
-def add_backup(group: Commands) -> None:
-    backup = add_command(
-        group,
-        "backup",
-        run_backup,
-        summary="back up a log, a store or a standalone broker, even while it is running",
-        description="Copies records, cursors, queues and groups into an ordinary log directory. The source can"
-        " keep running.",
-        examples=BACKUP_EXAMPLES,
-    )
-    backup.add_argument(
-        "sources", nargs="+", metavar="SRC", help="a log directory; for a broker, name all of its directories"
-    )
-    backup.add_argument(
-        "target", type=local_path, metavar="DST", help="a new or empty directory, or the previous backup"
-    )
-    backup.add_argument("--quiet", action="store_true", help="do not print the progress or the summary")
-    add_json(backup)
 
 
 def add_queues(group: Commands) -> None:
@@ -466,13 +441,6 @@ def run_export(options: argparse.Namespace) -> int:
     from kstore.cli.commands.log.export import export
 
     export(options, archives_of(options, [options.path], has_local_topic=True))
-    return 0
-
-
-def run_backup(options: argparse.Namespace) -> int:
-    from kstore.cli.commands.log.backup import back_up
-
-    back_up(options.sources, options.target, as_json=options.json, quiet=options.quiet)
     return 0
 
 

@@ -1,6 +1,7 @@
 """The back end of a broker on its own. It leads all partitions, and writes its metadata log itself."""
 
 import logging
+from asyncio.tasks import sleep
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import ExitStack
 from functools import lru_cache
@@ -50,6 +51,8 @@ from kstore.server.quotas.client_quotas import ClientQuotas
 log = logging.getLogger(__name__)
 
 CUT_CHECK_MS = 500
+# The answer waits briefly for the running flushes, so that the backup need not sync the same records.
+FLUSH_LOOKS, FLUSH_PAUSE_S = 20, 0.01
 METADATA_CHECK_MS = 1000
 
 
@@ -134,6 +137,10 @@ class StandaloneBackend(MetadataBackend):
     async def answer_backups(self) -> None:
         if self._snapshots.poll(self._context.clock.monotonic_ms()):
             try:
+                for _ in range(FLUSH_LOOKS):
+                    if not self._snapshots.note_durable_offsets():
+                        break
+                    await sleep(FLUSH_PAUSE_S)
                 await self._context.loop.run_in_executor(None, self._snapshots.write)
             finally:
                 self._snapshots.on_written()

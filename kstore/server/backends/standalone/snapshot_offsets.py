@@ -11,6 +11,7 @@ remove records of the snapshot in favour of later ones. A restore then equals a 
 """
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from io import FileIO
 from typing import NamedTuple
@@ -24,6 +25,8 @@ from kstore.log.storage.log_dir import LogDir
 ANSWERING_BYTE = 0
 # A backup that is stopped holds the segments for so long. Its snapshot is withdrawn then.
 LONGEST_HOLD_MS = 120_000
+# Backups that follow each other without a pause let retention and compaction work after this time.
+LONGEST_SERIES_MS = 5000
 
 Request = tuple[int, int]
 
@@ -33,6 +36,8 @@ class SnapshotOffsets(NamedTuple):
     # By the names of the partitions.
     start_offsets: dict[str, int]
     end_offsets: dict[str, int]
+    # The backup has to sync the records from these offsets on.
+    durable_offsets: Mapping[str, int] = {}
 
 
 def read_snapshot_offsets(directory: str) -> SnapshotOffsets | None:
@@ -54,7 +59,7 @@ class SnapshotService:
         self._path = os.path.join(metadata_dir.path, SNAPSHOT_OFFSETS_FILE)
         self._request: Request | None = None
         self._offsets: SnapshotOffsets | None = None
-        self._deadline_ms = 0
+        self._deadline_ms = self._held_since_ms = 0
         self._expired: list[Request] = []
         self._is_written = False
         self.write()
@@ -71,7 +76,11 @@ class SnapshotService:
             self._expired.append(self._request)
             self._request = None
         known = self._request
-        self._request = (known and locked_range(self._file.fileno(), *known)) or self._find_request()
+        self._request = known and locked_range(self._file.fileno(), *known)
+        if self._offsets is None:
+            self._held_since_ms = monotonic_ms
+        if self._request is None and monotonic_ms - self._held_since_ms < LONGEST_SERIES_MS:
+            self._request = self._find_request()
         if self._request is not None and self._request != known:
             self._keep_segments(True)
             starts = {str(name): log.log_start_offset for name, log in self._logs.logs.items()}
@@ -85,6 +94,15 @@ class SnapshotService:
             self._offsets = None
             return True
         return False
+
+    def note_durable_offsets(self) -> bool:
+        """To be called between `poll` and `write`. True if a flush that is under way would raise one of them."""
+        if self._offsets is None:
+            return False
+        logs, ends = {str(name): log for name, log in self._logs.logs.items()}, self._offsets.end_offsets
+        self._offsets = self._offsets._replace(durable_offsets={name: log.durable_offset for name, log in logs.items()})
+        behind = (log for name, log in logs.items() if log.durable_offset < ends.get(name, 0))
+        return any(log.config.flush_messages == 1 for log in behind)
 
     def _find_request(self) -> Request | None:
         """Searches around the expired requests, because the kernel names only one lock of a range."""

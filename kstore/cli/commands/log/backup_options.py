@@ -1,0 +1,127 @@
+"""The command lines of `kstore log backup`, `restore` and `points`."""
+
+import argparse
+
+from kstore.cli.terminal.arguments import Commands, add_command, add_json
+from kstore.cli.terminal.places import parse_offset
+from kstore.cli.terminal.store_options import add_store_options
+from kstore.local_path import local_path
+from kstore.units import duration_ms_of
+
+STORES = ("s3://", "file://")
+MAX_DURATION_MS = 100 * 365 * 86_400_000
+BACKUP_EXAMPLES = """
+kstore log backup /var/lib/kstore s3://bucket/shop --every 5s     a continuous backup, beside the broker
+kstore log backup /var/lib/kstore file:///mnt/nas/shop --keep 7d  one more point in a store
+kstore log backup /var/lib/kstore /backup/kstore                  an ordinary log directory
+kstore log backup /disk1/kafka /disk2/kafka /backup/kafka         a broker with two directories
+"""
+RESTORE_EXAMPLES = """
+kstore log restore s3://bucket/shop /var/lib/kstore                the newest point
+kstore log restore s3://bucket/shop before --at 2027-01-05T09:30Z  the state at that time
+"""
+POINTS_EXAMPLES = """
+kstore log points s3://bucket/shop
+kstore log points s3://bucket/shop --max-age 5m > /dev/null    for cron and monitors
+"""
+
+
+def add_backup(group: Commands) -> None:
+    backup = add_command(
+        group,
+        "backup",
+        run_backup,
+        summary="back up a log, a store or a standalone broker, even while it is running",
+        description="Copies records, cursors, queues and groups, while the source keeps running. A store gets a point"
+        " with only\nthe new bytes, for `kstore log restore`. A path gets an ordinary log directory.",
+        examples=BACKUP_EXAMPLES,
+    )
+    backup.add_argument(
+        "sources", nargs="+", metavar="SRC", help="a log directory; for a broker, name all of its directories"
+    )
+    backup.add_argument(
+        "target",
+        type=lambda text: text if text.startswith(STORES) else local_path(text),
+        metavar="DST",
+        help="s3://bucket/prefix or file:///path; or a new or empty directory, or the previous backup",
+    )
+    backup.add_argument("--every", type=seconds, metavar="TIME", help="add a point at this interval, such as 5s")
+    backup.add_argument(
+        "--keep",
+        type=seconds,
+        metavar="TIME",
+        help="how long to keep points (default: as before, at first 1d)",
+    )
+    backup.add_argument("--quiet", action="store_true", help="do not print the progress or the summary")
+    restore = add_command(
+        group,
+        "restore",
+        run_restore,
+        summary="create a log directory from a backup in a store",
+        description="Downloads one point of a backup, checks every byte, and builds the indexes.",
+        examples=RESTORE_EXAMPLES,
+    )
+    points = add_command(
+        group,
+        "points",
+        run_points,
+        summary="list the points of a backup in a store, and check that it is current",
+        description="Lists the newest points and some of the earlier ones. It fails if an object of the newest point is"
+        " missing.",
+        examples=POINTS_EXAMPLES,
+    )
+    for parser in (restore, points):
+        parser.add_argument("url", type=store, metavar="URL", help="the backup: s3://bucket/prefix or file:///path")
+    restore.add_argument("directory", type=local_path, metavar="DIR", help="a new or empty directory")
+    restore.add_argument("--at", type=moment, metavar="TIME", help="the last point up to this time, such as -1h")
+    points.add_argument("--all", action="store_true", help="list every point")
+    points.add_argument(
+        "--max-age",
+        type=seconds,
+        metavar="TIME",
+        help="fail if the backup has not been current for so long; an idle source confirms it only once a minute",
+    )
+    for parser in (backup, restore, points):
+        add_json(parser)
+        add_store_options(parser)
+
+
+def seconds(text: str) -> float:
+    if not 0 < (duration_ms := duration_ms_of(text) or 0) <= MAX_DURATION_MS:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a duration such as 5s, 10m, 12h or 7d")
+    return duration_ms / 1000
+
+
+def moment(text: str) -> int:
+    if (requested := parse_offset(text)).kind != "time":
+        raise argparse.ArgumentTypeError(f"{text!r} is not a time such as -1h or 2027-01-05T09:30Z")
+    return requested.number
+
+
+def store(text: str) -> str:
+    if not text.startswith(STORES):
+        raise argparse.ArgumentTypeError(
+            "give s3://bucket/prefix or file:///path. A backup in a plain directory is a log directory already: copy it"
+        )
+    return text
+
+
+def run_backup(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.log.backup import back_up
+
+    back_up(options)
+    return 0
+
+
+def run_restore(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.log.backup import restore_point
+
+    restore_point(options)
+    return 0
+
+
+def run_points(options: argparse.Namespace) -> int:
+    from kstore.cli.commands.log.backup import show_points
+
+    show_points(options)
+    return 0

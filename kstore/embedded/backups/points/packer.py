@@ -1,0 +1,57 @@
+"""Sends the new bytes of one point. A large extent is a pack of its own, and small ones share packs."""
+
+import os
+from collections.abc import Callable
+from hashlib import sha256
+
+from zlib_ng.zlib_ng import crc32
+
+from kstore.client.stores.store import Store
+from kstore.embedded.backups.points.layout import DATA, Extent, Pack, pack_name
+
+MAX_EXTENT_BYTES = 8 << 20
+# An extent of this size is never sent again. It leaves the store as soon as no point has its file.
+LARGE_BYTES = 4 << 20
+
+
+class Packer:
+    """Its methods raise StoreError."""
+
+    def __init__(
+        self, store: Store, sequence: int, now_ms: int, present: dict[str, int], advance: Callable[[int], None]
+    ) -> None:
+        """`present` has the sizes of the packs that earlier attempts at this point have sent, and gets new ones."""
+        self._store, self._sequence, self._now_ms = store, sequence, now_ms
+        self._present = present
+        self._advance = advance
+        # The name and the content of the unfinished shared packs, by `is_sealed`.
+        self._open: dict[bool, tuple[str, bytearray]] = {}
+        self.packs: dict[str, Pack] = {}
+        self.sent_bytes = 0
+
+    def add(self, data: bytes, *, is_sealed: bool = False) -> Extent:
+        """Bytes of sealed segments stay longer than others, so they do not share a pack with them."""
+        if len(data) >= LARGE_BYTES:
+            self._send(name := pack_name(self._sequence, sha256(data).hexdigest()[:32]), data)
+            return Extent(name, 0, len(data), crc32(data))
+        if is_sealed not in self._open:
+            self._open[is_sealed] = pack_name(self._sequence, os.urandom(8).hex()), bytearray()
+        name, content = self._open[is_sealed]
+        extent = Extent(name, len(content), len(data), crc32(data))
+        content += data
+        if len(content) >= LARGE_BYTES:
+            self._send(name, bytes(self._open.pop(is_sealed)[1]))
+        return extent
+
+    def finish(self) -> None:
+        while self._open:
+            name, content = self._open.popitem()[1]
+            self._send(name, bytes(content))
+
+    def _send(self, name: str, content: bytes) -> None:
+        if self._present.get(name) != len(content):
+            self._store.write(f"{DATA}/{name}", content)
+            self._present[name] = len(content)
+            self.sent_bytes += len(content)
+        self.packs[name] = Pack(len(content), self._now_ms)
+        self._advance(len(content))

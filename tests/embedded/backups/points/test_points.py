@@ -1,0 +1,316 @@
+"""A backup in a store sends only what is new, keeps its points for a time, and restores each of them."""
+
+import os
+import random
+import re
+import shutil
+import stat
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+import kstore
+from kstore.client.stores.directory import DirectoryStore
+from kstore.client.stores.store import NoResponseError, StoreError
+from kstore.embedded.backups.points import capture, layout, packer, running, tidying
+from kstore.embedded.backups.points.health import check_newest
+from kstore.embedded.backups.points.history import History
+from kstore.log.storage.directory import DiskDirectory
+from tests.embedded.logs import fill, first_segment, flip, open_log, wait_for
+
+HOUR_MS = 3_600_000
+
+
+class Scene:
+    """A source, its backup in a directory, and the clock of the backup."""
+
+    def __init__(self, tmp_path, monkeypatch):
+        self.source, self.bucket, self._root = tmp_path / "source", tmp_path / "bucket", tmp_path
+        self.address, self.clock, self._restores = f"file://{self.bucket}", kstore.ManualClock(), 0
+        monkeypatch.setattr(running, "SystemClock", lambda: self.clock)
+
+    def back_up(self, source=None, *, after_ms=1000, **options):
+        """Returns the time of the point."""
+        self.clock.advance(after_ms)
+        self.result = kstore.backup(source or self.source, self.address, **options)
+        return self.clock.now_ms()
+
+    def restore(self, at=None):
+        self._restores += 1
+        self.restored = kstore.restore(self.address, path := self._root / f"restored-{self._restores}", at=at)
+        assert [each for each in kstore.verify(path) if each.is_damage] == []
+        return path
+
+    def records(self, at=None, topic="log"):
+        with kstore.LogStore.open(self.restore(at), readonly=True) as store:
+            return list(store.log(topic)) if topic in store else None
+
+    def objects(self, folder):
+        return sorted(each for each in (self.bucket / folder).iterdir() if not each.name.startswith("."))
+
+    def contains(self, text):
+        return any(text in each.read_bytes() for each in self.objects("data"))
+
+
+@pytest.fixture
+def scene(tmp_path, monkeypatch):
+    return Scene(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def log(scene):
+    with open_log(scene.source, segment_bytes=4000, file_delete_delay_ms=0) as log:
+        yield log
+
+
+@pytest.fixture
+def store(scene):
+    with kstore.LogStore.open(scene.source, durable=False, background=False) as store:
+        store.create("kept")
+        store.create("other", partitions=2)
+        yield store
+
+
+def test_each_point_can_be_restored(scene, log):
+    points = {}
+    for _ in range(3):
+        fill(log, 40)
+        points[scene.back_up()] = list(log)
+    assert scene.records() == list(log)
+    for at_ms, records in points.items():
+        assert scene.records(at_ms + 999) == records
+        assert scene.restored.timestamp_ms == at_ms
+    with pytest.raises(kstore.BackupError, match="the oldest point"):
+        scene.restore(min(points) - 1)
+
+
+def test_point_of_many_partitions_is_two_writes_and_an_idle_source_gets_none(scene, store):
+    store.create("wide", partitions=20)
+    scene.back_up()
+    for number in range(20):
+        store.log("wide", number).append("x")
+    before = {*scene.objects("data"), *scene.objects("points")}
+    scene.back_up()
+    assert scene.result.copied_bytes == sum(store.log("wide", number).size_in_bytes for number in range(20))
+    scene.back_up()
+    assert len({*scene.objects("data"), *scene.objects("points")} - before) == 2
+
+
+def test_queues_cursors_settings_and_the_start_are_restored_for_their_owner_only(scene, store):
+    store.configure("kept", max_message_bytes=7777)
+    fill(log := store.log("kept"), 9)
+    log.delete_before(2)
+    log.cursor("reader").reset(5)
+    with log.queue("jobs") as queue:
+        queue.take().accept()
+    scene.back_up()
+    with kstore.LogStore.open(path := scene.restore()) as copy, copy.log("kept").queue("jobs") as queue:
+        assert (copy.log("kept").start_offset, copy.log("kept").cursor("reader").offset) == (2, 5)
+        assert (queue.take().record.offset, copy.topics) == (3, store.topics)
+        with pytest.raises(kstore.MessageTooLargeError):
+            copy.log("kept").append(bytes(8000))
+    assert not any(each.stat().st_mode & stat.S_IRWXO for each in (path, scene.bucket, scene.bucket / "data"))
+
+
+def test_compaction_retention_and_truncation_continue_the_backup(scene):
+    options = {"segment_bytes": 1000, "cleanup_policy": "compact,delete"}
+    with open_log(scene.source, **options) as log:
+        for change in (log.compact, lambda: log.delete_before(70), lambda: log.truncate_to(log.end_offset - 30)):
+            for number in range(50):
+                log.append(os.urandom(20), key=str(number % 45))
+            at_ms, before = scene.back_up(), list(log)
+            change()
+            scene.back_up()
+            assert (scene.records(), scene.records(at_ms)) == (list(log), before)
+
+
+def test_truncation_of_a_topic_continues_the_backup(scene, store):
+    fill(store.log("kept"), 5)
+    scene.back_up()
+    store.log("kept").truncate_to(2)
+    fill(store.log("kept"), 5, "later")
+    scene.back_up()
+    assert scene.records(topic="kept") == list(store.log("kept"))
+
+
+def test_deleted_topic_can_be_restored_for_the_time_to_keep_and_is_gone_after_twice_that(scene, store):
+    store.log("kept").append("stays")
+    store.log("other").append("a secret")
+    scene.back_up(keep_s=timedelta(hours=8))
+    before_ms = scene.back_up(after_ms=100 * HOUR_MS)
+    store.delete("other")
+    for hour in range(1, 17):
+        scene.back_up(after_ms=HOUR_MS)
+        if hour == 8:
+            assert [each.value for each in scene.records(before_ms, "other")] == [b"a secret"]
+    assert not scene.contains(b"a secret")
+    assert (scene.records(topic="other"), scene.records(topic="kept")) == (None, list(store.log("kept")))
+
+
+@pytest.mark.extended
+def test_long_history_stays_small_and_every_listed_point_is_whole(scene, log, monkeypatch):
+    for module in (packer, tidying):
+        monkeypatch.setattr(module, "LARGE_BYTES", 1500)
+    monkeypatch.setattr(capture, "MAX_EXTENT_BYTES", 3000)
+    monkeypatch.setattr(tidying, "MAX_SMALL_EXTENTS", 4)
+    chance, points = random.Random(0), {}
+    for _ in range(90):
+        for _ in range(chance.choice([0, 1, 1, 1, 30])):
+            log.append(chance.randbytes(20))
+        if chance.random() < 0.1:
+            log.delete_before(max(log.start_offset, log.end_offset - 50))
+            log.tend()
+        points[scene.back_up(after_ms=HOUR_MS)] = list(log)
+    for at_ms in list(points)[-24::4]:
+        assert scene.records(at_ms) == points[at_ms]
+    history = History(scene.address, endpoint=None, region=None)
+    assert len(history.sequences()) < 40
+    assert check_newest(history, history.sequences()[0])
+    assert sum(each.stat().st_size for each in scene.objects("data")) < 40_000
+
+
+@pytest.mark.parametrize("kind", ["empty", "older", "older and grown", "restored"])
+def test_other_source_does_not_displace_the_backup(scene, log, tmp_path, kind):
+    fill(log, 3)
+    kstore.backup(scene.source, other := tmp_path / "older")
+    fill(log, 3)
+    scene.back_up()
+    other = {"empty": tmp_path / "empty", "restored": scene.restore()}.get(kind, other)
+    with open_log(other) as copy:
+        fill(copy, 9 if kind in ("older and grown", "restored") else 0, "other")
+    with pytest.raises(kstore.BackupError, match="name a new prefix"):
+        scene.back_up(other)
+    kstore.backup(other, f"file://{tmp_path}/new-prefix")
+    log.append("later")
+    scene.back_up()
+    assert scene.records() == list(log)
+
+
+def test_source_on_a_new_disk_sends_nothing_again(scene, log, tmp_path):
+    fill(log, 100)
+    log.close()
+    scene.back_up()
+    scene.back_up(shutil.copytree(scene.source, tmp_path / "moved"))
+    assert scene.result.copied_bytes == 0
+    assert scene.result.unchanged_bytes > 4000
+
+
+@pytest.mark.parametrize("folder", ["data", "points"])
+@pytest.mark.parametrize("fault", ["missing", "damaged"])
+def test_restore_names_a_bad_object_and_offers_a_whole_point(scene, log, folder, fault):
+    for _ in range(4):
+        log.append("x")
+        scene.back_up()
+    bad = scene.objects(folder)[2]
+    bad.unlink() if fault == "missing" else flip(bad, bad.stat().st_size - 3)
+    with pytest.raises(kstore.BackupError, match=f"{bad.name} is {fault}") as failure:
+        scene.restore()
+    assert not list(scene.bucket.parent.glob("*restored*"))
+    offered = datetime.fromisoformat(re.search(r"--at (\S+)", str(failure.value))[1])
+    assert scene.records(offered) == list(log)[:2]
+    if (folder, fault) != ("data", "damaged"):
+        with pytest.raises(kstore.BackupError, match=bad.name):
+            check_newest(History(scene.address, endpoint=None, region=None), 4)
+        scene.back_up()
+        assert scene.records() == list(log)
+
+
+def test_missing_newest_point_is_noticed(scene, log):
+    for _ in range(2):
+        log.append("x")
+        scene.back_up()
+    scene.objects("points")[-1].unlink()
+    with pytest.raises(kstore.BackupError, match=r"is missing.*--at"):
+        scene.restore()
+
+
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_damage_in_the_source_never_reaches_a_point(scene, is_sent):
+    with open_log(scene.source, segment_bytes=20_000) as log:
+        for _ in range(3):
+            log.append(bytes(3000))
+            scene.back_up()
+        intact = list(log)
+        for _ in range(5):
+            log.append(bytes(3000))
+        flip(first_segment(log), 1000 if is_sent else 10_000)
+        with pytest.raises(kstore.BackupError, match="is damaged"):
+            scene.back_up()
+    assert scene.records() == intact
+
+
+def test_refusals_leave_everything_as_it_was(scene, log, tmp_path):
+    with pytest.raises(kstore.BackupError, match="does not exist"):
+        kstore.backup(scene.source, f"file://{tmp_path}/unmounted/bucket")
+    with pytest.raises(kstore.BackupError, match="contain each other"):
+        kstore.backup(scene.source, f"file://{scene.source}/bucket")
+    with pytest.raises(ValueError, match="need a store"):
+        kstore.backup(scene.source, tmp_path / "plain", every_s=5)
+    (scene.bucket / "photos").mkdir(parents=True)
+    with pytest.raises(kstore.BackupError, match="contains no backup"):
+        scene.restore()
+    with pytest.raises(kstore.BackupError, match="unused prefix"):
+        scene.back_up()
+    with pytest.raises(kstore.BackupError, match="is not empty"):
+        kstore.restore(scene.address, scene.source)
+
+
+@pytest.mark.parametrize("name", ["../x", "/etc/x", "a/../x", "a/b/c", "a/..", ""])
+def test_point_cannot_name_a_file_outside_of_the_directory(name):
+    state = layout.State("", 1, (), {}, {name: layout.File((), 0, "")}, {})
+    with pytest.raises(kstore.BackupError, match="outside"):
+        layout.apply_point(None, layout.encode_point(layout.Header(1, 1, 0, 0, 0), None, state))
+
+
+def test_later_format_is_refused(scene, log, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(layout, "VERSION", 2)
+        scene.back_up()
+    for call in (scene.restore, scene.back_up):
+        with pytest.raises(kstore.BackupError, match="upgrade kstore"):
+            call()
+
+
+def test_durable_source_is_not_synced(scene, monkeypatch):
+    with kstore.Broker(scene.source) as broker:
+        broker.create("t")
+        broker.log("t").append("first")
+        scene.back_up()
+        synced = []
+        monkeypatch.setattr(DiskDirectory, "sync_file", lambda directory, name: synced.append(directory.path))
+        broker.log("t").append("second")
+        scene.back_up()
+        assert synced == []
+    monkeypatch.undo()
+    assert len(scene.records(topic="t")) == 2
+
+
+@pytest.mark.extended
+def test_backup_outlasts_an_outage_and_refused_deletions_and_says_so(scene, log, monkeypatch, caplog):
+    def fail(error):
+        def call(*_arguments):
+            raise error
+
+        return call
+
+    def has_all():
+        return bool(list(Path(scene.bucket).glob("points/0*"))) and scene.records() == list(log)
+
+    monkeypatch.setattr(DirectoryStore, "delete", fail(StoreError("no permission")))
+    stop = threading.Event()
+    with ThreadPoolExecutor() as threads:
+        try:
+            with monkeypatch.context() as patch:
+                patch.setattr(DirectoryStore, "swap", fail(NoResponseError("the store is down")))
+                log.append("first")
+                run = threads.submit(kstore.backup, scene.source, scene.address, every_s=0.01, stop=stop)
+                wait_for(lambda: "the store is down" in caplog.text)
+            wait_for(lambda: "is current again" in caplog.text and "are not removed" in caplog.text)
+            log.append("second")
+            wait_for(has_all)
+        finally:
+            stop.set()
+    assert run.result().copied_bytes >= log.size_in_bytes
