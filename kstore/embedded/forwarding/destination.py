@@ -41,8 +41,8 @@ REFUSALS = (
     "RECORD_LIST_TOO_LARGE",
 )
 PRODUCER_CONFIG: ClientConfig = {
-    # Every client reads gzip, while some need a library for zstd.
-    "compression.type": "gzip",
+    # gzip needs half as much CPU time again for the whole command, and lz4 needs more of the link.
+    "compression.type": "zstd",
     "partitioner": "murmur2_random",
     "linger.ms": 20,
     # The broker decides which records are too large.
