@@ -150,7 +150,7 @@ FILES = {
         ),
         KnownFile(
             SNAPSHOT_OFFSETS_FILE,
-            "the offsets that a broker provides for a running [backup](../broker/backup.md#a-backup-without-a-stop)",
+            "the offsets that a broker provides for a running [backup](../broker/backup.md)",
             "the backup starts again",
         ),
         KnownFile(

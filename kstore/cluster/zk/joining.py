@@ -17,7 +17,7 @@ from kstore.cluster.quotas.records import stored_quotas
 from kstore.cluster.zk import configs, znodes
 from kstore.cluster.zk.open_znodes import CLUSTER_ROOTS
 from kstore.cluster.zk.pipeline import pipelined
-from kstore.cluster.zk.session import Create, Delete, OperationFailed, ZkSession
+from kstore.cluster.zk.session import Create, Delete, Operation, OperationFailed, ZkSession
 from kstore.cluster.zk.store import ClusterStore, assignment_of
 from kstore.cluster.zk.stores import acl_znodes, quota_znodes
 from kstore.cluster.zk.stores.user_znodes import format_credential
@@ -122,7 +122,8 @@ class Joining:
         if next_producer_id:
             await session.set(znodes.PRODUCER_IDS, znodes.producer_ids_json(NO_BROKER, 0, next_producer_id - 1), -1)
         await session.create(znodes.CLUSTER_ID.rpartition("/")[0])
-        last = [Create(znodes.CLUSTER_ID, znodes.cluster_id_json(self._cluster_id)), Delete(znodes.JOINING, -1)]
+        cluster_id = znodes.cluster_id_json(self._cluster_id)
+        last: list[Operation] = [Create(znodes.CLUSTER_ID, cluster_id), Delete(znodes.JOINING, -1)]
         if isinstance(await session.multi(last), OperationFailed) and await self.stage() is not Stage.COMPLETE:
             raise ConfigError(f"another process has removed the znode {znodes.JOINING}")
 

@@ -104,9 +104,9 @@ class Capture:
         budget = MERGE_FACTOR * self.new_bytes
         for name, file in self._known.items():
             if budget > 0 and len(file.extents) > 1 and (segment := self._segments.get(name)):
-                for numbers in merges(file.extents, is_sealed=segment.following is not None):
-                    due.setdefault(name, set()).update(numbers)
-                    budget -= sum(file.extents[number].size for number in numbers)
+                for merged in merges(file.extents, is_sealed=segment.following is not None):
+                    due.setdefault(name, set()).update(merged)
+                    budget -= sum(file.extents[number].size for number in merged)
         return due
 
     def _send_again(self, name: str, file: File, numbers: Collection[int], packer: Packer) -> File:

@@ -89,7 +89,7 @@ def _choose(history: History, sequences: Sequence[int], at_ms: int | None) -> in
 
     if at_ms is None:
         return sequences[-1]
-    if not (count := bisect_right(range(len(sequences)), at_ms, key=time_from)):
+    if not (count := bisect_right(range(len(sequences)), float(at_ms), key=time_from)):
         if (first_ms := time_from(0)) == math.inf:
             return sequences[0]
         raise BackupError(f"the oldest point of {history.address} is from {timestamp_text(int(first_ms))}")

@@ -67,6 +67,7 @@ class Run:
         self._pins: dict[str, Pin] = {}
         self._checked_metadata: object = None
         self._confirmed_s = self._audited_s = self._removal_due_s = -math.inf
+        self._may_have_leftovers = False
         self.result = BackupResult(0, 0, 0)
 
     def follow(self, every_s: float, stop: threading.Event) -> None:
