@@ -145,7 +145,7 @@ class NoSuchRecordError(OffsetOutOfRangeError, IndexError):
 class CursorError(KstoreError):
     """A cursor cannot continue without skipping records, or its file is damaged. The message says how to reset it."""
 
-    # For a forwarder, which has another way on: the message without its advice, and the offset at which to continue.
+    # For a forwarder, which gives other advice: the message without its advice, and the offset at which to continue.
     _obstacle: tuple[str, int] | None = None
 
 

@@ -5,7 +5,7 @@ to read the positions of all others over its slow link, and to wait for their tr
 """
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from typing import NamedTuple
 from zlib import crc32
@@ -31,6 +31,7 @@ POSITION_SETTINGS = {
 }
 # The position is searched among so many offsets at the end of its topic, and then among so many times more.
 FIRST_SEARCH = 8
+LANDMARKS_S = 20
 MAX_BATCH_BYTES = 1_000_000
 # A batch can grow if the broker compresses it again.
 BATCH_SHARE = 0.9
@@ -54,6 +55,12 @@ class RefusedError(Exception):
     """The destination does not take one of the records, and the transaction is not committed."""
 
 
+class ExpiredError(RefusedError):
+    def __init__(self, message: str, oldest_kept_ms: int) -> None:
+        super().__init__(message)
+        self.oldest_kept_ms = oldest_kept_ms
+
+
 class LossError(Exception):
     """The destination has lost a record that it had acknowledged."""
 
@@ -65,6 +72,7 @@ class Rules(NamedTuple):
     batch_bytes: int
     # The age at which a record is deleted, by its own timestamp. -1 without such a limit.
     retention_ms: int
+    is_compacted: bool
 
 
 class Destination:
@@ -76,6 +84,7 @@ class Destination:
         self._position_topic = transactional_id
         self._producer: Producer | None = None
         self._is_in_transaction = False
+        self.cluster_id: str | None = None
         # Its callbacks fill these with the last acknowledged record by topic and partition, and with the errors.
         self._delivered: dict[tuple[str | None, int | None], Message] = {}
         self._failures: list[KafkaError] = []
@@ -141,12 +150,14 @@ class Destination:
         limit = min(int(settings[key]) for key in ("max.message.bytes", "segment.bytes") if key in settings)
         expires = "delete" in settings["cleanup.policy"] and settings["message.timestamp.type"] == "CreateTime"
         batch_bytes = max(1, min(int(BATCH_SHARE * limit), MAX_BATCH_BYTES))
-        return Rules(len(found.partitions), batch_bytes, int(settings["retention.ms"]) if expires else -1)
+        retention_ms = int(settings["retention.ms"]) if expires else -1
+        return Rules(len(found.partitions), batch_bytes, retention_ms, "compact" in settings["cleanup.policy"])
 
     def _find_topic(self, admin: AdminClient) -> TopicMetadata:
         """The request creates the topic if the broker does that for producers."""
         for _ in range(5):
-            topic = self._clients.ask(admin.list_topics, self._topic).topics[self._topic]
+            cluster = self._clients.ask(admin.list_topics, self._topic)
+            self.cluster_id, topic = cluster.cluster_id, cluster.topics[self._topic]
             if topic.error is None and topic.partitions:
                 return topic
             self._clients.pause()
@@ -180,8 +191,7 @@ class Destination:
                 position = parse_position(content)
             except ValueError as error:
                 raise ForwardError(f"the last record of {self._position_topic} is not a position: {error}") from None
-            for landmark in position.landmarks:
-                self._check_landmark(everything, landmark)
+            self._check_landmarks(everything, position.landmarks)
             return position
 
     def _offsets_of(self, consumer: Consumer, topic: str, partition: int) -> range:
@@ -203,19 +213,33 @@ class Destination:
             count *= FIRST_SEARCH
         return found
 
-    def _check_landmark(self, consumer: Consumer, landmark: Landmark) -> None:
+    def _check_landmarks(self, consumer: Consumer, landmarks: Sequence[Landmark]) -> None:
+        for landmark in landmarks:
+            exists = landmark.partition < self._rules.partitions
+            if not exists or landmark.offset >= self._offsets_of(consumer, self._topic, landmark.partition).stop:
+                raise self._loss_of(landmark)
+        # A fetch returns a whole batch, for which a slow link may need longer than any connection lasts.
+        self._clients.allow(LANDMARKS_S)
+        with suppress(AttemptFailedError):
+            for landmark in reversed(landmarks):
+                if self._is_replaced(consumer, landmark):
+                    raise self._loss_of(landmark)
+
+    def _is_replaced(self, consumer: Consumer, landmark: Landmark) -> bool:
         """Retention and compaction may have removed the record, but nothing else may have taken its offset."""
         partition, offset, checksum = landmark
-        offsets = self._offsets_of(consumer, self._topic, partition) if partition < self._rules.partitions else range(0)
-        is_lost = offset >= offsets.stop
-        if offset in offsets:
-            consumer.assign([TopicPartition(self._topic, partition, offset)])
-            message = self._next_message(consumer)
-            consumer.unassign()
-            is_present = message.error() is None and message.offset() == offset
-            is_lost = is_present and checksum_of(message.key(), message.value()) != checksum
-        if is_lost:
-            raise LossError(f"{self._topic}-{partition} no longer has the record that it got at offset {offset}")
+        if offset not in self._offsets_of(consumer, self._topic, partition):
+            return False
+        consumer.assign([TopicPartition(self._topic, partition, offset)])
+        message = self._next_message(consumer)
+        consumer.unassign()
+        if message.error() is None and message.offset() == offset:
+            return checksum_of(message.key(), message.value()) != checksum
+        return not self._rules.is_compacted  # The marker of a transaction has the offset.
+
+    def _loss_of(self, landmark: Landmark) -> LossError:
+        partition, offset, _ = landmark
+        return LossError(f"{self._topic}-{partition} no longer has the record that it got at offset {offset}")
 
     def _next_message(self, consumer: Consumer) -> Message:
         """A record, or the end of the partition."""
@@ -292,7 +316,8 @@ class Destination:
         if (retention_ms := self._rules.retention_ms) >= 0:
             oldest_ms = min((each.timestamp for each in records if each.timestamp >= 0), default=now_ms)
             if oldest_ms < now_ms - retention_ms:
-                raise RefusedError(
+                raise ExpiredError(
                     f"its timestamp {oldest_ms} is older than the topic's retention.ms={retention_ms}, so it would be"
-                    " deleted at once"
+                    " deleted at once",
+                    now_ms - retention_ms,
                 )

@@ -20,8 +20,8 @@ from kstore.embedded.forwarding.clients import (
     SetupError,
     StoppedError,
 )
-from kstore.embedded.forwarding.destination import Destination, LossError, RefusedError
-from kstore.embedded.forwarding.origin import Origin, Portion, way_on
+from kstore.embedded.forwarding.destination import Destination, ExpiredError, LossError, RefusedError
+from kstore.embedded.forwarding.origin import Origin, Portion, reset_advice
 from kstore.embedded.forwarding.pace import Pace
 from kstore.embedded.forwarding.position import Position
 from kstore.errors import ForwardError
@@ -35,6 +35,7 @@ LINGER_S = 0.5
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 10
 # Shorter failures are ordinary, for example while a new topic gets its leader.
 QUIET_S = 3
+TIME_TO_REACT_MS = 300_000
 
 
 class Route(NamedTuple):
@@ -90,6 +91,8 @@ class Forwarder:
         clients.allow(min(CONNECT_S, self._timeout_s))
         with closing(Destination(clients, topic, transactional_id)) as destination:
             destination.open(self._pace.timeout_s)
+            if self._origin.is_served_as(destination.cluster_id, topic):
+                raise ForwardError(f"{self._origin.path} is a part of {self._route}: name another broker or topic")
             self._has_connected = True
             return work(destination)
 
@@ -120,7 +123,7 @@ class Forwarder:
                 if not portion.is_full and until is None:
                     self._stop.wait(LINGER_S)
         except LossError as error:
-            advice = way_on(origin.start_offset, "send again what the log still has, which can repeat records")
+            advice = reset_advice(origin.start_offset, "send again what the log still has, which can repeat records")
             raise ForwardError(
                 f"{self._route} has lost records: {error}. {advice}. To accept the loss, reset to {origin.offset}"
             ) from None
@@ -141,15 +144,21 @@ class Forwarder:
             position = destination.send(portion, position)
         except AttemptFailedError:
             self._pace.on_failure(portion, monotonic() - began_s)
+            if self._pace.timeout_s > destination.timeout_s:  # A large record gets its longer attempt.
+                self._working_s = monotonic()
             raise
         except RefusedError as error:
             if len(portion.records) > 1:
                 self._pace.on_refusal(portion)
                 raise
             offset = portion.place.offset - 1 if not portion.records else portion.records[0].offset
+            advice = reset_advice(offset + 1, "skip the record")
+            if isinstance(error, ExpiredError):
+                following = self._origin.first_since(error.oldest_kept_ms + TIME_TO_REACT_MS)
+                advice = reset_advice(max(offset + 1, following), "skip the records that are about to expire")
             raise ForwardError(
                 f"{self._route} does not take the record at offset {offset} of {self._origin.path}: {error}. Change"
-                f" the topic's settings, and start again. {way_on(offset + 1, 'skip the record')}"
+                f" the topic's settings, and start again. {advice}"
             ) from None
         self._working_s = monotonic()
         self._pace.on_commit(portion, self._working_s - began_s)

@@ -21,7 +21,8 @@ from kstore.log.dirs.contents import has_partition
 from kstore.log.dirs.meta_properties import read_meta_properties
 from kstore.log.file_table import STAMP_FILE
 from kstore.log.log_id import keep_log_id, read_log_id
-from kstore.log.stored_end import sync_tail
+from kstore.log.segment.end_verdict import Writer
+from kstore.log.stored_end import sync_tail, writer_of
 
 # The size of a record without its key, value and headers.
 RECORD_BYTES = 10
@@ -37,7 +38,7 @@ class Portion(NamedTuple):
     is_full: bool
 
 
-def way_on(offset: int, effect: str) -> str:
+def reset_advice(offset: int, effect: str) -> str:
     return f"To {effect}, forward once with --reset-to {offset} (in a program: reset_to={offset})"
 
 
@@ -61,6 +62,7 @@ class Origin(ExitStack):
             self.path, self.log_id = log.path, keep_log_id(log.path)
             self.push(stack.pop_all())
         self._flushed_offset = 0
+        self._had_metadata_log = self._has_metadata_log()
 
     @property
     def offset(self) -> int:
@@ -73,6 +75,16 @@ class Origin(ExitStack):
     @property
     def end_offset(self) -> int:
         return self._log.end_offset
+
+    def first_since(self, timestamp_ms: int) -> int:
+        found = self._log.offset_for_timestamp(timestamp_ms)
+        return self.end_offset if found is None else found
+
+    def is_served_as(self, cluster_id: str | None, topic: str) -> bool:
+        """True if a running broker of that cluster has the log in that topic. A restored copy has the same ids."""
+        owner = read_meta_properties(root := os.path.dirname(self.path))
+        is_same = owner is not None and (owner.cluster_id, self._log.topic) == (cluster_id, topic)
+        return is_same and writer_of(root) is Writer.LIVE
 
     def place_at(self, offset: int) -> Place:
         start_offset, end_offset = self._log._bounds()
@@ -87,7 +99,7 @@ class Origin(ExitStack):
             try:
                 self._log._require_head()
             except OffsetOutOfRangeError:
-                advice = way_on(self._log.start_offset, "send only the records on this disk")
+                advice = reset_advice(self._log.start_offset, "send only the records on this disk")
                 raise ForwardError(f"the oldest records of {self.path} are in an archive. {advice}") from None
             self._cursor.reset()
 
@@ -100,13 +112,13 @@ class Origin(ExitStack):
         if position is None or (position.log_id == self.log_id and position.place.offset < own.offset):
             known = 0 if position is None else position.place.offset
             found = "has no position for it" if position is None else f"has it only up to offset {known}"
-            advice = way_on(max(known, self._log.start_offset), "send the rest again, as far as the log still has it")
+            advice = reset_advice(max(known, self._log.start_offset), "send again what the log still has")
             raise ForwardError(
                 f"the cursor {self._cursor.path} is at offset {own.offset}, but {destination} {found}. The destination"
                 f" has lost records, or the cursor was moved or belongs to another destination or name. {advice}"
             )
         if position.log_id != self.log_id:
-            advice = way_on(self._safe_offset(), "send this log in its place")
+            advice = reset_advice(self._safe_offset(), "send this log in its place")
             raise ForwardError(
                 f"{destination} has got another log than {self.path} under this name. If both are in use, give each"
                 f" its own name. {advice}"
@@ -114,7 +126,7 @@ class Origin(ExitStack):
         try:
             check_place(self._log, position.place)
         except OffsetOutOfRangeError as error:
-            advice = way_on(self._safe_offset(), "skip no record that the log still has, but perhaps repeat some")
+            advice = reset_advice(self._safe_offset(), "skip no record that the log still has, but perhaps repeat some")
             raise ForwardError(f"{self.path} does not continue what {destination} has got: {error}. {advice}") from None
         if position.place != own:
             self.commit(position.place)
@@ -168,12 +180,17 @@ class Origin(ExitStack):
     def _check_identity(self) -> None:
         if read_log_id(self.path) != self.log_id:
             raise ForwardError(f"{self.path} was deleted or replaced. Start the forwarder again to send a new log")
+        if self._had_metadata_log and not self._has_metadata_log():  # The broker has joined a cluster.
+            _refuse_replica(self._log)
+
+    def _has_metadata_log(self) -> bool:
+        return has_partition(os.path.dirname(self.path), METADATA_PARTITION)
 
     def _explained(self, error: KstoreError) -> KstoreError:
         if not isinstance(error, CursorError) or error._obstacle is None:
             return error
         problem, offset = error._obstacle
-        return ForwardError(f"{problem}. {way_on(offset, 'continue with the records that the log has')}")
+        return ForwardError(f"{problem}. {reset_advice(offset, 'continue with the records that the log has')}")
 
 
 def _refuse_replica(log: ReadonlyLog) -> None:

@@ -1,4 +1,4 @@
-"""A forwarder sends each record once, or stops with an error that names a way on."""
+"""A forwarder sends each record once, or stops with an error that says how to continue."""
 
 import random
 import re
@@ -45,7 +45,7 @@ def values_of(log):
 
 
 def follow_advice(source, broker, words, **options):
-    """Expects an error, and takes its first way on."""
+    """Expects an error, and follows its first advice."""
     with pytest.raises(kstore.ForwardError, match=words) as failure:
         forward(source, broker, **options)
     offset = int(re.search(r"--reset-to (\d+)", str(failure.value))[1])
@@ -203,13 +203,18 @@ def test_deletion_of_unsent_records_is_an_error(log, kstore_broker, has_sent):
 
 
 @extended
-@pytest.mark.parametrize("loss", ["topic", "topic and other records", "position"])
-def test_loss_at_the_destination_is_an_error(log, kstore_broker, loss):
+@pytest.mark.parametrize("loss", ["topic", "topic and other records", "topic and a marker", "position"])
+def test_loss_at_the_destination_is_an_error(log, tmp_path, kstore_broker, loss):
     fill(log, 3)
     forward(log, kstore_broker, name="g")
     delete_topic(kstore_broker, f"kstore-forward.g.{TOPIC}" if loss == "position" else TOPIC)
     if loss == "topic and other records":
         kstore_broker.fill(TOPIC, ["other"] * 9)
+    if loss == "topic and a marker":
+        with open_log(tmp_path / "other") as other:
+            for _ in range(2):
+                fill(other, 2)
+                forward(other, kstore_broker)
     assert follow_advice(log, kstore_broker, "has lost records", name="g") == 0
     assert forward(log, kstore_broker, name="g") == 3
 
@@ -234,6 +239,26 @@ def test_refused_record_stops_the_forwarder_right_before_it(log, kstore_broker, 
     assert follow_advice(log, kstore_broker, f"record at offset 3 .*{words}") == 4
     assert values(kstore_broker) == [b"0", b"1", b"2"]
     assert forward(log, kstore_broker) == 2
+
+
+@extended
+def test_one_reset_skips_all_expired_records(log, kstore_broker):
+    kstore_broker.create_topic(TOPIC, retention_ms=3_600_000)
+    for _ in range(5):
+        log.append("old", timestamp_ms=5000)
+    log.append("new", timestamp_ms=time.time_ns() // 10**6)
+    assert follow_advice(log, kstore_broker, "deleted at once") == 5
+
+
+@extended
+def test_partition_is_not_forwarded_into_its_own_topic_but_its_backup_is(tmp_path):
+    with kstore.Broker(tmp_path / "edge") as edge:
+        edge.create(TOPIC)
+        edge.log(TOPIC).append("x")
+        with pytest.raises(kstore.ForwardError, match="is a part of the topic"):
+            forward(tmp_path / "edge" / f"{TOPIC}-0", edge)
+        kstore.backup(tmp_path / "edge", tmp_path / "backup")
+        assert forward(tmp_path / "backup" / f"{TOPIC}-0", edge) == 1
 
 
 @extended
