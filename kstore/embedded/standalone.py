@@ -14,6 +14,8 @@ def config_of(directory: str, overrides: Sequence[str], *, host: str = "127.0.0.
     refuse_foreign_folders(directory)
     config = ServerConfig.from_arguments(directory, port, overrides, host=host)
     if config.log_dirs != (directory,):
+        for each in (each for each in overrides if each.startswith(("log.dirs=", "log.dir="))):
+            raise ConfigError(f"{each} cannot be set here: pass one directory as the path, or use kstore-server")
         raise ConfigError(f"{directory!r} contains commas or spaces that have a special meaning in Kafka's log.dirs")
     return config
 

@@ -12,7 +12,7 @@ from kstore.errors import InvalidTxnStateError
 from kstore.log.partition.partition_log import PartitionLog
 from kstore.log.producers.producer_replay import transactions_across
 from kstore.log.producers.producer_state import ProducerState
-from kstore.log.recoveries import begin_recoveries, lower_flushed_offset, note_truncation
+from kstore.log.recoveries import Kind, begin_recoveries, lower_flushed_offset, note_loss
 from kstore.replica.partition import Partition
 
 
@@ -80,7 +80,7 @@ class Truncation:
         try:
             # A continuous backup tells a truncation from an older copy of the log by this note.
             begin_recoveries(log.directory.path, max(log.latest_epoch, self.partition.leader_epoch))
-            note_truncation(log.directory.path, cut.end_offset, raises_epoch=raises_epoch)
+            note_loss(log.directory.path, Kind.TRUNCATION, cut.end_offset, raises_epoch=raises_epoch)
             lower_flushed_offset(log.directory.path, cut.stored_end)
         except OSError as error:
             raise log.log_dir.io_error(f"noting the truncation of {log.topic_partition}", error) from error

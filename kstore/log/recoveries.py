@@ -30,7 +30,7 @@ from kstore.log.storage.files import Directory
 
 logger = logging.getLogger(__name__)
 
-LINE = re.compile(rb"^(\d{1,18}) (begin|crash|loss) (\d+) (\d+);$", re.MULTILINE)
+LINE = re.compile(rb"^(\d{1,18}) (begin|crash|loss|truncation) (\d+) (\d+);$", re.MULTILINE)
 # The older half goes then. A queue that has not been opened for so many crashes keeps its error.
 MAX_LINES = 1000
 # So many lines stay on a full disk. They fit into the first block of the file.
@@ -43,8 +43,10 @@ class Kind(StrEnum):
     BEGIN = "begin"
     # At most unflushed records are gone.
     CRASH = "crash"
-    # A truncation, a loss of flushed records, or a recovery by a program that writes no line.
+    # A loss of flushed records, a copied directory, or a recovery by a program that writes no line.
     LOSS = "loss"
+    # A program has asked for it. A continuous backup accepts no other reason for a shorter log.
+    TRUNCATION = "truncation"
 
 
 class Recovery(NamedTuple):
@@ -77,7 +79,7 @@ def lost_offset(recoveries: Sequence[Recovery], known_id: int, end_offset: int) 
     """
     offset = end_offset
     for loss in losses_since(recoveries, known_id, end_offset):
-        if loss.kind == Kind.LOSS and loss.end_offset < offset:
+        if loss.kind != Kind.CRASH and loss.end_offset < offset:
             return None
         offset = min(offset, loss.end_offset)
     return offset if offset < end_offset else None
@@ -145,9 +147,9 @@ def note_recovery(directory: str, end_offset: int, latest_epoch: int, *, has_los
         lower_flushed_offset(directory, end_offset)
 
 
-def note_truncation(directory: str, end_offset: int, *, raises_epoch: bool = False) -> None:
+def note_loss(directory: str, kind: Kind, end_offset: int, *, raises_epoch: bool = False) -> None:
     if known := read_recoveries(directory):
-        _add(directory, known, Kind.LOSS, end_offset, known[-1].leader_epoch + raises_epoch)
+        _add(directory, known, kind, end_offset, known[-1].leader_epoch + raises_epoch)
     lower_flushed_offset(directory, end_offset)
 
 

@@ -242,6 +242,35 @@ def test_java_producer_of_transaction_version_2_continues(kstore, empty_zookeepe
         assert kstore("consume", "orders", "-e", "-b", node.bootstrap).out == "1\n3\n"
 
 
+@marked(*with_zookeeper)
+def test_tiered_topic_carries_over(kstore, empty_zookeeper, tmp_path):
+    def run(line):
+        return succeeds(kstore(*line.split(), "-b", node.bootstrap)).out
+
+    def fill_until_archived():
+        before = first_segment()
+        for _ in range(4):
+            run(f"produce orders -f {tmp_path}/lines")
+        wait_until(lambda: first_segment() != before, timeout=120, what="the release of a segment")
+
+    def first_segment():
+        return min((node.log_directory / "orders-0").glob("*.log"))
+
+    (tmp_path / "lines").write_text(lines := "".join(f"{random.randbytes(500).hex()}\n" for _ in range(700)))
+    tiering = {"remote.log.storage.system.enable": "true", "rsm.config.url": f"file://{tmp_path}/store"}
+    often = {"log.retention.check.interval.ms": 200, "remote.log.manager.task.interval.ms": 200}
+    with Node(tmp_path / "data", tmp_path, **SINGLE, **tiering, **often) as node:
+        run("topics create orders -c remote.storage.enable=true -c local.retention.bytes=0 -c segment.bytes=1048576")
+        fill_until_archived()
+        node.stop()
+        node.configure({"zookeeper.connect": empty_zookeeper.connect} | dict.fromkeys(SINGLE))
+        succeeds(join(kstore, node, "--execute"))
+        node.start()
+        fill_until_archived()
+        assert run("consume orders -e") == 8 * lines
+        assert errors_in(node.log_text()) == []
+
+
 def stored_node(tmp_path, name, connect):
     with LogStore.open(tmp_path / name) as store:
         store.create("orders", partitions=2)

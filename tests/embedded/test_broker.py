@@ -135,6 +135,11 @@ def test_partition_for_uses_the_partitioner_of_clients(broker: kstore.Broker) ->
     assert broker.partition_for("orders", b"key") == murmur2(b"key") % (1 << 31) % 3
 
 
+def test_log_dirs_cannot_be_set() -> None:
+    with pytest.raises(kstore.ConfigError, match="pass one directory as the path"):
+        kstore.Broker(config={"log.dirs": "first,second"})
+
+
 def test_two_brokers_do_not_share_a_directory(tmp_path: Path) -> None:
     with kstore.Broker(tmp_path / "data"), pytest.raises(kstore.DirectoryInUseError, match="this process uses"):
         kstore.Broker(tmp_path / "data")

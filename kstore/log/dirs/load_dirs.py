@@ -31,7 +31,7 @@ from kstore.log.file_table import (
 )
 from kstore.log.partition.flush import wait_for_disk
 from kstore.log.partition.partition_log import PartitionLog
-from kstore.log.recoveries import note_recovery, note_truncation
+from kstore.log.recoveries import Kind, note_loss, note_recovery
 from kstore.log.segment.end_verdict import Writer, flushed_offset_of
 from kstore.log.storage.checkpoint_file import fsync_directory
 from kstore.log.storage.directory import (
@@ -273,7 +273,7 @@ class LogDirLoader:
             has_lost_flushed = found.clean_shutdown or log.log_end_offset < found.recovery_point
             note_recovery(found.directory.path, log.log_end_offset, log.latest_epoch, has_lost_flushed=has_lost_flushed)
         elif found.may_be_restored:  # Readers may have read further in the original.
-            note_truncation(found.directory.path, log.log_end_offset)
+            note_loss(found.directory.path, Kind.LOSS, log.log_end_offset)
         elif log.is_as_closed:
             log.mark_all_durable()
         if self._has_other_replicas and log.log_end_offset < (

@@ -50,6 +50,16 @@ def test_backup_changes_nothing_until_it_is_adopted(tiered, remote, copy):
     assert_continues_at(tiered, 20)
 
 
+def test_restore_of_a_point_names_the_adoption(tiered, remote, kstore, copy):
+    backup(tiered.create().fill(13).settle().directory, points := f"file://{copy}-points")
+    tiered.fill(10).settle()
+    switch_to(tiered, copy)
+    ran = kstore("log", "restore", points, copy)
+    assert "kstore remote adopt" in ran.out + ran.err
+    assert "ended at offset 13, and continues at 20" in remote("adopt").out
+    assert_continues_at(tiered, 20)
+
+
 def test_topic_that_was_deleted_after_the_backup_keeps_its_archive_and_tail(tiered, remote, kstore, copy):
     tiered.create().fill(13).settle().client.create_topic("plain")
     backup(tiered.directory, copy)

@@ -64,7 +64,7 @@ def rebalance(client: ClusterClient, options: argparse.Namespace) -> int:
 
 
 def _raise_min_isr(client: ClusterClient, options: argparse.Namespace) -> None:
-    """It follows the moves, because a partition refuses records while it has fewer replicas in sync."""
+    """It follows the moves, because a partition with fewer replicas in sync than its minimum refuses records."""
     survey = Survey(client)
     described = read_topic_values(survey, survey.brokers, sorted(survey.topics), [MIN_ISR]).values()
     if unknown := sorted(survey.topics.keys() - {topic for own in described for topic in own}):

@@ -9,8 +9,8 @@ from typing import NamedTuple
 from zlib_ng.zlib_ng import crc32
 
 from kstore.embedded.backups.pins import Pin
-from kstore.embedded.backups.points.continuity import check_continued
-from kstore.embedded.backups.points.layout import Extent, File, LogEntry, State, used_bytes
+from kstore.embedded.backups.points.continuity import check_continued, entry_of
+from kstore.embedded.backups.points.layout import Extent, File, State, used_bytes
 from kstore.embedded.backups.points.packer import MAX_EXTENT_BYTES, Packer
 from kstore.embedded.backups.points.segment_bytes import begins_with, send_segment
 from kstore.embedded.backups.points.tidying import merges
@@ -86,10 +86,7 @@ class Capture:
         for name, numbers in self._due_extents(files, unwanted_packs).items():
             files[name] = self._send_again(name, files[name], numbers, packer)
         packer.finish()
-        logs = {
-            str(log.name): LogEntry(log.start_offset, log.clean_offset, os.stat(log.path).st_ino, tuple(log.recoveries))
-            for log in self._content.logs
-        }
+        logs = {str(log.name): entry_of(log, self._old.logs.get(str(log.name))) for log in self._content.logs}
         if files == self._old.files:
             return self._old._replace(logs=logs)
         packs = self._old.packs | packer.packs

@@ -2,16 +2,23 @@
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
+from hashlib import sha256
 
 from kstore.embedded.backups.pins import ChangedError
 from kstore.embedded.backups.points.layout import File, LogEntry
 from kstore.embedded.backups.source import Content, Source, SourceLog
 from kstore.embedded.reading.reader import batch_from
 from kstore.embedded.readonly.log import ReadonlyLog
-from kstore.log.file_table import LOG_ID_FILE, RESTORED_FILE
+from kstore.log.dirs.contents import partitions_in
+from kstore.log.file_table import BACKUP_FILE, LOG_ID_FILE, RESTORED_FILE
+from kstore.log.log_id import keep_log_id
 from kstore.log.recoveries import Kind
 from kstore.log.storage.checkpoint_file import read_file
+from kstore.log.storage.cleaner_notes import read_notes
+from kstore.log.storage.directory import DiskDirectory
 
+RESTORE_MARKS = RESTORED_FILE, BACKUP_FILE
 NEW_PREFIX = "The backup was not changed. To back this source up too, name a new prefix"
 
 
@@ -28,24 +35,44 @@ def identity_of(source: Source, content: Content) -> str:
         words = ["cluster", source.owner.cluster_id]
     else:
         words = ["log", content.logs[0].small_files.get(LOG_ID_FILE, b"").decode("latin-1").strip()]
-    for mark in filter(None, (read_file(f"{root}/{RESTORED_FILE}") for root in source.roots)):
-        words += ["after restore", mark.decode("latin-1").strip()]
+    for mark in filter(None, (read_file(f"{root}/{name}") for root in source.roots for name in RESTORE_MARKS)):
+        words += ["after restore", sha256(mark).hexdigest()[:8]]
     return " ".join(words)
+
+
+def keep_identity(source: Source) -> None:
+    """The id of a single log would otherwise change after many crashes. Only the log's owner writes into it."""
+    for root in source.roots if source.owner is None else ():
+        for path in (f"{root}/{name}" for name in partitions_in(root)):
+            with suppress(OSError):
+                if os.stat(path).st_uid == os.geteuid():
+                    keep_log_id(path)
+
+
+def entry_of(log: SourceLog, before: LogEntry | None) -> LogEntry:
+    inode, is_truncating = os.stat(log.path).st_ino, _has_new_truncation(log, before)
+    return LogEntry(log.start_offset, log.clean_offset, inode, tuple(log.recoveries), is_truncating)
+
+
+def _has_new_truncation(log: SourceLog, before: LogEntry | None) -> bool:
+    known = before.recoveries if before else ()
+    return any(each.kind == Kind.TRUNCATION and each not in known for each in log.recoveries)
 
 
 def check_continued(log: SourceLog, before: LogEntry, segments: Mapping[str, File], address: str) -> None:
     """For a log whose last segments are no longer those of the newest point. Raises NotContinuedError."""
-    known_ids = {each.id for each in before.recoveries}
-    was_truncated = any(each.kind == Kind.LOSS and each.id not in known_ids for each in log.recoveries)
-    if was_truncated and os.stat(log.path).st_ino == before.inode:
+    was_truncating = before.is_truncating and before.recoveries[-1] in log.recoveries
+    if (was_truncating or _has_new_truncation(log, before)) and os.stat(log.path).st_ino == before.inode:
         return
+    # The checkpoint learns of a compaction only later.
+    clean_offset = max(log.clean_offset, read_notes(DiskDirectory(log.path)).clean_offset)
     end_offset = max(each.next_offset for each in segments.values())
     last = max((each for each in segments.values() if each.size), key=lambda each: each.next_offset, default=None)
     with ReadonlyLog(log.root, log.name) as found:
         start_offset, found_end = found._bounds_of_files()
         is_continued = found_end >= end_offset
         # Compaction and the removal of deleted records rewrite batches.
-        if is_continued and last is not None and last.next_offset > max(start_offset, log.clean_offset):
+        if is_continued and last is not None and last.next_offset > max(start_offset, clean_offset):
             batch = batch_from(found._fetch, last.next_offset - 1)
             is_continued = batch is not None and (batch.crc == last.last_crc or batch.base_offset <= start_offset > 0)
     if not is_continued:

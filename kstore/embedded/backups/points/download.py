@@ -13,6 +13,8 @@ from kstore.embedded.backups.points.history import History
 from kstore.embedded.backups.points.layout import DATA, DamagedObjectError, Extent, State, sequence_of
 from kstore.embedded.backups.points.packer import LARGE_BYTES
 
+DAMAGED = "damaged (if the source still exists, delete this object and restart the backup, which sends it again)"
+
 
 class Part(NamedTuple):
     extent: Extent
@@ -60,7 +62,7 @@ class Download:
         for extent, name, position in parts:
             data = memoryview(content or b"")[extent.position - start :][: extent.size]
             if len(data) != extent.size or crc32(data) != extent.crc:
-                fault = "missing" if content is None else "damaged"
+                fault = "missing" if content is None else DAMAGED
                 raise DamagedObjectError(f"{self._history.address}/{key} is {fault}", sequence_of(extent.pack))
             if directory is not None:
                 _write(f"{directory}/{name}", data, position)

@@ -24,4 +24,4 @@ def check_newest(history: History, sequence: int) -> int:
     for name in history.missing_packs(state, history.pack_sizes()):
         raise BackupError(f"{history.address}/{DATA}/{name} is missing or incomplete: the next backup sends it again")
     confirmed, confirmed_ms = history.read_current()
-    return max(header.time_ms, confirmed_ms) if confirmed == sequence else header.time_ms
+    return max(header.time_ms, confirmed_ms) if confirmed >= sequence else header.time_ms

@@ -57,6 +57,8 @@ class LogEntry(NamedTuple):
     # That of the partition's directory, which a copy does not keep.
     inode: int
     recoveries: tuple[Recovery, ...]
+    # True if a truncation was noted since the previous point. It may not have removed its records yet.
+    is_truncating: bool
 
 
 class Pack(NamedTuple):
@@ -171,7 +173,7 @@ def apply_point(state: State | None, content: bytes) -> State:
         if not FILE_NAME.fullmatch(name):
             raise BackupError(f"the backup names the file {name!r}, which lies outside of its directory")
     _update(state.packs, {name: each and Pack(*each) for name, each in body["packs"].items()})
-    _update(state.logs, {name: each and _parse_log(*each) for name, each in body["logs"].items()})
+    _update(state.logs, {name: each and _parse_log(each) for name, each in body["logs"].items()})
     files = state.files
     _update(files, {name: each and _parse_file(files.get(name), *each) for name, each in body["files"].items()})
     return state
@@ -185,8 +187,9 @@ def _update(table: dict[str, Value], changes: Mapping[str, Value | None]) -> Non
             table[name] = value
 
 
-def _parse_log(start_offset: int, clean_offset: int, inode: int, recoveries: list[Any]) -> LogEntry:
-    return LogEntry(start_offset, clean_offset, inode, tuple(Recovery(*each) for each in recoveries))
+def _parse_log(fields: list[Any]) -> LogEntry:
+    entry = LogEntry(*fields)
+    return entry._replace(recoveries=tuple(Recovery(*each) for each in entry.recoveries))
 
 
 def _parse_file(old: File | None, kept: int, extents: list[Any], *others: Any) -> File:

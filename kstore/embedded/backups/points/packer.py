@@ -27,6 +27,8 @@ class Packer:
         # The name and the content of the unfinished shared packs, by `is_sealed`.
         self._open: dict[bool, tuple[str, bytearray]] = {}
         self.packs: dict[str, Pack] = {}
+        # No other attempt can use these packs, because their names are random.
+        self.shared_keys: list[str] = []
         self.sent_bytes = 0
 
     def add(self, data: bytes, *, is_sealed: bool = False) -> Extent:
@@ -40,13 +42,17 @@ class Packer:
         extent = Extent(name, len(content), len(data), crc32(data))
         content += data
         if len(content) >= LARGE_BYTES:
-            self._send(name, bytes(self._open.pop(is_sealed)[1]))
+            self._send_shared(is_sealed)
         return extent
 
     def finish(self) -> None:
-        while self._open:
-            name, content = self._open.popitem()[1]
-            self._send(name, bytes(content))
+        for is_sealed in list(self._open):
+            self._send_shared(is_sealed)
+
+    def _send_shared(self, is_sealed: bool) -> None:
+        name, content = self._open.pop(is_sealed)
+        self.shared_keys.append(f"{DATA}/{name}")
+        self._send(name, bytes(content))
 
     def _send(self, name: str, content: bytes) -> None:
         if self._present.get(name) != len(content):

@@ -8,6 +8,8 @@ import logging
 import math
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import takewhile
 from time import monotonic
 
 from kstore._native.system_clock import SystemClock
@@ -17,7 +19,7 @@ from kstore.cluster.metadata_log.metadata_log import METADATA_PARTITION
 from kstore.embedded.backups.building import BackupResult, OnProgress
 from kstore.embedded.backups.pins import ChangedError, Pin, Pins, until_unchanged
 from kstore.embedded.backups.points.capture import Capture
-from kstore.embedded.backups.points.continuity import NEW_PREFIX, NotContinuedError, identity_of
+from kstore.embedded.backups.points.continuity import NEW_PREFIX, NotContinuedError, identity_of, keep_identity
 from kstore.embedded.backups.points.history import History
 from kstore.embedded.backups.points.layout import (
     DATA,
@@ -41,8 +43,8 @@ logger = logging.getLogger(__name__)
 DEFAULT_KEEP_MS = 86_400_000
 # A restore reads all points of one chain.
 MAX_CHAIN_POINTS = 500
-# Deleted data leaves its pack after the first of these parts of the time to keep. Its chain ends after the second, and
-# expires after the whole time. Together that is less than twice the time.
+# Fractions of the time to keep. A pack with deleted data is replaced after half that time, and a chain ends after a
+# quarter. The chain then stays for the whole time, so the data is gone after 1.75 times that time.
 PACK_PART, CHAIN_PART = 1 / 2, 1 / 4
 CURRENT_S = 60
 # At this interval the backup checks that the store still has all objects of the newest point.
@@ -68,32 +70,43 @@ class Run:
         self._checked_metadata: object = None
         self._confirmed_s = self._audited_s = self._removal_due_s = -math.inf
         self._may_have_leftovers = False
+        self._clock_offset_ms = self._now_ms() - 1000 * monotonic()
+        history.store.prepare()
         self.result = BackupResult(0, 0, 0)
 
     def follow(self, every_s: float, stop: threading.Event) -> None:
         """Until the first point, any error but an outage of the store ends it, because a mistake is likely."""
         failed_s, has_worked = None, False
         while not stop.is_set():
-            began_s = monotonic()
+            began_s, pause_s = monotonic(), every_s
             try:
                 self.make_point()
                 has_worked = True
                 if failed_s is not None:
                     logger.warning("%s is current again after %.0f s", self._history.address, monotonic() - failed_s)
                 failed_s = None
-                self._remove_or_warn()
             except (KstoreError, OSError) as error:
                 if isinstance(error, NotContinuedError) or not (has_worked or isinstance(error, OUTAGES)):
                     raise
                 failed_s = began_s if failed_s is None else failed_s
                 line = "%s has not been current for %.0f s: %s"
                 self._rarely.log(None, logging.WARNING, line, self._history.address, monotonic() - failed_s, error)
-            stop.wait(began_s + (every_s if failed_s is None else min(max(every_s, 1), CURRENT_S)) - monotonic())
+                # An attempt that reaches the store may send much before it fails again.
+                pause_s = every_s if isinstance(error, NoResponseError) else monotonic() - failed_s
+                pause_s = min(max(pause_s, 1), CURRENT_S)
+            if has_worked:
+                self._remove_or_warn()
+            stop.wait(began_s + pause_s - monotonic())
 
     def _remove_or_warn(self) -> None:
         """A store that refuses deletions must not stop the points."""
+        offset_ms = self._now_ms() - 1000 * monotonic()
+        if self._state is not None and offset_ms - self._clock_offset_ms > CHAIN_PART * self._state.keep_ms:
+            logger.warning("the clock has jumped ahead, so old points stay longer in case it is wrong")
+            self._removal_due_s = monotonic() + CHAIN_PART * self._state.keep_ms / 1000
+        self._clock_offset_ms = offset_ms
         try:
-            if monotonic() >= self._removal_due_s:
+            if self._state is not None and monotonic() >= self._removal_due_s:
                 self.remove_expired()
         except StoreError as error:
             logger.warning("expired points are not removed, and deleted data stays in the store: %s", error)
@@ -102,26 +115,41 @@ class Run:
     def make_point(self) -> None:
         """Writes no point if the source has not changed."""
         source = Source(self._roots)
-        until_unchanged(lambda: self._attempt(source))
+        if self._state is None:
+            keep_identity(source)
+        try:
+            until_unchanged(lambda: self._attempt(source))
+        except StoreFullError:
+            self.remove_expired()
+            until_unchanged(lambda: self._attempt(source))
 
     def remove_expired(self) -> None:
-        """A chain expires when the next one is older than the time to keep, so each moment in that time has a point."""
-        assert self._state is not None
-        chains, oldest_ms = self._state.chains, self._now_ms() - self._state.keep_ms
-        first = max((number for number, each in enumerate(chains) if each.time_ms <= oldest_ms), default=0)
-        if first or self._may_have_leftovers:
-            self._history.remove_before(chains[first])
-            self._state, self._may_have_leftovers = self._state._replace(chains=chains[first:]), False
+        """A chain expires when the next one is older than the time to keep, so each moment in that time has a point.
+
+        A wrong clock may have given a chain its time. So one from the future is ignored, and one from long ago counts
+        only once those before it are as old.
+        """
+        state, now_ms = self._newest(), self._now_ms()
+        oldest_ms = now_ms - (self._keep_ms or state.keep_ms)
+        past = (each for each in state.chains if each.time_ms <= now_ms)
+        old = list(takewhile(lambda each: each.time_ms <= oldest_ms, past))
+        first = state.chains.index(old[-1]) if old else 0
+        if first or (self._may_have_leftovers and state.chains):
+            self._history.remove_before(state.chains[first])
+            self._state, self._may_have_leftovers = state._replace(chains=state.chains[first:]), False
 
     # --- the store ---
+
+    def _newest(self) -> State:
+        self._state = self._state or self._load()
+        return self._state
 
     def _load(self) -> State:
         """Finds the newest point that can be read."""
         history = self._history
-        history.store.prepare()
         sequences = history.sequences()
         if not sequences and (others := set(history.store.list_folders("")) - {POINTS, DATA}):
-            raise BackupError(f"{history.address} contains {min(others)}, and is no backup: name an unused prefix")
+            raise BackupError(f"{history.address} contains {min(others)}, and is not a backup: name an unused prefix")
         # The first removal also takes the packs of failed attempts at the first point.
         self._audited_s, self._may_have_leftovers = -math.inf, not sequences
         self._header, state = Header(0, 0, 0, 0, 0), State("", DEFAULT_KEEP_MS, (), {}, {}, {})
@@ -152,7 +180,7 @@ class Run:
     # --- one point ---
 
     def _attempt(self, source: Source) -> None:
-        old = self._state = self._state or self._load()
+        old = self._newest()
         if monotonic() - self._audited_s > AUDIT_S:
             self._audit(old)
         now_ms = self._now_ms()
@@ -165,7 +193,13 @@ class Run:
             keep_ms = self._keep_ms or old.keep_ms
             due = (name for name, at_ms in self._partly_used.items() if abs(now_ms - at_ms) >= PACK_PART * keep_ms)
             packer = Packer(self._history.store, self._sequence + 1, now_ms, self._present, self._progress(capture))
-            new = capture.send(packer, {*due, *self._missing_packs})._replace(source=identity, keep_ms=keep_ms)
+            try:
+                new = capture.send(packer, {*due, *self._missing_packs})._replace(source=identity, keep_ms=keep_ms)
+            except (KstoreError, OSError) as error:
+                if not isinstance(error, NoResponseError):  # A lasting fault would otherwise fill the store.
+                    with suppress(StoreError):
+                        self._history.store.delete(packer.shared_keys)
+                raise
         self._commit(old, new, now_ms, packer.sent_bytes)
         self._pins = {pin.path: pin for log in content.logs for pin in log.pins}
         count = sum(log.name != METADATA_PARTITION for log in content.logs)

@@ -14,12 +14,15 @@ import pytest
 
 import kstore
 from kstore.client.stores.directory import DirectoryStore
-from kstore.client.stores.store import NoResponseError, StoreError
+from kstore.client.stores.store import NoResponseError, StoreError, StoreFullError
+from kstore.embedded import truncating
 from kstore.embedded.backups.points import capture, layout, packer, running, tidying
 from kstore.embedded.backups.points.health import check_newest
 from kstore.embedded.backups.points.history import History
+from kstore.log.recoveries import note_loss
 from kstore.log.storage.directory import DiskDirectory
 from tests.embedded.logs import fill, first_segment, flip, open_log, wait_for
+from tests.fix_broker import batch
 
 HOUR_MS = 3_600_000
 
@@ -187,6 +190,110 @@ def test_other_source_does_not_displace_the_backup(scene, log, tmp_path, kind):
     log.append("later")
     scene.back_up()
     assert scene.records() == list(log)
+
+
+def test_copy_of_a_current_plain_backup_is_another_source(scene, log, tmp_path):
+    fill(log, 3)
+    scene.back_up()
+    kstore.backup(scene.source, copy := tmp_path / "plain")
+    with open_log(copy) as other:
+        other.append("other")
+    with pytest.raises(kstore.BackupError, match="name a new prefix"):
+        scene.back_up(copy)
+
+
+def test_older_files_in_the_same_directory_do_not_displace_the_backup(scene, log, tmp_path):
+    fill(log, 3)
+    shutil.copytree(scene.source, tmp_path / "older")
+    fill(log, 3)
+    scene.back_up()
+    log.close()
+    shutil.copytree(tmp_path / "older", scene.source, dirs_exist_ok=True)
+    open_log(scene.source).close()
+    with pytest.raises(kstore.BackupError, match="name a new prefix"):
+        scene.back_up()
+
+
+def test_point_between_the_note_of_a_truncation_and_its_cut_is_continued(scene, log, monkeypatch):
+    def note_and_back_up(*arguments, **options):
+        note_loss(*arguments, **options)
+        scene.back_up()
+
+    fill(log, 5)
+    monkeypatch.setattr(truncating, "note_loss", note_and_back_up)
+    log.truncate_to(2)
+    scene.back_up()
+    assert scene.records() == list(log)
+
+
+@pytest.mark.parametrize("error_ms", [-1000 * HOUR_MS, 10 * HOUR_MS])
+def test_point_with_a_wrong_time_neither_removes_others_nor_keeps_them_for_ever(scene, log, error_ms):
+    log.append("a secret")
+    first_ms, first = scene.back_up(after_ms=2000 * HOUR_MS), list(log)
+    log.truncate_to(0)
+    right, scene.clock = scene.clock, kstore.ManualClock(first_ms + error_ms)
+    scene.back_up()
+    scene.clock = right
+    log.append("later")
+    scene.back_up()
+    assert History(scene.address, endpoint=None, region=None).read_state(1)[0].time_ms == first_ms
+    assert scene.contains(first[0].value)
+    for _ in range(8):
+        scene.back_up(after_ms=6 * HOUR_MS)
+    assert not scene.contains(b"a secret")
+
+
+def test_full_store_gets_space_from_the_expired_points(scene, log, monkeypatch):
+    def write(store, key, content):
+        if key != layout.CURRENT and len(scene.objects("points")) > 2:
+            raise StoreFullError("no space")
+        original(store, key, content)
+
+    for _ in range(3):
+        log.append("x")
+        scene.back_up(after_ms=7 * HOUR_MS)
+    original = DirectoryStore.write
+    monkeypatch.setattr(DirectoryStore, "write", write)
+    log.append("last")
+    scene.back_up(keep_s=3600)
+    assert scene.records() == list(log)
+
+
+def test_failed_attempts_leave_no_packs(scene, store, monkeypatch):
+    monkeypatch.setattr(packer, "LARGE_BYTES", 1500)
+    scene.back_up()
+    before = scene.objects("data")
+    for log in (store.log("kept"), store.log("other", 0), store.log("other", 1)):
+        log.append(bytes(1000))
+        log.append("x")
+    flip(first_segment(store.log("other", 1)), 100)
+    with pytest.raises(kstore.BackupError, match="is damaged"):
+        scene.back_up()
+    assert scene.objects("data") == before
+
+
+def test_second_backup_of_the_same_source_builds_on_the_points_of_the_first(scene, log):
+    history = History(scene.address, endpoint=None, region=None)
+    runs = [running.Run([str(scene.source)], history, None, None) for _ in range(2)]
+    for run in 3 * runs:
+        log.append("x")
+        run.make_point()
+        assert scene.records() == list(log)
+
+
+@pytest.mark.extended
+def test_broker_with_two_directories_is_restored_into_one(scene, start_broker, tmp_path):
+    roots = [tmp_path / "first", tmp_path / "second"]
+    client = start_broker(roots[0], overrides={"log.dirs": ",".join(map(str, roots))}).connect()
+    client.create_topic("t", 4)
+    for number in range(8):
+        client.produce("t", batch(b"%d" % number), partition=number % 4)
+        scene.back_up(roots)
+    with pytest.raises(kstore.BackupError, match="name all directories"):
+        scene.back_up(roots[1])
+    assert all(list(root.glob("t-*")) for root in roots)
+    with kstore.Broker(scene.restore()) as copy:
+        assert sorted(int(each.value) for number in range(4) for each in copy.log("t", number)) == list(range(8))
 
 
 def test_source_on_a_new_disk_sends_nothing_again(scene, log, tmp_path):
