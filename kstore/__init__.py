@@ -9,7 +9,7 @@
 The layers, lowest first. A layer imports only lower layers (`tests/test_layering.py` checks this):
 
 0. errors, error_names, model, times, clock, config_def, text_file, rate_limited_logger, isolation, patterns, steps,
-   extras, units, local_path, late_imports, _version, _pyinstaller
+   extras, units, local_path, csv_rows, late_imports, _version, _pyinstaller
 1. `src/`                             C, without Python
 2. _native                            Cython; its packages `network` and `requests` belong to layer 6
 3. log, protocol, security            one partition on disk; messages and framing; certificates and logins

@@ -1,75 +1,77 @@
-"""Reads text files of users. A byte-order mark determines the encoding and is removed.
-
-Editors and shells on Windows write UTF-8 and UTF-16 with such a mark.
-"""
+"""Reads text files of users. They are UTF-8, with or without a byte-order mark."""
 
 import codecs
-import sys
+import io
+import re
 from collections.abc import Iterable, Iterator
+from functools import partial
 from itertools import chain
+from typing import BinaryIO
 
-# UTF-32 first, because its mark begins with the one of UTF-16.
-MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-    (codecs.BOM_UTF8, "utf-8"),
-)
-# UTF-16 without a mark is detected in the first bytes, because every other one is 0.
-DETECTION_BYTES = 64
+UTF16_MARKS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
+IS_UTF16 = "the file is UTF-16; save it as UTF-8"
+# A line is read up to so much beyond its limit: a byte-order mark, CR LF, and one more to notice the excess.
+MARGIN = 6
+# The decoder puts surrogates in the place of invalid bytes.
+NO_TEXT = re.compile("[\udc80-\udcff]")
 
 
 class EncodingError(ValueError):
-    """A text file cannot be decoded. The message has the expected encoding and the remedy."""
+    """A text file cannot be decoded. The message has the remedy."""
 
 
-def split_mark(data: bytes) -> tuple[bytes, str | None]:
-    """`data` without its byte-order mark, and the encoding that the mark names."""
-    for mark, encoding in MARKS:
-        if data.startswith(mark):
-            return data.removeprefix(mark), encoding
-    return data, None
+class TooLongError(Exception):
+    """The row or document that begins in `line` is longer than its reader accepts."""
+
+    def __init__(self, line: int, hint: str = "") -> None:
+        super().__init__(line)
+        self.line = line
+        self.hint = hint
 
 
 def decode_text(data: bytes, default: str = "utf-8") -> str:
-    """Decodes a whole file. `default` is the encoding if none is detected. Raises EncodingError."""
-    data, encoding = split_mark(data)
-    return _decoded(data, encoding or _unmarked_utf16(data) or default)
-
-
-def _decoded(data: bytes, encoding: str) -> str:
+    """Decodes a whole file. `default` is the encoding of a file without a byte-order mark. Raises EncodingError."""
+    if data.startswith(UTF16_MARKS) or 0 in data[:2]:  # Latin-1 would accept it.
+        raise EncodingError(IS_UTF16)
     try:
-        return data.decode(encoding)
+        return data.decode("utf-8-sig" if data.startswith(codecs.BOM_UTF8) else default)
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise EncodingError(f"line {line} is not {encoding.upper()}; save the file as UTF-8") from None
+        raise _not_text(error.object.count(b"\n", 0, error.start) + 1, error.encoding) from None
 
 
-def _unmarked_utf16(data: bytes) -> str | None:
-    start = data[:DETECTION_BYTES]
-    if len(start) >= 2 and not any(start[1::2]) and all(start[0::2]):
-        return "utf-16-le"
-    if len(start) >= 2 and not any(start[0::2]) and all(start[1::2]):
-        return "utf-16-be"
-    return None
+def text_lines(file: BinaryIO, longest: int, encoding: str = "utf-8") -> Iterator[str]:
+    """The lines as they arrive, with their ends, which may be LF, CR LF or CR. Raises EncodingError.
+
+    A line that is much longer than `longest` comes in several pieces, of which the first is too long as well.
+    """
+    text = io.TextIOWrapper(file, "utf-8-sig" if encoding == "utf-8" else encoding, "surrogateescape", newline="")
+    number = 1
+    for line in iter(partial(text.readline, longest + MARGIN), ""):
+        if number == 1 and line[:2].encode(errors="surrogateescape") in UTF16_MARKS:
+            raise EncodingError(IS_UTF16)
+        if "\0" in line:
+            raise EncodingError(f"line {number} has a NUL character; if the file is UTF-16, save it as UTF-8")
+        if NO_TEXT.search(line):
+            raise _not_text(number, encoding)
+        yield line
+        number += line[-1] in "\r\n"
 
 
-def read_lines(chunks: Iterable[bytes], longest: int = sys.maxsize) -> Iterator[bytes]:
-    """The lines of a file in UTF-8, without line ends. `chunks` are the lines of a file opened with "rb".
+def _not_text(line: int, encoding: str) -> EncodingError:
+    return EncodingError(f"line {line} is not {encoding.upper()}; save the file as UTF-8")
 
-    Lines end in LF or CR LF, and are yielded as they are read. Without a byte-order mark, their bytes are not changed.
-    A last line without LF loses its CR only if all lines before it ended in CR LF. Raises EncodingError.
 
-    A caller that refuses lines of more than `longest` bytes may pass them in pieces, and gets a piece that is too long.
+def read_lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """The lines of a file that was opened with "rb", without their ends and without a byte-order mark.
+
+    Lines end in LF or CR LF, and need not be text. A last line without LF loses its CR only if all lines before it
+    ended in CR LF. Raises EncodingError for UTF-16.
     """
     iterator = iter(chunks)
-    first, encoding = split_mark(next(iterator, b""))
-    lines: Iterator[bytes] = chain((first,) if first else (), iterator)
-    if encoding is not None and encoding != "utf-8":
-        lines = _decoded_lines(lines, encoding, longest)
+    if (first := next(iterator, b"").removeprefix(codecs.BOM_UTF8)).startswith(UTF16_MARKS):
+        raise EncodingError(IS_UTF16)
     is_from_windows: bool | None = None
-    for line in lines:
+    for line in chain((first,) if first else (), iterator):
         if line.endswith(b"\r\n"):
             is_from_windows = is_from_windows is not False
             yield line[:-2]
@@ -78,31 +80,3 @@ def read_lines(chunks: Iterable[bytes], longest: int = sys.maxsize) -> Iterator[
             yield line[:-1]
         else:
             yield line.removesuffix(b"\r") if is_from_windows else line
-
-
-def _decoded_lines(chunks: Iterable[bytes], encoding: str, longest: int) -> Iterator[bytes]:
-    """Decodes `chunks`, which may end within a line, into lines with their ends."""
-    decoder = codecs.getincrementaldecoder(encoding)()
-    unfinished, number = "", 1
-    try:
-        for chunk in chunks:
-            *lines, unfinished = (unfinished + decoder.decode(chunk)).split("\n")
-            for line in lines:
-                yield f"{line}\n".encode()
-                number += 1
-            if len(unfinished) > longest + len("\r"):
-                yield unfinished.encode()
-                unfinished = ""
-        unfinished += decoder.decode(b"", final=True)
-    except UnicodeError:
-        raise EncodingError(f"line {number} is not {encoding.upper()}; save the file as UTF-8") from None
-    if unfinished:
-        yield unfinished.encode()
-
-
-def guess_delimiter(first_line: str, candidates: str) -> tuple[str, str | None]:
-    """The most frequent candidate outside of quotes, and a doubt if the line has others too."""
-    bare = "".join(first_line.split('"')[::2])
-    delimiter = max(candidates, key=bare.count)
-    others = " and ".join(repr(each) for each in candidates if each != delimiter and each in bare)
-    return delimiter, f"the cells are split at {delimiter!r}, but the first row also has {others}" if others else None

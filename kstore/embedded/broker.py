@@ -14,7 +14,7 @@ from kstore.cluster.image import ClusterImage
 from kstore.cluster.topic_changes import TopicSize, delete_topics
 from kstore.embedded.broker_host import BrokerHost
 from kstore.embedded.log import Log, OpenLogs
-from kstore.embedded.options import OptionValue, codec, topic_configs
+from kstore.embedded.options import OptionValue, codec, require_options, topic_configs
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.home import MEMORY, check_path, expand_home
 from kstore.embedded.paths.memory_directory import discard, memory_directory
@@ -113,25 +113,28 @@ class Broker(Closable):
         return {name: len(topic.partitions) for name, topic in sorted(image.topics.items())}
 
     def create(
-        self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
-        """Creates a topic.
+        """Creates a topic, by default with one partition.
 
         `options` are Kafka's topic keys, with `_` in place of `.`. Options that you leave out get the broker's
         defaults.
 
-        Raises TopicAlreadyExistsError if the topic exists, unless you pass `exist_ok=True`. An invalid name, partition
-        count or option raises InvalidTopicError, InvalidPartitionsError or InvalidConfigError.
+        Raises TopicAlreadyExistsError if the topic exists, unless you pass `exist_ok=True` and the topic has the
+        partitions and options that you name. An invalid name, partition count or option raises InvalidTopicError,
+        InvalidPartitionsError or InvalidConfigError.
         """
         configs = topic_configs(cast("dict[str, OptionValue]", options), keep=False)
         topics = self._host.app.context.topics
 
         def decide(image: ClusterImage) -> list[Message]:
             if exist_ok and topic in image.topics:
+                defaults = self._host.app.context.config.topic_defaults
+                require_options(image, topic, partitions, cast("dict[str, OptionValue]", options), defaults)
                 return []
             creation = topics.creation(image)
             creation.check_name(topic)
-            creation.add(topic, TopicSize(partitions, 1), assignments={}, configs=configs)
+            creation.add(topic, TopicSize(1 if partitions is None else partitions, 1), assignments={}, configs=configs)
             return creation.records
 
         self._host.run(topics.change(decide))

@@ -8,14 +8,18 @@
 import logging
 import os
 from collections.abc import Mapping, Sequence
-from typing import TypeAlias, TypedDict
+from typing import TYPE_CHECKING, TypeAlias, TypedDict
 
 from kstore._native.compression_types import COMPRESSION_NAMES
+from kstore.config_def import ConfigValue
 from kstore.errors import InvalidConfigError
 from kstore.late_imports import load
 from kstore.log.config import LogConfig
-from kstore.log.topic_keys import TOPIC_KEYS, validate
+from kstore.log.topic_keys import TOPIC_KEYS, require_same_settings, validate
 from kstore.times import MILLISECOND, timedelta
+
+if TYPE_CHECKING:
+    from kstore.cluster.image import ClusterImage
 
 # The library deletes no record by default. A store writes these values into each new topic, because the defaults of a
 # broker would apply otherwise.
@@ -137,3 +141,21 @@ def _suggestion(name: str) -> str:
 
     close = difflib.get_close_matches(name.replace("_", "."), TOPIC_KEYS, n=1)
     return f"; did you mean {close[0].replace('.', '_')}?" if close else ""
+
+
+def require_options(
+    image: "ClusterImage",
+    topic: str,
+    partitions: int | None,
+    options: Mapping[str, OptionValue],
+    defaults: Mapping[str, ConfigValue],
+) -> None:
+    """For `exist_ok`. Raises TopicAlreadyExistsError unless the topic has the named options, or inherits them."""
+    named = topic_configs(options, keep=False)
+    present = {key: TOPIC_KEYS[key].format(defaults[key]) for key in named} | dict(image.topic_config(topic))
+    require_same_settings(
+        topic,
+        {"partitions": partitions, **named},
+        {"partitions": len(image.topics[topic].partitions), **present},
+        "change the topic, or leave out the arguments that do not matter",
+    )

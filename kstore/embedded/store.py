@@ -20,7 +20,7 @@ from kstore.cluster.topic_changes import TopicSize, config_records, delete_topic
 from kstore.embedded.host import LocalHost
 from kstore.embedded.log import Log, OpenLogs
 from kstore.embedded.metadata_creation import create_metadata, partitions_without_metadata
-from kstore.embedded.options import OptionValue, codec, topic_configs, warn_of_large_segments
+from kstore.embedded.options import OptionValue, codec, require_options, topic_configs, warn_of_large_segments
 from kstore.embedded.partitioner import partition_of
 from kstore.embedded.paths.directories import refuse_archives
 from kstore.embedded.paths.home import MEMORY, check_path, expand_home, is_store_address
@@ -291,23 +291,26 @@ class LogStore(Closable):
         return iter(self.topics)
 
     def create(
-        self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
-        """Creates a topic, and makes the change durable.
+        """Creates a topic, by default with one partition, and makes the change durable.
 
         `options` are Kafka's topic keys, with `_` in place of `.`. By default, records are never deleted.
 
-        Raises TopicAlreadyExistsError if the topic exists, unless you pass `exist_ok=True`. An invalid name, partition
-        count or option raises InvalidTopicError, InvalidPartitionsError or InvalidConfigError.
+        Raises TopicAlreadyExistsError if the topic exists, unless you pass `exist_ok=True` and the topic has the
+        partitions and options that you name. An invalid name, partition count or option raises InvalidTopicError,
+        InvalidPartitionsError or InvalidConfigError.
         """
         configs = topic_configs(cast("dict[str, OptionValue]", options))
 
         def decide(image: ClusterImage) -> list[Message]:
             if exist_ok and topic in image.topics:
+                defaults = self._host.config.topic_defaults
+                require_options(image, topic, partitions, cast("dict[str, OptionValue]", options), defaults)
                 return []
             creation = self._host.topics.creation(image)
             creation.check_name(topic)
-            creation.add(topic, TopicSize(partitions, 1), assignments={}, configs=configs)
+            creation.add(topic, TopicSize(1 if partitions is None else partitions, 1), assignments={}, configs=configs)
             return creation.records
 
         self._host.change(decide)

@@ -6,9 +6,10 @@ and of the broker's keys the first that is set (ServerTopicConfigSynonyms.java).
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 
 from kstore.config_def import ConfigKey, ConfigValue
-from kstore.errors import InvalidConfigError
+from kstore.errors import InvalidConfigError, TopicAlreadyExistsError
 from kstore.errors.kafka_words import worded
 
 STORE = "store"
@@ -168,3 +169,26 @@ def validate(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log"
             " storage.",
         )
+
+
+def require_same_settings(topic: str, named: Mapping[str, object], present: Mapping[str, object], remedy: str) -> None:
+    """For a creation that accepts an existing topic. Raises TopicAlreadyExistsError if the topic has other settings.
+
+    Besides the keys of topics, the mappings may have sizes such as `partitions`. A named value of None is no wish.
+    """
+    differences = [
+        f"{name}={present.get(name)} instead of {value}"
+        for name, value in named.items()
+        if value is not None and _meaning(name, value) != _meaning(name, present.get(name))
+    ]
+    if differences:
+        raise TopicAlreadyExistsError(f"{topic} exists, but has {', '.join(differences)}; {remedy}")
+
+
+def _meaning(name: str, value: object) -> object:
+    """Equal for all spellings of a value, such as `compact,delete` and `delete, compact`."""
+    if name in TOPIC_KEYS and value is not None:
+        with suppress(InvalidConfigError):
+            parsed = TOPIC_KEYS[name].parse(str(value))
+            return set(parsed) if isinstance(parsed, list) else parsed
+    return str(value).strip()

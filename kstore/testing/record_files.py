@@ -1,34 +1,38 @@
 """Reads records from JSON Lines and CSV files, as editors and spreadsheets save them."""
 
-import csv
 import io
 import json
-import re
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from kstore.csv_rows import Layout, Spelling, read_rows
 from kstore.testing.records import TopicRecord
-from kstore.text_file import decode_text, guess_delimiter
+from kstore.text_file import text_lines
 
-DELIMITERS = ",;\t|"
-# Not str.splitlines, which also splits at characters that a JSON string may contain.
-LINE_END = re.compile(r"\r\n|\r|\n")
+JSON_SUFFIXES, CSV_SUFFIXES = (".jsonl", ".ndjson"), (".csv", ".tsv")
+SPELLING = Spelling("delimiter=", "columns=", "has_header=True")
 
 
-def read_records(path: Path, key: str | None, encoding: str) -> list[TopicRecord]:
+def read_records(path: Path, key: str | None, encoding: str, layout: Layout) -> list[TopicRecord]:
     """One record for each line or row. `key` names the field for its key. Raises ValueError, OSError."""
-    readers = {".jsonl": _json_lines, ".ndjson": _json_lines, ".csv": _csv_rows, ".tsv": _csv_rows}
-    if path.suffix.lower() not in readers:
-        raise ValueError(f"{path}: the name must end in one of {', '.join(readers)}")
+    if (suffix := path.suffix.lower()) not in (*JSON_SUFFIXES, *CSV_SUFFIXES):
+        raise ValueError(f"{path}: the name must end in one of {', '.join(JSON_SUFFIXES + CSV_SUFFIXES)}")
+    if suffix in JSON_SUFFIXES and layout != Layout(SPELLING):
+        raise ValueError(f"{path}: delimiter, columns and has_header apply only to CSV")
+    lines = text_lines(io.BytesIO(content := path.read_bytes()), len(content), encoding)
     try:
-        return list(readers[path.suffix.lower()](decode_text(path.read_bytes(), encoding), key))
+        if suffix in JSON_SUFFIXES:
+            return list(_json_lines(lines, key))
+        rows = read_rows(lines, layout, lambda text: warnings.warn(f"{path}: {text}", stacklevel=2), len(content))
+        objects = ((numbers.start, {name: cell or "" for name, cell in row.items()}) for numbers, row in rows)
+        return [TopicRecord(fields, _key_of(fields, key, line)) for line, fields in objects]
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from None
 
 
-def _json_lines(text: str, key: str | None) -> Iterator[TopicRecord]:
-    for number, line in enumerate(map(str.strip, LINE_END.split(text)), 1):
+def _json_lines(lines: Iterable[str], key: str | None) -> Iterator[TopicRecord]:
+    for number, line in enumerate(map(str.strip, lines), 1):
         if not line:
             continue
         try:
@@ -36,42 +40,6 @@ def _json_lines(text: str, key: str | None) -> Iterator[TopicRecord]:
         except json.JSONDecodeError as error:
             raise ValueError(f"line {number} is not JSON: {error.msg} at column {error.colno}") from None
         yield TopicRecord(line, _key_of(fields, key, number))
-
-
-def _csv_rows(text: str, key: str | None) -> Iterator[TopicRecord]:
-    first_line = LINE_END.split(text.lstrip(), maxsplit=1)[0]
-    delimiter, doubt = guess_delimiter(first_line, DELIMITERS)
-    if doubt:
-        warnings.warn(f"{doubt}; put the names in quotes, or begin the file with a line such as sep=;", stacklevel=2)
-    if first_line == f"sep={delimiter}":  # Excel's hint
-        text = text.replace(first_line, "", 1)
-    reader = csv.reader(io.StringIO(_without_padding(text, delimiter), newline=""), delimiter=delimiter, strict=True)
-    rows = (row for row in reader if "".join(row).strip())
-    try:
-        names = _column_names(next(rows, []))
-        for row in rows:
-            if len(row) < len(names) or "".join(row[len(names) :]).strip():
-                raise ValueError(f"line {reader.line_num} has {len(row)} cells, the header has {len(names)}")
-            fields = dict(zip(names, row, strict=False))
-            yield TopicRecord(fields, _key_of(fields, key, reader.line_num))
-    except csv.Error as error:
-        raise ValueError(f"line {reader.line_num}: {error}") from None
-
-
-def _without_padding(text: str, delimiter: str) -> str:
-    """Removes the spaces on both sides of each cell. Those within quotes stay."""
-    inner = f"[^{re.escape(delimiter)}\r\n]"
-    cell = rf'(?<!{inner}) *(?:("(?:[^"]|"")*+") *(?!{inner})|({inner}*))'
-    return re.sub(cell, lambda found: found[1] or found[2].rstrip(" "), text)
-
-
-def _column_names(header: list[str]) -> list[str]:
-    names = [name.strip() for name in header]
-    while names and not names[-1]:
-        names.pop()  # spreadsheets save empty columns at the end
-    if len(set(names)) < len(names):
-        raise ValueError(f"the header has a name twice: {names}")
-    return names
 
 
 def _key_of(fields: object, key: str | None, line: int) -> object:

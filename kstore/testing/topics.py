@@ -2,7 +2,7 @@
 
 import contextlib
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -131,17 +131,25 @@ class TopicHelpers(Forwarding):
         key: str | None = None,
         partition: int | None = None,
         encoding: str = "utf-8",
+        delimiter: str | None = None,
+        columns: Sequence[str] | None = None,
+        has_header: bool = False,
     ) -> None:
         """Appends each line of a JSON Lines file, or each row of a CSV or TSV file as a JSON object.
 
         `key` names the field that becomes the record's key. If a line is invalid, the call writes nothing, and raises a
         ValueError that names the line.
+
+        CSV is read as by `kstore produce -i csv`. `columns` names the columns of a file without a header.
+        `has_header=True` confirms a header that looks like data, or lets `columns` replace the header.
         """
         from pathlib import Path
 
-        from kstore.testing.record_files import read_records
+        from kstore.csv_rows import Layout
+        from kstore.testing.record_files import SPELLING, read_records
 
-        self.fill(topic, read_records(Path(path), key, encoding), partition=partition)
+        layout = Layout(SPELLING, delimiter, columns, has_header)
+        self.fill(topic, read_records(Path(path), key, encoding, layout), partition=partition)
 
     @forwarded
     def archive(self, topic: str) -> None:

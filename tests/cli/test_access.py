@@ -80,7 +80,7 @@ def test_users_are_added_listed_and_deleted(kstore, secured):
     assert "user name is empty" in kstore("users", "add", "", "--password", "p").err
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_user_is_added_to_a_stopped_broker_with_a_password_from_a_file(kstore, start_broker, monkeypatch, encoding):
     broker = start_broker(overrides={"node.id": "7"})
     broker.connect().create_topic("orders")
@@ -105,7 +105,7 @@ def test_first_user_takes_the_node_id_of_a_server_configuration(kstore, start_br
 
 def test_config_of_a_topic_command_is_a_file_or_a_key(kstore, secured, monkeypatch):
     monkeypatch.delenv("KSTORE_CLIENT_CONFIG")
-    Path("windows.properties").write_text(CLIENT + "linger.ms=5\n", encoding="utf-16", newline="\r\n")
+    Path("windows.properties").write_text(CLIENT + "linger.ms=5\n", encoding="utf-8-sig", newline="\r\n")
     created = kstore("topics", "create", "orders", "--config", "windows.properties", "--config", "retention.ms=77")
     assert created == (0, "created orders\n", "kstore: windows.properties: these keys have no effect here: linger.ms\n")
     assert "retention.ms=77" in kstore("topics", "describe", "orders", "--command-config", "admin.properties").out
@@ -211,7 +211,7 @@ def test_file_of_librdkafka_has_the_certificates(kstore, secured, command):
     assert re.search(r"kcat.conf: .*ssl.ca.location", kstore(command, "list", "--config", "kcat.conf").err)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_file_of_librdkafka_has_the_login_and_the_address(kstore, encoding):
     address = f"127.0.0.1:{free_port()}"
     jaas = r'org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="\\user=ü";'

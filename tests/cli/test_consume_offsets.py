@@ -104,3 +104,19 @@ def test_share_consumer_fails_if_its_output_is_full(command):
     with open("/dev/full", "w") as full:
         done = subprocess.run([*command, "--from-beginning"], stdout=full, stderr=-1, text=True, timeout=60)
     assert (done.returncode, "No space left" in done.stderr) == (1, True)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    "setting", ["client.id=a", "partition.assignment.strategy=cooperative-sticky", "group.protocol=consumer"]
+)
+def test_group_fails_where_it_would_skip_deleted_records(kstore, kstore_broker, command, setting):
+    address, consume = ["-b", kstore_broker.bootstrap_servers], [*command[3:], "-X", setting]
+    kstore("topics", "empty", "t", "--until", 10, *address)
+    assert kstore(*consume, "-n", 2).out.split() == LINES[10:12]  # A new group has nothing to miss.
+    kstore("topics", "empty", "t", "--until", 20, *address)
+    ran = kstore(*consume)
+    assert (ran.status, ran.out, committed(kstore_broker)) == (1, "", 12)
+    assert "offset 12 of t-0" in ran.err
+    kstore(*ran.err.split("`")[1].split()[1:], *address)
+    assert kstore(*consume).out.split() == LINES[20:]

@@ -152,3 +152,15 @@ def test_damage_fails_and_keeps_the_old_file(kstore, data, tmp_path, name):
     assert (ran.status, (tmp_path / name).read_text()) == (1, "old")
     assert "stored CRC" in ran.err
     assert {each.name for each in tmp_path.iterdir()} == {"data", name}
+
+
+def test_export_over_a_lost_segment_fails_and_names_its_parts(kstore, tmp_path):
+    with Log.open(tmp_path / "data", segment_bytes=1000) as log:
+        for _ in range(4):
+            log.append(b"x" * 900)
+    for file in tmp_path.glob(f"data/log-0/{2:020}.*"):
+        file.unlink()
+    ran = kstore("log", "export", tmp_path / "data", "-o", tmp_path / "out.csv")
+    assert (ran.status, "--until 2 and --from 3" in ran.err, (tmp_path / "out.csv").exists()) == (1, True, False)
+    parts = [kstore("log", "export", tmp_path / "data", part) for part in ("--until=2", "--from=3")]
+    assert [(each.status, len(each.rows)) for each in parts] == [(0, 2), (0, 1)]

@@ -264,6 +264,7 @@ def test_signal_during_the_last_flush_loses_no_record(
         Connection, "metadata", lambda *_: SimpleNamespace(topics={"t": SimpleNamespace(partitions={})})
     )
     lines = tmp_path / "lines"
+    monkeypatch.setattr("kstore.cli.commands.produce.first_records.FirstRecords.to_await", lambda *_: None)
     lines.write_text("x\n" * 3)
     handler = signal.getsignal(signal.SIGINT)
     try:
@@ -386,7 +387,7 @@ def test_error_names_the_line_of_a_refused_record(
     assert ran.err.endswith("; written before it: 1 record; continue from there\n")
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [

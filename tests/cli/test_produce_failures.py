@@ -15,8 +15,10 @@ import pytest
 from kstore.cli.commands.produce.inputs import read_records
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place, places_text
+from kstore.cli.commands.produce.stall_watch import StallWatch
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.progress import Progress
+from kstore.embedded.partitioner import partition_of
 from tests.cli.run import cached_parser
 
 PRODUCE = [sys.executable, "-m", "kstore.cli.main", "produce"]
@@ -108,7 +110,6 @@ ENDLESS = 8 * SMALL.text_bytes
         ("--whole", "", "x", "utf-8", "input"),
         ("", "a\n", "x", "utf-8", "input, line 2"),
         ("", "", "x", "utf-8-sig", "input, line 1"),
-        ("", "a\n", "\u0a0a", "utf-16", "input, line 2"),
         ("-K :", "a:b\n", " ", "utf-8", "input, line 2"),
         ("-i lines", "a\r", "x", "utf-8", "input, line 2"),
         ("--json", '{"value": "', "x", "utf-8", "input, line 1"),
@@ -126,7 +127,7 @@ def test_oversized_record_is_refused_before_its_end(arguments, beginning, rest, 
     assert (refused.value.status, progress.done <= 0.6 * len(content)) == (1, True)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("arguments", ["", "-i lines"])
 def test_line_at_the_limit_stays_whole(arguments, encoding):
     lines = ["x" * 1000, "y" * 999, "z" * 1000]
@@ -154,12 +155,112 @@ def test_record_without_a_key_costs_no_neighbour_in_a_compacted_topic(produce, s
 
 def test_refused_batch_is_named_line_by_line(kstore, produce, stored, bootstrap, topic):
     count, now_ms = 3000, int(time.time() * 1000)
-    kstore("topics", "create", topic, "-p", 3, "-c", "message.timestamp.before.max.ms=1d", "-b", bootstrap)
+    kstore(
+        "topics",
+        "create",
+        topic,
+        "-p",
+        3,
+        "-c",
+        "message.timestamp.before.max.ms=1d",
+        "-c",
+        "retention.ms=-1",
+        "-b",
+        bootstrap,
+    )
     rows = [{"key": str(n), "value": str(n), "timestamp": 1 if n == 700 else now_ms} for n in range(1, count + 1)]
     ran = produce("\n".join(map(json.dumps, rows)).encode(), "--json", "-X", "batch.num.messages=20")
     assert (ran.status, "in the batch that begins here" in ran.err) == (1, True), ran.err
-    assert " not written: repeat " in ran.err
-    assert lines_to_repeat(ran.err, count) == set(range(1, count + 1)) - set(map(int, stored()))
+    assert lines_to_repeat(ran.err, count) >= set(range(1, count + 1)) - set(map(int, stored()))
+    places = [tuple(map(int, each.split(":"))) for each in stored("%p:%s")]
+    refused_partition = partition_of("700", 3)
+    written = [line for number, line in places if number == refused_partition]
+    assert written == [n for n in range(1, 700) if partition_of(str(n), 3) == refused_partition][: len(written)]
+
+
+@pytest.mark.parametrize("partitions", [1, 3])
+@pytest.mark.parametrize("error", ["MESSAGE_TOO_LARGE", "INVALID_RECORD"])
+def test_no_record_follows_a_refused_one(kstore, kstore_broker, error, partitions):
+    kstore_broker.create_topic("t", partitions=partitions)
+    kstore_broker.faults.error(error, api="Produce")
+    Path("input").write_text("line\n" * 50)
+    options = ["-k", "k", "-Xbatch.num.messages=2", "-b", kstore_broker.bootstrap_servers]
+    ran = kstore("produce", "t", "-f", "input", *options)
+    assert (ran.status, lines_to_repeat(ran.err, 50), kstore_broker.read("t")) == (1, set(range(1, 51)), [])
+
+
+@pytest.mark.extended
+def test_slow_broker_gets_more_time_than_the_timeout(kstore, kstore_broker):
+    kstore_broker.create_topic("t")
+    kstore_broker.faults.delay(0.1, api="Produce", times=None)
+    Path("input").write_text("line\n" * 30)
+    options = ["-Xbatch.num.messages=1", "--timeout", 2, "-b", kstore_broker.bootstrap_servers]
+    assert (kstore("produce", "t", "-f", "input", *options).status, len(kstore_broker.read("t"))) == (0, 30)
+
+
+@pytest.mark.extended
+def test_broker_that_takes_nothing_is_given_up(kstore, kstore_broker):
+    kstore_broker.create_topic("t")
+    kstore_broker.faults.error("NOT_ENOUGH_REPLICAS", api="Produce", times=None)
+    Path("input").write_text("a\nb\n")
+    ran = kstore("produce", "t", "-f", "input", "--timeout", 1, "-b", kstore_broker.bootstrap_servers)
+    assert (ran.status, "timed out" in ran.err, lines_to_repeat(ran.err, 2)) == (1, True, {1, 2})
+
+
+@pytest.mark.parametrize(("is_input_held", "is_stalled"), [(False, True), (True, False)])
+def test_other_partitions_count_as_progress_only_while_the_queue_drains(is_input_held, is_stalled):
+    watch = StallWatch(60)
+    for now_s in range(61):
+        if is_input_held:
+            watch.on_input_held()
+        verdict = watch.is_stalled(now_s, oldest=0, sent=now_s + 1, acknowledged=now_s)
+    assert verdict == is_stalled
+
+
+def test_options_of_the_producer_neither_break_nor_hang_the_command(produce):
+    assert produce(b"a", "-X", "enable.gapless.guarantee=true").status == 0
+    ran = produce(b"x" * 5000, "-X", "queue.buffering.max.kbytes=1")
+    assert (ran.status, "does not fit into the queue" in ran.err) == (1, True)
+
+
+def test_header_name_is_not_cut_at_a_nul(produce):
+    ran = produce(b'{"value": "v", "headers": {"a\\u0000b": "1"}}', "--json")
+    assert (ran.status, "has a NUL" in ran.err) == (1, True)
+
+
+OLD = b'{"key": "a", "value": "new"}\n{"key": "b", "value": "old", "timestamp": 1500000000000}\n'
+
+
+@pytest.mark.parametrize("configs", [["retention.ms=1d"], ["retention.ms=1d", "cleanup.policy=compact,delete"]])
+def test_record_that_retention_would_delete_is_not_written(produce, stored, configs):
+    ran = produce(OLD, "--json", configs=configs)
+    assert (ran.status, stored()) == (1, ["new"])
+    assert re.search("line 2: .*retention.ms=86400000 .*2017.* --new-timestamps", ran.err)
+
+
+def test_missing_topic_counts_with_the_retention_of_the_broker(kstore, kstore_broker):
+    Path("input").write_bytes(OLD)
+    ran = kstore("produce", "t", "-f", "input", "--json", "-b", kstore_broker.bootstrap_servers)
+    assert (ran.status, "retention.ms=604800000" in ran.err) == (1, True)
+
+
+@pytest.mark.parametrize(
+    ("config", "options"),
+    [
+        ("retention.ms=-1", []),
+        ("cleanup.policy=compact", []),
+        ("message.timestamp.type=LogAppendTime", []),
+        ("retention.ms=1d", ["--new-timestamps"]),
+    ],
+)
+def test_old_record_is_written_if_it_stays(produce, config, options):
+    ran = produce(
+        OLD,
+        "--json",
+        *options,
+        configs=list({"retention.ms": "retention.ms=1d", config.split("=")[0]: config}.values()),
+    )
+    assert (ran.status, ran.err, len(ran.rows)) == (0, "", 2)
 
 
 def test_failure_is_reported_while_the_input_stays_open(kstore_broker):
@@ -259,8 +360,3 @@ def test_edited_export_gets_a_warning(capsys, kind, content, named):
 def test_ordinary_table_with_a_timestamp_and_a_value_gets_no_warning():
     _, (first,) = read(b"sensor,timestamp,offset,value\na,1,0.5,21\n", "-i csv")
     assert first.record.warnings == ()
-
-
-def test_export_without_its_column_for_bytes_warns_of_tombstones():
-    _, (first,) = read(b"partition,offset,timestamp,key,value\n0,0,1,k,\n", "-i csv")
-    assert "tombstone" in first.record.warnings[0]

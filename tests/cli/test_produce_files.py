@@ -34,12 +34,12 @@ def read(content: str | bytes, arguments: str = "", name: str = "input") -> list
     [
         ("csv", CSV),
         ("csv", CSV.encode("utf-8-sig")),
-        ("csv", gzip.compress(CSV.encode("utf-16"), mtime=0)),
+        ("csv", gzip.compress(CSV.encode("utf-8-sig"), mtime=0)),
         ("csv", 'sep=;\r\nid;note;\r\n007;"two\nlines, ü";\r\n;;\r\n8;;'),
         ("csv", '\rid\tnote\r007\t"two\nlines, ü"\r8\t\r'),
         ("csv", 'id, note\n007, "two\nlines, ü"\n8, \n'),
         ("json", f"[{','.join(VALUES)}]"),
-        ("json", f"[\r\n {VALUES[0]},\r\n {VALUES[1]}\r\n]\r\n".encode("utf-16")),
+        ("json", f"[\r\n {VALUES[0]},\r\n {VALUES[1]}\r\n]\r\n".encode("utf-8-sig")),
         ("json", "\r\r".join(VALUES)),
         ("json", "\n".join(VALUES).replace("{", "{\n  ")),
     ],
@@ -82,7 +82,17 @@ def test_ordinary_lines_get_no_hint(capsys: pytest.CaptureFixture[str], line: st
         (CSV.encode("utf-8-sig") * 2, "-i csv", "line 5 repeats the header"),
         ('{"a":1}\n{"a":2}', "-i csv", "line 1 is JSON"),
         ("partition,offset,timestamp,key,value\n0,0,,k,v\n0,x,,k,v", "-i csv", "line 3: .* whole numbers"),
-        ("a,a\n1,2", "-i csv", "a name twice"),
+        ("a,a\n1,2", "-i csv", "columns 1 and 2 are both named 'a'.* --columns and --has-header"),
+        ("id\n1\n", "-i csv --columns id", "line 1 repeats the header; add --has-header"),
+        (CSV.encode("utf-16"), "-i csv", "the file is UTF-16; save it as UTF-8"),
+        (CSV.encode("utf-16"), "", "the file is UTF-16; save it as UTF-8"),
+        ("1, Ann\n", "-i csv", "line 1 should be the header, but '1' looks like data.* --columns"),
+        ("Ann;2024-05-01\n", "-i csv", "line 1 should be the header"),
+        ("key,value\nk1,\n", "-i csv --json", "line 2: the value is empty, which would delete the key"),
+        ("partition,offset,timestamp,key,value\n0,0,1,k,\n", "-i csv", "line 2: the value is empty"),
+        ("key\nk1\n", "-i csv --json", 'line 2: the record has no "value"'),
+        ('{"key": "k"}', "--json", 'line 1: the record has no "value"'),
+        ('{"key": "k", "value_base64": null}', "--json", 'line 1: the record has no "value"'),
         ("\n[1,\n 2,,\n]", "-i json", "line 3, column 4"),
         ('[{"value": 1}, {"id": 2}]', "-i json --json", "element 2 of the array in line 1: 'id' is not a field"),
         ('{"value": 1, "timestamp": "01/02/2024"}', "--json", "not '01/02/2024'"),
@@ -95,7 +105,7 @@ def test_error_names_the_place(content: str | bytes, arguments: str, message: st
 
 
 @pytest.mark.parametrize(
-    "time", ["2024-05-01T12:00:00.001Z", "2024-05-01 12:00:00.001", "2024-05-01T21:00:00.001+09:00"]
+    "time", ["2024-05-01T12:00:00.001Z", "2024-05-01 12:00:00.001 UTC", "2024-05-01T21:00:00.001+09:00"]
 )
 def test_headers_may_be_an_object_and_times_text(time: str) -> None:
     line = f'{{"value": "v", "timestamp": "{time}", "headers": {{"a": "1", "b": 2, "c": null}}}}'
@@ -112,6 +122,7 @@ def test_export_comes_back_unchanged(kstore: Kstore, kstore_broker: EphemeralBro
         for each in records:
             log.append(each.value, key=each.key, headers=each.headers, timestamp_ms=each.timestamp_ms)
     kstore("log", "export", "data", "-o", name)
+    kstore_broker.create_topic("t", retention_ms=-1)
     kstore("produce", "t", "-f", name, "-i", kind, "--keep-partitions", "-b", kstore_broker.bootstrap_servers)
     kstore_broker.assert_topic("t", records)
     assert [each.key for each in kstore_broker.read("t")] == [each.key for each in records]
@@ -128,6 +139,10 @@ def test_export_comes_back_unchanged(kstore: Kstore, kstore_broker: EphemeralBro
         ('name\n""\n" "\nx\n\n', "csv", ['{"name":""}', '{"name":" "}', '{"name":"x"}']),
         ('id,"Name, full"\n 1, a', "csv", ['{"id":" 1","Name, full":" a"}']),
         ('key,value\n5" disk,""\n"a"",\n",""', "csv --json", ["", ""]),
+        ("1, Ann\n", "csv --columns id,name", ['{"id":"1","name":" Ann"}']),
+        ("a,2024\nx,1\n", "csv --has-header", ['{"a":"x","2024":"1"}']),
+        ("a,a,,b\n1,2,3,4\n", "csv --has-header --columns p,q,r,s", ['{"p":"1","q":"2","r":"3","s":"4"}']),
+        ("id | name\n1  | Ann \n", "csv", ['{"id":"1","name":"Ann"}']),
         ('key, payload\nk,  ""', "csv --json", [""]),
     ],
 )
@@ -135,10 +150,14 @@ def test_values_are_not_split_skipped_or_changed(content: str, arguments: str, v
     assert [each.value.decode() for each in read(content, f"-i {arguments}")] == values
 
 
-def test_empty_cell_is_a_tombstone_with_a_warning() -> None:
-    (record,) = read("key,value\nk1,\n", "-i csv --json")
-    assert record.value is None
-    assert "tombstone" in record.warnings[0]
+def test_null_is_a_tombstone() -> None:
+    assert read('{"key": "k", "value": null}', "--json") == [RecordToSend(b"k", None, [])]
+
+
+@pytest.mark.parametrize("timestamp", [-1, -86_400_000])
+def test_negative_timestamp_counts_as_missing(timestamp: int) -> None:
+    (record,) = read(f'{{"value": "v", "timestamp": {timestamp}}}', "--json")
+    assert (record.timestamp, "current time" in record.warnings[0]) == (None, True)
 
 
 @pytest.mark.parametrize("bad", ["oops", '{"a": 1', '{"a": "b', '{"a": ['])
@@ -154,8 +173,6 @@ def test_bad_json_line_ends_the_reading_early(bad: str) -> None:
     [
         ("item;price, EUR\ntea;12,50\n", "--delimiter ;", b'{"item":"tea","price, EUR":"12,50"}'),
         ("a,b,c\tn\nx,y,z\t5\n", "--delimiter tab", b'{"a,b,c":"x,y,z","n":"5"}'),
-        ("1, Ann\n", "--columns id,name", b'{"id":"1","name":" Ann"}'),
-        ("Ann;2024-05-01\n", "--columns name,day", b'{"name":"Ann","day":"2024-05-01"}'),
     ],
 )
 def test_doubtful_guess_names_the_option_that_settles_it(

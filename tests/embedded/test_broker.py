@@ -85,6 +85,8 @@ def test_topics_are_made_and_deleted_here(broker: kstore.Broker) -> None:
     with pytest.raises(kstore.TopicAlreadyExistsError):
         broker.create("orders")
     broker.create("orders", exist_ok=True)
+    with pytest.raises(kstore.TopicAlreadyExistsError, match="instead of compact"):
+        broker.create("orders", exist_ok=True, cleanup_policy="compact")
     assert broker.topics == {"orders": 3}
     log = broker.log("orders", 2)
     broker.delete("orders")

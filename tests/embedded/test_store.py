@@ -40,7 +40,10 @@ def test_a_topic_is_made_once(store: kstore.LogStore) -> None:
     store.create("orders")
     with pytest.raises(kstore.TopicAlreadyExistsError):
         store.create("orders")
-    store.create("orders", exist_ok=True, partitions=7)
+    store.create("orders", exist_ok=True)
+    store.create("orders", exist_ok=True, retention_ms=-1, preallocate=False)
+    with pytest.raises(kstore.TopicAlreadyExistsError, match=r"instead of 7, retention\.ms=-1 instead of 5"):
+        store.create("orders", exist_ok=True, partitions=7, retention_ms=5)
     assert store.topics == {"orders": 1}
 
 

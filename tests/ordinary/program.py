@@ -68,7 +68,8 @@ class Calls:
         else:
             is_store = kind == "store"
             self.owner = kstore.LogStore.open(path, **common) if is_store else kstore.Broker(path, clock=self.clock)
-            self.owner.create(TOPIC, exist_ok=True, **settings.options)
+            if TOPIC not in self.owner.topics:
+                self.owner.create(TOPIC, **settings.options)
             self.configure(settings)
         self.log.queue(QUEUE).close()
         self.log.cursor(CURSOR)

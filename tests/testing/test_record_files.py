@@ -6,12 +6,12 @@ FILES = {
     "a.jsonl": '{"id": "1", "city": "서울, \u2028;"}\n\n {"id": "2", "city": ""} ',
     "comma.csv": 'id, city\n1, "서울, \u2028;"\n2,\n\n',
     "excel.CSV": 'sep=;\nid;city;;\n1;"서울, \u2028;";;\n2;;;\n;;;\n',
-    "pipes.csv": ' id | city \n 1 | "서울, \u2028;" \n2 | \n',
+    "pipes.csv": ' id | city \n 1 | "서울, \u2028;"\n2 | \n',
     "tabs.tsv": "\nid\tcity\n1\t서울, \u2028;\n2\t",
 }
 
 
-@pytest.mark.parametrize(("encoding", "newline"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r")])
+@pytest.mark.parametrize(("encoding", "newline"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-8", "\r")])
 @pytest.mark.parametrize("name", FILES)
 def test_files_are_read_as_people_save_them(kstore_broker, tmp_path, name, encoding, newline):
     (tmp_path / name).write_text(FILES[name], encoding, newline=newline)
@@ -20,10 +20,20 @@ def test_files_are_read_as_people_save_them(kstore_broker, tmp_path, name, encod
     kstore_broker.assert_topic("t", [TopicRecord(row, key=row["id"]) for row in rows])
 
 
-def test_spaces_stay_only_within_quotes(kstore_broker, tmp_path):
-    (tmp_path / "a.csv").write_text('a,b,c\n x y , " 1 , ""2"" \n 3 " , 5" disk \n')
-    kstore_broker.fill_from("t", tmp_path / "a.csv")
-    kstore_broker.assert_topic("t", [{"a": "x y", "b": ' 1 , "2" \n 3 ', "c": '5" disk'}])
+@pytest.mark.parametrize(
+    ("content", "options", "rows"),
+    [
+        ('a,b\n"",""\n1, x \n', {}, [{"a": "", "b": ""}, {"a": "1", "b": " x "}]),
+        ("a,b\n1," + "x" * 200_000, {}, [{"a": "1", "b": "x" * 200_000}]),
+        ("1;x,y\n", {"columns": ["a", "b"], "delimiter": ";"}, [{"a": "1", "b": "x,y"}]),
+        ("a,2024\nx,1\n", {"has_header": True}, [{"a": "x", "2024": "1"}]),
+    ],
+    ids=["empty cells and spaces", "long cell", "no header", "number in the header"],
+)
+def test_rows_are_those_of_kstore_produce(kstore_broker, tmp_path, content, options, rows):
+    (tmp_path / "a.csv").write_text(content)
+    kstore_broker.fill_from("t", tmp_path / "a.csv", **options)
+    kstore_broker.assert_topic("t", rows)
 
 
 def test_other_encodings_can_be_named(kstore_broker, tmp_path):
@@ -40,7 +50,10 @@ def test_other_encodings_can_be_named(kstore_broker, tmp_path):
         ("a.csv", b"id,b\n1,2\n3\n", "line 3 has 1 cells"),
         ("a.csv", b"id,b\n1,2,3\n", "line 2 has 3 cells"),
         ("a.csv", b'id\n"open\n', "line 2: unexpected end"),
-        ("a.csv", b"id,id\n1,2\n", "the header has a name twice"),
+        ("a.csv", b"id,id\n1,2\n", "line 1: the columns 1 and 2 are both named 'id'"),
+        ("a.csv", b"1,x\n2,y\n", "line 1 should be the header, .* columns="),
+        ("a.csv", "id,b\n1,2\n".encode("utf-8-sig") * 2, "line 3 repeats the header"),
+        ("a.csv", "id\n1\n".encode("utf-16"), "the file is UTF-16; save it as UTF-8"),
         ("a.csv", b"id\n\xe9\n", "line 2 is not UTF-8"),
         ("a.xlsx", b"", "the name must end in"),
     ],

@@ -1,4 +1,5 @@
 """The administrative requests that commands and the console share: topics, settings, groups, leaders and access.
 
-In dependency order: changes, alter_configs, min_isr, elections, share_groups, acls, users, offline_users, quotas.
+In dependency order: changes, alter_configs, min_isr, existing_topics, elections, share_groups, acls, users,
+offline_users, quotas.
 """

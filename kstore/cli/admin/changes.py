@@ -11,9 +11,10 @@ from kstore.cli.clients.pool import Pool
 from kstore.cli.clients.refusals import PermanentError, raise_if_refused, reason, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.offsets import read_bounds
+from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.habits import with_topic_key_hint
-from kstore.cli.terminal.places import ByTopic, Key, by_topic, require, require_first_offsets
+from kstore.cli.terminal.places import ByTopic, Key, RequestedOffset, by_topic, require, require_first_offsets
 from kstore.embedded.partitioner import partition_of
 from kstore.error_names import ERROR_CODES, error_codes
 from kstore.errors import TopicAlreadyExistsError
@@ -21,11 +22,13 @@ from kstore.model import JsonObject
 from kstore.protocol.messages.alter_share_group_offsets import AlterShareGroupOffsetsRequest
 from kstore.protocol.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from kstore.protocol.messages.delete_records import DeleteRecordsRequest
+from kstore.protocol.messages.delete_share_group_offsets import DeleteShareGroupOffsetsRequest
 from kstore.protocol.messages.find_coordinator import FindCoordinatorRequest
 from kstore.protocol.messages.offset_commit import OffsetCommitRequest
+from kstore.protocol.messages.offset_delete import OffsetDeleteRequest
 from kstore.protocol.messages.produce import ProduceRequest
 
-SHARE_OFFSETS_VERSIONS = range(1)
+SHARE_OFFSETS_VERSIONS = DELETE_OFFSETS_VERSIONS = range(1)
 PRODUCE_VERSIONS = range(3, 9)
 CREATE_VERSIONS = range(2, 6)
 DELETE_VERSIONS = range(2)
@@ -115,11 +118,21 @@ def create_topic(
         raise error(with_topic_key_hint(reason(result.error_code, result.error_message), configs))
 
 
-def empty(survey: Survey, keys: Collection[Key]) -> int:
-    """Deletes all records, and returns the number of their offsets. Deletes nothing if a partition has no leader."""
+def offsets_before(survey: Survey, keys: Collection[Key], until: RequestedOffset) -> dict[Key, range]:
+    """The offsets of each partition before a position. Fails if a partition has no leader, or ends before an offset."""
     bounds = read_bounds(survey, keys)
     require(keys, bounds)
     require_first_offsets(bounds)
+    for (topic, number), each in bounds.items():
+        if until.kind == "offset" and until.number > each.end_offset:
+            raise CommandError(f"nothing was deleted, because {topic}-{number} ends at offset {each.end_offset}")
+    ends = find_place(survey, bounds, until)
+    return {key: range(bounds[key].first_offset, ends[key]) for key in keys}
+
+
+def delete_records(survey: Survey, offsets: Mapping[Key, range]) -> int:
+    """Deletes the beginnings of partitions, and returns the number of their offsets."""
+    keys = list(offsets)
 
     def request_for(topics: ByTopic) -> DeleteRecordsRequest:
         kind = DeleteRecordsRequest
@@ -127,7 +140,7 @@ def empty(survey: Survey, keys: Collection[Key]) -> int:
             kind.DeleteRecordsTopic(
                 name=name,
                 partitions=[
-                    kind.DeleteRecordsPartition(partition_index=each, offset=bounds[name, each].end_offset)
+                    kind.DeleteRecordsPartition(partition_index=each, offset=offsets[name, each].stop)
                     for each in numbers
                 ],
             )
@@ -143,7 +156,7 @@ def empty(survey: Survey, keys: Collection[Key]) -> int:
     }
     failed = [key for key in keys if codes.get(key) != 0]
     if not failed:
-        return sum(each.end_offset - each.first_offset for each in bounds.values())
+        return sum(map(len, offsets.values()))
     (topic, number), code = failed[0], codes.get(failed[0])
     if code == ERROR_CODES["POLICY_VIOLATION"]:
         raise CommandError(f"{topic} cannot be emptied while its cleanup.policy is only compact; set compact,delete")
@@ -157,8 +170,6 @@ def commit_offsets(
     survey: Survey, group: str, offsets: Mapping[Key, int], metadata: Mapping[Key, str] | None = None
 ) -> None:
     """Commits without a leader epoch."""
-    found = survey.pool.ask_any(FindCoordinatorRequest(key=group), FIND_VERSIONS)
-    raise_if_refused(found)
     kind = OffsetCommitRequest
     topics = [
         kind.OffsetCommitRequestTopic(
@@ -174,7 +185,7 @@ def commit_offsets(
         )
         for name, numbers in by_topic(offsets).items()
     ]
-    response = survey.pool.ask(Address(found.host, found.port), kind(group_id=group, topics=topics), COMMIT_VERSIONS)
+    response = survey.pool.ask(_coordinator(survey, group), kind(group_id=group, topics=topics), COMMIT_VERSIONS)
     for topic in response.topics:
         for each in topic.partitions:
             if each.error_code in HAS_MEMBERS:
@@ -184,8 +195,6 @@ def commit_offsets(
 
 
 def set_start_offsets(survey: Survey, share_group: str, offsets: Mapping[Key, int]) -> None:
-    found = survey.pool.ask_any(FindCoordinatorRequest(key=share_group), FIND_VERSIONS)
-    raise_if_refused(found)
     request = AlterShareGroupOffsetsRequest(group_id=share_group)
     part = request.AlterShareGroupOffsetsRequestPartition
     request.topics = [
@@ -195,5 +204,40 @@ def set_start_offsets(survey: Survey, share_group: str, offsets: Mapping[Key, in
         )
         for name, numbers in by_topic(offsets).items()
     ]
-    response = survey.pool.ask(Address(found.host, found.port), request, SHARE_OFFSETS_VERSIONS)
+    response = survey.pool.ask(_coordinator(survey, share_group), request, SHARE_OFFSETS_VERSIONS)
     raise_if_refused(response, *(each for topic in response.responses for each in topic.partitions))
+
+
+def delete_offsets(survey: Survey, group: str, keys: Collection[Key]) -> None:
+    """A group may keep running, unless it reads that topic."""
+    kind = OffsetDeleteRequest
+    topics = [
+        kind.OffsetDeleteRequestTopic(
+            name=name, partitions=[kind.OffsetDeleteRequestPartition(partition_index=each) for each in numbers]
+        )
+        for name, numbers in by_topic(keys).items()
+    ]
+    response = survey.pool.ask(
+        _coordinator(survey, group), kind(group_id=group, topics=topics), DELETE_OFFSETS_VERSIONS
+    )
+    if response.error_code:
+        raise refusal(response.error_code)
+    for topic in response.topics:
+        for each in topic.partitions:
+            if each.error_code == ERROR_CODES["GROUP_SUBSCRIBED_TO_TOPIC"]:
+                raise PermanentError(f"its members still read {topic.name}: stop them first")
+            if each.error_code:
+                raise refusal(each.error_code, None, f"{topic.name}-{each.partition_index}")
+
+
+def delete_start_offsets(survey: Survey, share_group: str, topics: Collection[str]) -> None:
+    request = DeleteShareGroupOffsetsRequest(group_id=share_group)
+    request.topics = [request.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics]
+    response = survey.pool.ask(_coordinator(survey, share_group), request, DELETE_OFFSETS_VERSIONS)
+    raise_if_refused(response, *response.responses)
+
+
+def _coordinator(survey: Survey, group: str) -> Address:
+    found = survey.pool.ask_any(FindCoordinatorRequest(key=group), FIND_VERSIONS)
+    raise_if_refused(found)
+    return Address(found.host, found.port)

@@ -116,6 +116,10 @@ class Connection:
         """The value that the user has given to an option of librdkafka, which may have several names."""
         return next((self._client_options[name] for name in names if name in self._client_options), None)
 
+    def own_flag(self, name: str, *, default: bool) -> bool:
+        text = self.own_option(name)
+        return default if text is None else text.lower() not in ("false", "f", "0")
+
     def _on_error(self, error: "KafkaError") -> None:
         kinds = self.kafka.KafkaError
         if error.code() == kinds._ALL_BROKERS_DOWN:
@@ -126,7 +130,11 @@ class Connection:
                 self._security_error = self.last_error
 
     def admin(self) -> "AdminClient":
-        self._admin = self._make(self.kafka.admin.AdminClient, {})
+        def create(config: ClientConfig) -> "AdminClient":
+            # To librdkafka it is a producer too, and this key is invalid without the other keys of `kstore produce`.
+            return self.kafka.admin.AdminClient(config | {"enable.gapless.guarantee": False})
+
+        self._admin = self._make(create, {})
         return self._admin
 
     def result(self, future: "Future[Made]") -> Made:

@@ -15,10 +15,21 @@ from kstore.cli.clients.partition import partitions_of
 from kstore.cli.clients.reader import READER_CONFIG, Reader
 from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_json
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
-from kstore.cli.terminal.output import Column, count_text, heading, print_json, print_table
+from kstore.cli.terminal.output import (
+    Column,
+    age_text,
+    count_text,
+    heading,
+    one_line,
+    print_json,
+    print_table,
+    some_of,
+    warn,
+)
 from kstore.cli.terminal.places import (
     ARCHIVE_HINT,
     Key,
+    RequestedOffset,
     parse_offset,
     parse_topic,
     require,
@@ -49,6 +60,7 @@ OFFSET_COLUMNS = (
     Column("COMMITTED", "committed", right=True),
     Column("END OFFSET", "end_offset", right=True),
     Column("LAG", "lag", right=True),
+    Column("AGE", "lag_age_ms", right=True, text=age_text),
     Column("MEMBER", "member"),
     Column("HOST", "host"),
 )
@@ -69,6 +81,14 @@ PLAN_COLUMNS = (
     Column("NEW", "new", right=True),
 )
 
+NO_SUCH_GROUP = "there is no such group; `kstore groups list` shows all groups"
+
+DELETE_EXAMPLES = """
+kstore groups delete billing
+kstore groups delete billing --topic old-orders      the group keeps its other offsets
+kstore groups delete --idle-since -30d               shows the groups that nobody has used for 30 days
+kstore groups delete --idle-since -30d --execute     deletes them
+"""
 RESET_EXAMPLES = """
 kstore groups reset-offsets billing --topic orders --to beginning             shows what would change
 kstore groups reset-offsets billing --topic orders --to beginning --execute   does it
@@ -95,6 +115,8 @@ def add_commands(commands: Commands) -> None:
         "describe",
         run_describe,
         summary="show a group's committed offsets and lag, or its members",
+        description="Shows a group's committed offsets and lag, or its members. AGE is the age of the first record that"
+        " the\ngroup has not committed. It keeps growing if the group is stuck.",
         examples="kstore groups describe billing\nkstore groups describe billing --members\n"
         "kstore groups describe billing --json | jq '[.offsets[].lag] | add'",
     )
@@ -133,16 +155,44 @@ def add_commands(commands: Commands) -> None:
     reset.add_argument("--share", action="store_true", help="create the group as a share group, if it is new")
     reset.add_argument("--execute", action="store_true", help="commit the offsets; without it they are only shown")
     add_json(reset)
-    summary = "delete groups that have no members"
-    delete = add_command(group, "delete", run_delete, summary=summary, examples="kstore groups delete billing")
-    add_groups(delete)
+    delete = add_command(
+        group,
+        "delete",
+        run_delete,
+        summary="delete groups that have no members, or their offsets for one topic",
+        examples=DELETE_EXAMPLES,
+    )
+    add_groups(delete, "*")
+    delete.add_argument(
+        "--topic",
+        action="append",
+        default=[],
+        metavar="TOPIC[:PARTITIONS]",
+        help="keep the groups, and delete only their offsets for this topic; repeatable",
+    )
+    delete.add_argument(
+        "--idle-since",
+        type=parse_time,
+        metavar="TIME",
+        help=f"select the groups that have had no member and no commit since a time, such as -30d; this reads"
+        f" {GROUPS_TOPIC}",
+    )
+    delete.add_argument(
+        "--execute", action="store_true", help="with --idle-since: delete the groups; without it they are only shown"
+    )
     add_json(delete)
     for parser in group.choices.values():
         add_connection(parser)
 
 
-def add_groups(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("groups", metavar="GROUP", nargs="+").completer = complete_groups  # type: ignore[attr-defined]
+def parse_time(text: str) -> RequestedOffset:
+    if (place := parse_offset(text)).kind != "time":
+        raise argparse.ArgumentTypeError(f"'{text}' is not a time such as -30d or 2024-05-01T12:00Z")
+    return place
+
+
+def add_groups(parser: argparse.ArgumentParser, count: str = "+") -> None:
+    parser.add_argument("groups", metavar="GROUP", nargs=count).completer = complete_groups  # type: ignore[attr-defined]
 
 
 def connect(options: argparse.Namespace) -> "tuple[Connection, AdminClient]":
@@ -216,7 +266,9 @@ def run_describe(options: argparse.Namespace) -> int:
             members = [member_row(member_of(each), each.group_instance_id) for each in group.members]
             offsets = [] if options.members and not options.json else offset_rows(connection, admin, name, group)
         if state == "Dead" and not offsets:
-            raise CommandError(f"{name}: there is no such group; `kstore groups list` shows all groups")
+            raise CommandError(f"{name}: {NO_SUCH_GROUP}")
+        if options.json or not options.members:
+            offsets = with_lag_ages(options, offsets)
         if options.json:
             assignor = group.partition_assignor or None
             row = {"group": name, "state": state, "assignor": assignor, "members": members, "offsets": offsets}
@@ -231,6 +283,22 @@ def run_describe(options: argparse.Namespace) -> int:
         else:
             print_table(SHARE_COLUMNS if shared else OFFSET_COLUMNS, offsets)
     return 0
+
+
+def with_lag_ages(options: argparse.Namespace, rows: list[JsonObject]) -> list[JsonObject]:
+    from kstore.cli.clients.survey import short_survey
+    from kstore.cli.inspection.group_times import read_lag_ages_ms
+    from kstore.cli.inspection.offsets import read_bounds
+
+    ages: dict[Key, int] = {}
+    if behind := {(row["topic"], row["partition"]): row["committed"] or 0 for row in rows if row["lag"]}:
+        try:
+            with short_survey(options, sorted({topic for topic, _ in behind})) as survey:
+                offsets = {key: each.within(behind[key]) for key, each in read_bounds(survey, behind).items()}
+                ages = read_lag_ages_ms(survey, offsets)
+        except CommandError as error:
+            warn(f"the age of the lag is unknown: {error}")
+    return [row | {"lag_age_ms": ages.get((row["topic"], row["partition"]))} for row in rows]
 
 
 def describe(connection: Connection, admin: "AdminClient", name: str) -> "ConsumerGroupDescription":
@@ -374,19 +442,92 @@ def execute(connection: Connection, admin: "AdminClient", group: str, moves: lis
 
 
 def run_delete(options: argparse.Namespace) -> int:
+    if options.idle_since is None and (options.execute or not options.groups):
+        raise UsageError("--execute needs --idle-since" if options.groups else "name the groups, or give --idle-since")
+    if options.topic:
+        if options.idle_since is not None:
+            raise UsageError("--topic cannot be used with --idle-since")
+        return delete_topic_offsets(options)
+    if options.idle_since is None:
+        return delete_groups(options, options.groups)
+    names = idle_groups(options)
+    if options.execute and names:
+        return delete_groups(options, names)
+    for name in names:
+        print_result(options, name, "idle", name)
+    if not options.json:
+        print("nothing was changed: add --execute to do so" if names else "no group is idle", file=sys.stderr)
+    return 0
+
+
+def print_result(options: argparse.Namespace, group: str, result: str, text: str) -> None:
+    if options.json:
+        print_json({"group": group, "result": result})
+    else:
+        print(one_line(text))
+
+
+def idle_groups(options: argparse.Namespace) -> list[str]:
+    """Among the named groups, or among all."""
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.clients.survey import Survey
+    from kstore.cli.inspection.group_times import find_idle_groups
+    from kstore.cli.inspection.groups import read_groups, require_all_groups
+
+    with Pool.from_options(options) as pool:
+        groups = read_groups(survey := Survey(pool))
+        require_all_groups(survey)
+        if missing := set(options.groups) - groups.keys():
+            raise CommandError(f"{min(missing)}: {NO_SUCH_GROUP}")
+        chosen = {name: groups[name] for name in options.groups or groups}
+        if unknown := [name for name, each in chosen.items() if each.members is None]:
+            warn(f"the members of {some_of(unknown)} are unknown, so these groups do not count as idle")
+        return find_idle_groups(survey, chosen, options.idle_since)
+
+
+def delete_topic_offsets(options: argparse.Namespace) -> int:
+    from kstore.cli.admin.changes import delete_offsets, delete_start_offsets
+    from kstore.cli.clients.pool import Pool
+    from kstore.cli.clients.survey import Survey
+    from kstore.cli.inspection.groups import SHARE, read_groups
+
+    wanted, status = list(map(parse_topic, options.topic)), 0
+    topics = sorted({topic for topic, _ in wanted})
+    with Pool.from_options(options) as pool:
+        survey = Survey(pool, topics)
+        keys = sorted({key for each in wanted for key in survey.chosen(*each)})
+        for name in options.groups:
+            try:
+                group = read_groups(survey, name).get(name)
+                if group is None and survey.has_all_groups:
+                    raise CommandError(NO_SUCH_GROUP)
+                if group is None or group.type != SHARE:
+                    delete_offsets(survey, name, keys)
+                elif any(numbers for _, numbers in wanted):
+                    raise CommandError("a share group can only forget whole topics, so leave out the partitions")
+                else:
+                    delete_start_offsets(survey, name, topics)
+            except CommandError as error:
+                status = FAILED
+                warn(f"{name}: {error}")
+            else:
+                print_result(
+                    options, name, "offsets deleted", f"deleted the offsets of {name} for {', '.join(options.topic)}"
+                )
+    return status
+
+
+def delete_groups(options: argparse.Namespace, names: list[str]) -> int:
     connection, admin = connect(options)
     status = 0
-    for group, future in admin.delete_consumer_groups(options.groups, request_timeout=connection.timeout).items():
+    for group, future in admin.delete_consumer_groups(names, request_timeout=connection.timeout).items():
         try:
             future.result()
         except connection.kafka.KafkaException as error:
             status = FAILED
             print(f"kstore: {group}: {group_error(connection, error.args[0])}", file=sys.stderr)
             continue
-        if options.json:
-            print_json({"group": group, "result": "deleted"})
-        else:
-            print(f"deleted {group}")
+        print_result(options, group, "deleted", f"deleted {group}")
     return status
 
 
@@ -394,5 +535,5 @@ def group_error(connection: Connection, error: "KafkaError") -> str:
     if error.code() == connection.kafka.KafkaError.NON_EMPTY_GROUP:
         return "has members: stop them first"
     if error.code() == connection.kafka.KafkaError.GROUP_ID_NOT_FOUND:
-        return "there is no such group; `kstore groups list` shows all groups"
+        return NO_SUCH_GROUP
     return connection.explain(error)

@@ -12,7 +12,7 @@ from kstore.cli.inspection.offsets import read_bounds
 from kstore.cli.inspection.records import find_place
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import count_text
-from kstore.cli.terminal.places import require, require_first_offsets
+from kstore.cli.terminal.places import END, RequestedOffset, require
 from kstore.model import JsonObject
 from kstore.units import size_text, without_units
 
@@ -63,12 +63,11 @@ def create(pool: Pool, body: JsonObject) -> Plan:
 def empty(pool: Pool, body: JsonObject) -> Plan:
     topic = arguments.text(body, "topic")
     survey = Survey(pool, [topic])
-    keys = survey.chosen(topic, [])
-    require_first_offsets(bounds := read_bounds(survey, keys))
-    count = sum(each.end_offset - each.first_offset for each in bounds.values())
+    offsets = changes.offsets_before(survey, survey.chosen(topic, []), RequestedOffset(END))
+    count = sum(map(len, offsets.values()))
     return Plan(
         f"Delete all records of {topic} ({count_text(count, 'offset')})? This cannot be undone.",
-        lambda: f"Emptied {topic}: {count_text(changes.empty(survey, keys), 'offset')} deleted.",
+        lambda: f"Emptied {topic}: {count_text(changes.delete_records(survey, offsets), 'offset')} deleted.",
     )
 
 

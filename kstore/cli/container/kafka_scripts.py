@@ -79,11 +79,13 @@ def parse(script: str, arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument(*address, required=True, type=with_hosts, metavar="HOST:PORT")
     parser.add_argument(*config, dest="client_config", metavar="FILE")
     parser.set_defaults(timeout=DEFAULT_TIMEOUT)
-    if script != "kafka-topics":
-        return parser.parse_args(arguments)
-    topics_script.add_options(parser)
-    options = parser.parse_args(arguments)
-    topics_script.check_options(parser, options)
+    if script == "kafka-topics":
+        topics_script.add_options(parser)
+    # Kafka's parser also takes a long option with one dash, such as -topic.
+    known = parser._option_string_actions
+    options = parser.parse_args([f"-{each}" if f"-{each}".partition("=")[0] in known else each for each in arguments])
+    if script == "kafka-topics":
+        topics_script.check_options(parser, options)
     return options
 
 

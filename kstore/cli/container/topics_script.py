@@ -2,16 +2,18 @@
 
 import argparse
 import re
+from collections.abc import Sequence
 
 from kstore.cli.admin.changes import TopicExistsError, create_topic
+from kstore.cli.admin.existing_topics import check_existing
 from kstore.cli.clients.options import key_values
 from kstore.cli.clients.pool import Pool
-from kstore.cli.clients.refusals import raise_if_refused
+from kstore.cli.clients.refusals import NO_SUCH_TOPIC, UNKNOWN_TOPIC, raise_if_refused
 from kstore.cli.terminal.arguments import integer
 from kstore.cli.terminal.errors import CommandError
 from kstore.cluster.image import TOPIC_RESOURCE
 from kstore.model import uuid_to_text
-from kstore.protocol.messages.describe_configs import DescribeConfigsRequest
+from kstore.protocol.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResponse
 from kstore.protocol.messages.metadata import MetadataRequest, MetadataResponse
 from kstore.server.config.describe_config import DEFAULT_CONFIG
 
@@ -20,7 +22,7 @@ CONFIGS_VERSIONS = range(1, 5)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    for flag in ("--list", "--create", "--describe", "--if-not-exists", "--exclude-internal"):
+    for flag in ("--list", "--create", "--describe", "--if-not-exists", "--if-exists", "--exclude-internal"):
         parser.add_argument(flag, action="store_true")
     parser.add_argument("--topic", help="the name of a topic; --list and --describe also accept a regular expression")
     parser.add_argument("--partitions", type=integer(1, 2**31 - 1))
@@ -36,6 +38,8 @@ def check_options(parser: argparse.ArgumentParser, options: argparse.Namespace) 
     for name in ("if_not_exists", "partitions", "replication_factor", "config"):
         if getattr(options, name) and not options.create:
             parser.error(f"--{name.replace('_', '-')} needs --create")
+    if options.if_exists and not options.describe:
+        parser.error("--if-exists needs --describe")
 
 
 def run(pool: Pool, options: argparse.Namespace) -> None:
@@ -46,27 +50,49 @@ def run(pool: Pool, options: argparse.Namespace) -> None:
     if options.list:
         print("\n".join(topic.name or "" for topic in topics))
         return
-    if options.topic and not topics:
+    if options.topic and not topics and not options.if_exists:
         raise CommandError(f"Topic '{options.topic}' does not exist as expected")
     for topic in topics:
         _describe(pool, topic)
 
 
 def _create(pool: Pool, options: argparse.Namespace) -> None:
-    configs = key_values(options.config, "--config")
+    configs = {key.strip(): value.strip() for key, value in key_values(options.config, "--config").items()}
     try:
         create_topic(pool, options.topic, options.partitions or -1, options.replication_factor or -1, configs)
     except TopicExistsError:
         if not options.if_not_exists:
             raise CommandError(f"Topic '{options.topic}' already exists.") from None
+        named = {"partitions": options.partitions, "replicas": options.replication_factor, **configs}
+        check_existing(
+            options.topic, named, lambda: _settings(pool, options.topic, has_configs=bool(configs)), pool.timeout
+        )
     else:
         print(f"Created topic {options.topic}.")
+
+
+def _settings(pool: Pool, topic: str, *, has_configs: bool) -> dict[str, object]:
+    partitions = pool.metadata([topic]).topics[0].partitions
+    replicas = min((len(each.replica_nodes) for each in partitions), default=0)
+    entries = _config_entries(pool, topic) if has_configs else ()
+    return {"partitions": len(partitions), "replicas": replicas, **{each.name: each.value for each in entries}}
+
+
+def _config_entries(pool: Pool, topic: str) -> Sequence[DescribeConfigsResponse.DescribeConfigsResourceResult]:
+    resource = DescribeConfigsRequest.DescribeConfigsResource(
+        resource_type=TOPIC_RESOURCE, resource_name=topic, configuration_keys=None
+    )
+    (result,) = pool.ask_any(DescribeConfigsRequest(resources=[resource]), CONFIGS_VERSIONS).results
+    if result.error_code == UNKNOWN_TOPIC:
+        raise CommandError(f"{topic}: {NO_SUCH_TOPIC}")
+    raise_if_refused(result)
+    return result.configs
 
 
 def _matching_topics(pool: Pool, options: argparse.Namespace) -> list[MetadataResponse.MetadataResponseTopic]:
     try:
         pattern = re.compile((options.topic or ".*").replace(",", "|").replace(" ", "").strip("'\""))
-    except re.error as error:
+    except (re.error, OverflowError, RecursionError) as error:
         raise CommandError(f"--topic {options.topic}: {error}") from None
     topics = pool.ask_any(MetadataRequest(topics=None, allow_auto_topic_creation=False), METADATA_VERSIONS).topics
     shown = (each for each in topics if not (each.is_internal and options.exclude_internal))
@@ -74,12 +100,8 @@ def _matching_topics(pool: Pool, options: argparse.Namespace) -> list[MetadataRe
 
 
 def _describe(pool: Pool, topic: MetadataResponse.MetadataResponseTopic) -> None:
-    resource = DescribeConfigsRequest.DescribeConfigsResource(
-        resource_type=TOPIC_RESOURCE, resource_name=topic.name or "", configuration_keys=None
-    )
-    (result,) = pool.ask_any(DescribeConfigsRequest(resources=[resource]), CONFIGS_VERSIONS).results
-    raise_if_refused(result)
-    configs = ",".join(f"{each.name}={each.value}" for each in result.configs if each.config_source != DEFAULT_CONFIG)
+    entries = _config_entries(pool, topic.name or "")
+    configs = ",".join(f"{each.name}={each.value}" for each in entries if each.config_source != DEFAULT_CONFIG)
     partitions = sorted(topic.partitions, key=lambda each: each.partition_index)
     print(
         f"Topic: {topic.name}\tTopicId: {uuid_to_text(topic.topic_id)}\tPartitionCount: {len(partitions)}"

@@ -30,6 +30,9 @@ def export_cluster(session: Session, directory: ExportDirectory, with_records: C
     if internal := UNSAVED_TOPICS.intersection(with_records):
         raise UsageError(f"--records: {min(internal)} is an internal topic, which an export leaves out")
     with directory.locked(is_writer=True):
+        session.retry(
+            lambda survey: reading.require_all_topics_visible(survey, reading.read_acls(session.client) or [])
+        )
         if previous := replacing.read_previous(directory):
             replacing.check_ids(directory, previous, session.survey)
         session.client.metadata(list(with_records))  # It names a topic that is missing or hidden.

@@ -116,7 +116,7 @@ class Export:
 
     @property
     def exported_ms(self) -> int:
-        return parse_time_ms(self.exported_at)
+        return _time_ms(self.exported_at)
 
     def encode(self) -> bytes:
         content = asdict(self)
@@ -141,7 +141,7 @@ class Export:
         return export
 
     def _check(self) -> None:
-        parse_time_ms(self.exported_at)
+        _time_ms(self.exported_at)
         for name, topic in self.topics.items():
             _check_topic(name, topic)
         for quota in self.quotas:
@@ -167,6 +167,12 @@ def _check_topic(name: str, topic: SavedTopic) -> None:
         raise ValueError(f"{name} needs a first and an end offset for each partition")
     if topic.records and not RECORDS_FILE.fullmatch(topic.records.file):
         raise ValueError(f"{topic.records.file!r} is not the name of a file with records")
+
+
+def _time_ms(text: str) -> int:
+    if (timestamp_ms := parse_time_ms(text)) is None:
+        raise ValueError(f"{text!r:.60} is not a time")
+    return timestamp_ms
 
 
 def _checksum_of(content: object) -> str:

@@ -3,29 +3,35 @@
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
+from uuid import uuid4
 
 from kstore._native.batches.record import Record
 from kstore.cli.admin import acls, quotas, users
 from kstore.cli.clients.broker_connection import UnsupportedRequestError
 from kstore.cli.clients.cluster_client import ClusterClient
-from kstore.cli.clients.refusals import raise_if_refused, refusal
+from kstore.cli.clients.pool import METADATA_VERSIONS
+from kstore.cli.clients.refusals import DENIALS, DeniedError, raise_if_refused, refusal
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports.model import SavedAcl, SavedQuota, Settings
 from kstore.cli.exports.session import Session, chunks
 from kstore.cli.exports.settings import DEFAULT_REPLICAS
 from kstore.cli.inspection import configs
-from kstore.cli.inspection.groups import Group, read_groups
+from kstore.cli.inspection.groups import Group, read_groups, require_all_groups
 from kstore.cli.inspection.offsets import offsets_at, read_bounds
 from kstore.cli.inspection.records import Chunk, fetch
 from kstore.cli.terminal.errors import CommandError
+from kstore.cli.terminal.output import some_of
 from kstore.cli.terminal.places import ARCHIVE_HINT, Bounds, Key, require, require_first_offsets
+from kstore.cluster.access.acl import PatternType, ResourceType
 from kstore.cluster.access.acl_filter import AclFilter
 from kstore.cluster.access.users import MECHANISMS
 from kstore.cluster.image import GROUP_RESOURCE, TOPIC_RESOURCE
+from kstore.cluster.topic_names import MAX_LENGTH
 from kstore.error_names import ERROR_CODES, error_codes
 from kstore.model import LATEST_TIMESTAMP, READ_COMMITTED, READ_UNCOMMITTED
 from kstore.protocol.messages.describe_acls import DescribeAclsRequest
 from kstore.protocol.messages.list_config_resources import ListConfigResourcesRequest
+from kstore.protocol.messages.metadata import MetadataRequest
 
 # The source of a value that is set for the topic or the group itself (DescribeConfigsResponse.java).
 OWN_SOURCES = {TOPIC_RESOURCE: 1, GROUP_RESOURCE: 8}
@@ -88,13 +94,37 @@ def read_group_settings(survey: Survey, groups: Iterable[str]) -> dict[str, Sett
 
 def read_all_groups(survey: Survey) -> dict[str, Group]:
     groups = read_groups(survey)
-    if not survey.has_all_groups:
-        raise CommandError(f"cannot read all groups: {'; '.join(sorted(survey.notices))}")
+    require_all_groups(survey)
     for group in groups.values():
         if group.committed is None:
             with naming(f"the offsets of group {group.name}"):
                 raise refusal(group.error_code or ERROR_CODES["COORDINATOR_NOT_AVAILABLE"])
     return groups
+
+
+def require_all_topics_visible(survey: Survey, saved_acls: Iterable[SavedAcl]) -> None:
+    """Brokers leave out the topics that a user may not describe, and admit that only for a request that names them.
+
+    The ACLs treat each topic like one of their literal names, like another name with one of their prefixes, or like a
+    name that they do not mention. So one name of each kind stands for all topics.
+    """
+    other = f"-{uuid4().hex}"
+    probes = {other: "all topics"}
+    for each in saved_acls:
+        if each.resource == ResourceType.TOPIC.label and each.name != "*":
+            is_prefix = each.pattern == PatternType.PREFIXED.label
+            probes[(each.name + other)[:MAX_LENGTH] if is_prefix else each.name] = each.name + "*" * is_prefix
+    if hidden := hidden_topics(survey, probes):
+        names = some_of(sorted(probes[each] for each in hidden))
+        raise DeniedError(
+            f"this user may not describe {names}, so the export could lack topics; run it as a super user"
+        )
+
+
+def hidden_topics(survey: Survey, names: Iterable[str]) -> list[str]:
+    asked = [MetadataRequest.MetadataRequestTopic(name=name) for name in sorted(names)]
+    response = survey.pool.ask_any(MetadataRequest(topics=asked, allow_auto_topic_creation=False), METADATA_VERSIONS)
+    return [each.name or "" for each in response.topics if each.error_code in DENIALS]
 
 
 def read_offsets(survey: Survey, topics: Iterable[str], isolation: int = READ_UNCOMMITTED) -> dict[str, list[Bounds]]:

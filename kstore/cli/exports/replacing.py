@@ -6,19 +6,16 @@ ZooKeeper or the controllers have survived, so only the offsets show the loss.
 
 from collections.abc import Iterable, Iterator
 
-from kstore.cli.clients.pool import METADATA_VERSIONS
-from kstore.cli.clients.refusals import DENIALS
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports.directory import PREVIOUS_DIRECTORY, ExportDirectory
 from kstore.cli.exports.journal import read_journal
 from kstore.cli.exports.model import Export, has_shrunk
-from kstore.cli.exports.reading import read_offsets
+from kstore.cli.exports.reading import hidden_topics, read_offsets
 from kstore.cli.exports.session import Session
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.output import some_of
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC
 from kstore.model import uuid_to_text
-from kstore.protocol.messages.metadata import MetadataRequest
 
 ADVICE = "It was not replaced; export into a new directory"
 
@@ -38,8 +35,6 @@ def check_ids(directory: ExportDirectory, previous: Export, survey: Survey) -> N
         raise CommandError(f"{title}: its cluster id is {previous.cluster_id}, not {survey.cluster_id}. {ADVICE}")
     if previous.topics and {each.id for each in previous.topics.values()}.isdisjoint(ids.values()):
         raise CommandError(f"{title}: this cluster has none of its topic ids, or has deleted them all. {ADVICE}")
-    if hidden := _hidden_topics(survey, previous.topics.keys() - ids):
-        raise CommandError(f"this user may not describe {some_of(hidden)}; run the export as a super user")
     gone = (name for name, each in previous.topics.items() if each.has_records and each.id != ids.get(name))
     _refuse(directory, (f"{name} was {'recreated' if name in ids else 'deleted'}" for name in gone))
 
@@ -68,13 +63,6 @@ def check_offsets(session: Session, directory: ExportDirectory, previous: Export
     _refuse(directory, losses)
 
 
-def _hidden_topics(survey: Survey, names: Iterable[str]) -> list[str]:
-    """A broker admits that it hides a topic only if a request names it."""
-    missing = [MetadataRequest.MetadataRequestTopic(name=name) for name in sorted(names)]
-    response = survey.pool.ask_any(MetadataRequest(topics=missing, allow_auto_topic_creation=False), METADATA_VERSIONS)
-    return [each.name or "" for each in response.topics if each.error_code in DENIALS]
-
-
 def _shrunk_topics(previous: Export, export: Export) -> Iterator[str]:
     """Each partition with saved records counts by itself, because the export may be their last copy."""
     for name, before in previous.topics.items():
@@ -92,7 +80,7 @@ def _shrunk_topics(previous: Export, export: Export) -> Iterator[str]:
 def _has_had_records(survey: Survey, topic: str) -> bool:
     """Also true if this user cannot find that out."""
     if topic not in survey.topics:
-        return bool(_hidden_topics(survey, [topic]))
+        return bool(hidden_topics(survey, [topic]))
     return any(each.end_offset for each in read_offsets(survey, [topic])[topic])
 
 

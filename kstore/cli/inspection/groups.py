@@ -8,6 +8,7 @@ from typing import NamedTuple
 from kstore.cli.clients.partition import Partition
 from kstore.cli.clients.survey import Survey
 from kstore.cli.inspection.topics import total
+from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.places import Bounds, Key
 from kstore.cluster.topic_names import GROUPS_TOPIC
 from kstore.error_names import error_name
@@ -123,6 +124,12 @@ def read_groups(survey: Survey, only: str | None = None) -> dict[str, Group]:
     for group in groups.values():
         group.find_partitions(survey.topics)
     return dict(sorted(groups.items()))
+
+
+def require_all_groups(survey: Survey) -> None:
+    """After `read_groups`. Raises CommandError if some may be missing."""
+    if not survey.has_all_groups:
+        raise CommandError(f"cannot read all groups: {'; '.join(sorted(survey.notices))}")
 
 
 def _by_coordinator(groups: Iterable[Group], kind: str | None = None) -> Iterator[tuple[int, list[str]]]:

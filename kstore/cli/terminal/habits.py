@@ -23,6 +23,8 @@ RECORD_COMMANDS = ("produce", "consume")
 # Commands of rpk whose counterparts take other arguments.
 RPK_COMMANDS = {
     "groups seek": "groups reset-offsets GROUP --topic TOPIC --to beginning --execute",
+    "groups offset-delete": "groups delete GROUP --topic TOPIC",
+    "topics trim-prefix": "topics empty TOPIC --until OFFSET",
     "topics add-partitions": "topics alter TOPIC --partitions TOTAL",
     "topics alter-config": "topics alter TOPIC --config KEY=VALUE",
     "cluster partitions": "topics reassign",
@@ -46,7 +48,7 @@ ADDRESS_OPTIONS = ("--brokers", "--broker-list", "--bootstrap-servers")
 # These options have a value, and may stand before the command.
 CONNECTION_OPTIONS = ("-b", "--bootstrap-server", "--config", "--command-config", "--timeout", "-X")
 # argparse would take their value -1h for an option.
-PLACE_OPTIONS = ("--from", "--until", "--to")
+PLACE_OPTIONS = ("--from", "--until", "--to", "--idle-since")
 
 
 class NoCommandError(UsageError):

@@ -4,16 +4,18 @@ beginning, end        the first offset, and the one after the last record
 120                   an offset
 -10                   the tenth record from the end
 -1h                   the first record of the last hour; also s, m, d and w
-2024-05-01T12:00Z     the first record of that time or later; UTC if there is no zone
+2024-05-01T12:00Z     the first record of that time or later; the zone is optional only on a machine in UTC
 """
 
 import argparse
+import re
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import UTC, datetime
 from typing import NamedTuple
 
 from kstore.cli.terminal.errors import CommandError
+from kstore.model import LONG_MAX
 from kstore.units import duration_ms_of
 
 # A topic and the number of a partition.
@@ -41,23 +43,38 @@ def parse_offset(text: str) -> RequestedOffset:
     """Parses an offset argument, such as the value of `--from`."""
     if text in NAMES:
         return RequestedOffset(NAMES[text])
-    try:
-        return RequestedOffset("offset", int(text))
-    except ValueError:
-        pass
+    if re.fullmatch(r"\s*[-+]?\d+\s*", text):
+        if abs(number := int(text)) > LONG_MAX:
+            raise argparse.ArgumentTypeError(f"{text} is too large for an offset")
+        return RequestedOffset("offset", number)
     if text.startswith("-") and (duration_ms := duration_ms_of(text[1:])) is not None:
         return RequestedOffset("time", max(0, round(1000 * time.time()) - duration_ms))
     try:
-        return RequestedOffset("time", max(0, parse_time_ms(text)))
-    except ValueError:
+        timestamp_ms = parse_time_ms(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    if timestamp_ms is None:
         raise argparse.ArgumentTypeError(
             f"'{text}' is neither beginning, end, an offset, nor a time such as -1h or 2024-05-01T12:00:00Z"
-        ) from None
+        )
+    return RequestedOffset("time", max(0, timestamp_ms))
 
 
-def parse_time_ms(text: str) -> int:
-    """A time of ISO 8601, in UTC unless it has a zone. Raises ValueError."""
-    moment = datetime.fromisoformat(text)
+def parse_time_ms(text: str) -> int | None:
+    """A time of ISO 8601, or one that ends in UTC. None for other text.
+
+    Raises ValueError for a time without a zone if that could mean two things: UTC, or the machine's local time.
+    """
+    try:
+        moment = datetime.fromisoformat(re.sub(r" ?UTC$", "Z", text))
+    except ValueError:
+        return None
+    if moment.tzinfo is None and (time.timezone or time.altzone):
+        offset = time.strftime("%z")
+        raise ValueError(
+            f"'{text}' has no time zone, and this machine is not in UTC; write {moment.isoformat()}Z for UTC, or end it"
+            f" with an offset such as {offset[:3]}:{offset[3:]}"
+        )
     return round(1000 * moment.replace(tzinfo=moment.tzinfo or UTC).timestamp())
 
 

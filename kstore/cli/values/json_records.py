@@ -11,7 +11,7 @@ import binascii
 import json
 from base64 import b64decode
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -35,6 +35,7 @@ VALUE_FIELDS = ("value", "value_base64", "payload")
 TYPICAL_PARTS = 4
 # A timestamp in this range is in 1970 as milliseconds, and between 2001 and 2286 as seconds.
 SECONDS = range(10**9, 10**10)
+FIRST_MICROSECONDS = 10**15
 
 
 class Fraction(str):
@@ -76,7 +77,7 @@ def record_to_send(row: object) -> RecordToSend:
     for name in row:
         if name not in ALL_FIELDS:
             raise ValueError(f"'{name}' is not a field of a record: {', '.join(sorted(FIELDS | BYTES))}")
-    return RecordToSend(
+    record = RecordToSend(
         parse_bytes(row, "key"),
         parse_bytes(row, "value"),
         parse_headers(row.get("headers") or []),
@@ -84,6 +85,9 @@ def record_to_send(row: object) -> RecordToSend:
         parse_timestamp(row),
         tuple(warnings_of(row)),
     )
+    if record.value is None and "value" not in row:
+        raise ValueError('the record has no "value"; for a tombstone, which deletes its key, write "value": null')
+    return record
 
 
 def has_record_fields(names: Collection[str]) -> bool:
@@ -132,21 +136,19 @@ def of_kcat(row: JsonObject) -> JsonObject:
         if len(headers) % 2:
             raise ValueError("the headers of kcat must have a value for each name")
         own["headers"] = [{"key": key, "value": value} for key, value in zip(headers[::2], headers[1::2], strict=True)]
-    if own.get("timestamp") == -1:
-        del own["timestamp"]
     return own
 
 
 def warnings_of(row: JsonObject) -> Iterator[str]:
-    if "value" not in row and "value_base64" not in row:
-        yield 'a record without "value" is a tombstone, which deletes its key in a compacted topic'
     for name in ("key", "value"):
         if row.get(f"{name}_format") and row.get(f"{name}_base64"):
             yield f'"{name}" was decoded, so the original bytes in "{name}_base64" are written'
-    if (timestamp := row.get("timestamp")) is not None and parse_timestamp(row) == 0:
-        yield "timestamp 0 is replaced by the current time, because librdkafka treats 0 as no timestamp"
+    if (timestamp := row.get("timestamp")) is not None and not parse_timestamp(row):
+        yield "a timestamp of 0 or less counts as missing, so the record gets the current time"
     elif isinstance(timestamp, int) and timestamp in SECONDS:
-        yield "the timestamp looks like seconds; as milliseconds it is in 1970, so retention may delete the record"
+        yield "the timestamp looks like seconds; as milliseconds it is in 1970"
+    elif isinstance(timestamp, int) and timestamp >= FIRST_MICROSECONDS:
+        yield "the timestamp looks like microseconds; as milliseconds it is so far ahead that it stops retention"
 
 
 def json_text(value: object) -> str:
@@ -167,13 +169,15 @@ def parse_headers(headers: object) -> list[tuple[str, bytes | None]]:
 
 
 def parse_timestamp(row: JsonObject) -> int | None:
+    """Kafka writes -1 for a missing time, and some clients write times before 1970."""
     text = row.get("timestamp")
+    if type(text) is int and text < 0:
+        return None
     if type(text) is not str:
         return parse_number(row, "timestamp", LAST_TIMESTAMP)
-    with suppress(ValueError):
-        # Digits alone could be read as a date, too.
-        if not text.isdecimal() and (timestamp_ms := parse_time_ms(text.strip())) >= 0:
-            return timestamp_ms
+    # Digits alone could be read as a date, too.
+    if not text.isdecimal() and (timestamp_ms := parse_time_ms(text.strip())) is not None and timestamp_ms >= 0:
+        return timestamp_ms
     raise ValueError(f"timestamp must be a number, or a time since 1970 such as 2024-05-01T12:00:00Z, not {text!r:.60}")
 
 

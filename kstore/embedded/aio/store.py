@@ -148,7 +148,7 @@ class AsyncLogStore(AsyncReadonlyStore):
         return Opening(openers.run_to_end(open_store, lambda store: store._readable.close()))
 
     async def create(
-        self, topic: str, *, partitions: int = 1, exist_ok: bool = False, **options: "Unpack[LogOptions]"
+        self, topic: str, *, partitions: int | None = None, exist_ok: bool = False, **options: "Unpack[LogOptions]"
     ) -> None:
         """Creates a topic, like `LogStore.create`."""
         await self._writers.run(self._store.create, topic, partitions=partitions, exist_ok=exist_ok, **options)

@@ -108,6 +108,8 @@ class LogInFiles(QueueSource, Closable):
         self._path = os.path.join(root, partition_dir_name(topic_partition))
         self._is_closed = False
         self._is_loss_reported = False
+        # The gaps that reads have skipped, and that no compaction explains.
+        self._lost_offsets: list[range] = []
         self._lookup: FileLookup | None = None
         # The result of `_read_version`, which holds while these files are unchanged.
         self._known_version: tuple[FileTimes, object] = (FileTimes(is_settled), None)
@@ -328,8 +330,8 @@ class LogInFiles(QueueSource, Closable):
             return b""
 
         found = self._look(look, lambda names: names.between(offset, last_base))
-        if gap is not None:
-            gap[0].warn_of_gap(gap[1])
+        if gap is not None and gap[0].warn_of_gap(gap[1]):
+            self._lost_offsets.append(gap[1])
         return found
 
     def _find_record(self, offset: int, place: Place | None = None) -> Record | None:

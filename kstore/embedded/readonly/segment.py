@@ -188,13 +188,18 @@ class OpenSegment:
                     end_offset = max(end_offset, header.next_offset)
         return end_offset
 
-    def warn_of_gap(self, missing: range) -> None:
-        """A read has found none of these offsets at the end of this segment. Warns once, unless they are compacted."""
+    def warn_of_gap(self, missing: range) -> bool:
+        """A read has found none of these offsets at the end of this segment. Warns once, unless they are compacted.
+
+        Returns True if it has now found them to be lost.
+        """
         paths = self._paths
-        if paths.judged_offset != missing.stop:
-            paths.judged_offset = missing.stop
-            if judge_stored_gap(paths.directory, missing[-1]) is not Gap.LEGITIMATE:
-                logger.warning("%s", gap_warning(paths.directory, missing))
+        if paths.judged_offset == missing.stop:
+            return False
+        paths.judged_offset = missing.stop
+        if (verdict := judge_stored_gap(paths.directory, missing[-1])) is not Gap.LEGITIMATE:
+            logger.warning("%s", gap_warning(paths.directory, missing))
+        return verdict.is_damage
 
     def offset_for_timestamp(self, timestamp_ms: int, start_offset: int) -> int | None:
         """Offset of the first record from `start_offset` on with this or a later timestamp. None if there is none."""

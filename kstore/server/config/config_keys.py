@@ -188,6 +188,8 @@ def closest_key(name: str, cutoff: float = 0.6) -> str | None:
     """The known key that `name` was probably meant to be."""
     from difflib import get_close_matches  # only a start with an unknown key pays for it
 
+    if name.startswith("confluent."):  # These are no typos, although many resemble keys of Kafka.
+        return None
     matches = get_close_matches(name, _lines(), n=1, cutoff=cutoff)
     return matches[0] if matches else None
 

@@ -1,7 +1,7 @@
 """Reading a `server.properties` with the line of each key, so that an error can point at it.
 
 The format is java.util.Properties': Latin-1, backslash escapes, continued lines; the last of two equal keys
-wins. A file with a byte-order mark is read in the encoding that the mark names.
+wins. A file with a byte-order mark is read as UTF-8.
 """
 
 import io

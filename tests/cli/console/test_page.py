@@ -177,7 +177,7 @@ def test_share_group_has_a_lag_and_can_be_reset(browser, console, kstore_cluster
 
 
 def test_page_asks_for_the_token_and_has_two_themes(browser, kstore_cluster, tmp_path):
-    (tmp_path / "token").write_text("0123456789abcdef\r\n", "utf-16")
+    (tmp_path / "token").write_text("0123456789abcdef\r\n", "utf-8-sig")
     with running_console(kstore_cluster.bootstrap_servers, "--token-file", str(tmp_path / "token")) as console:
         browser.get(f"{console.url}#/topics")
         browser.find("[name=token]").send_keys("0123456789abcdef", Keys.ENTER)

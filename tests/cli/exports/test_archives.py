@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kstore.cli.admin.changes import commit_offsets, empty
+from kstore.cli.admin.changes import commit_offsets
 from kstore.cli.clients.pool import Pool
 from kstore.cli.terminal.output import timestamp_text
 from kstore.client.stores.catalog import find_topic
@@ -90,7 +90,7 @@ def test_offset_below_the_archive_is_raised_and_unarchived_partition_returns(old
     create_tiered(old, "t", 5)
     old.commit("g", "t", 2)
     old.run(EXPORT)
-    old.ask(empty, [("t", 0)])
+    old.run("topics empty t:0")
     fill(old, "t", numbered(6, 5))
     edit(lambda export: export["topics"]["t"].update(first_offsets=[0, 0], end_offsets=[5, 4]))
     assert "(t-1 0..3)" in new.run(IMPORT, new.store).out

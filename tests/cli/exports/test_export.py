@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from kstore.cli.admin.changes import empty
 from kstore.cli.clients.survey import Survey
 from kstore.cli.exports import reading, session
 from kstore.cli.exports.directory import ExportDirectory
@@ -114,7 +113,7 @@ def test_export_is_whole_at_each_rename_and_leaves_other_files(old, monkeypatch)
 def test_record_that_is_replaced_during_the_export_is_saved_in_its_new_form(old, monkeypatch):
     def replace_first(*arguments, fetch=reading.fetch, **options):
         monkeypatch.setattr(reading, "fetch", fetch)
-        old.ask(empty, [("t", 0)])
+        old.run("topics empty t:0")
         old.write("t", [(2, b"k", b"new", [])])
         return fetch(*arguments, **options)
 
@@ -245,6 +244,17 @@ def test_saved_topic_that_is_hidden_now_is_an_error(start):
     old.run(EXPORT)
     old.run("acls add --user alice --operation Read --topic hidden")
     assert "may not describe hidden" in old.run(EXPORT, status=1).err
+
+
+@pytest.mark.parametrize(
+    ("acl", "named"), [("--topic hidden", "hidden"), ("--topic hid --prefixed", "hid*"), ("--topic *", "all topics")]
+)
+def test_first_export_fails_if_a_topic_may_be_hidden(start, acl, named):
+    old = start(WITH_ACLS | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": True})
+    old.create("hidden")
+    old.run(f"acls add --user alice --operation Read {acl}")
+    assert f"may not describe {named}," in old.run(EXPORT, status=1).err
+    assert not saved_files()
 
 
 def test_missing_topic_and_second_export_are_refused(old):

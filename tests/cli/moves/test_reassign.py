@@ -13,7 +13,7 @@ from tests.fix_kstore import StartKstore
 PLAN = {"version": 1, "partitions": [{"topic": "orders", "partition": 1, "replicas": [2, 1], "log_dirs": ["any"]}]}
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_reassignment_file_in_each_encoding(tmp_path: Path, encoding: str) -> None:
     (tmp_path / "plan.json").write_bytes(json.dumps(PLAN, indent=1).replace("\n", "\r\n").encode(encoding))
     assert read_file(str(tmp_path / "plan.json"))["orders", 1].replicas == [2, 1]

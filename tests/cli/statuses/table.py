@@ -135,6 +135,12 @@ TOPICS = [
     asks("topics delete orders", "DeleteTopics", prints="deleted", changes=not_showing("topics list", "orders")),
     asks("topics empty orders", "DeleteRecords", prints="emptied", changes=not_showing("consume orders -e", "0")),
     asks(
+        "topics empty orders --until 7",
+        "DeleteRecords",
+        prints="7 offsets",
+        changes=lambda scene: len(scene.brokers.read("orders")) == len(LINES) - 7,
+    ),
+    asks(
         "topics elect preferred",
         "ElectLeaders",
         prepare=Scene.with_other_leader,
@@ -162,6 +168,20 @@ GROUPS = [
     ),
     asks(
         "groups delete billing",
+        "DeleteGroups",
+        prepare=Scene.with_group,
+        prints="deleted",
+        changes=not_showing("groups list", "billing"),
+    ),
+    asks(
+        "groups delete billing --topic orders",
+        "OffsetDelete",
+        prepare=Scene.with_group,
+        prints="deleted",
+        changes=lambda scene: not scene.brokers.committed_offsets("billing"),
+    ),
+    asks(
+        "groups delete --idle-since 2200-01-01T00:00Z --execute",
         "DeleteGroups",
         prepare=Scene.with_group,
         prints="deleted",

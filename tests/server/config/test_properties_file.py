@@ -9,7 +9,7 @@ from kstore.errors import ConfigError
 from kstore.server.config.properties_file import read_properties
 
 TEXT = "broker.id=7\r\n# a comment\r\nlog.dirs=/a,\\\r\n  /b\r\nbroker.rack=\\u00e9\r\n"
-MARKED = {"utf-8": codecs.BOM_UTF8, "utf-16-le": codecs.BOM_UTF16_LE, "utf-16-be": codecs.BOM_UTF16_BE, "latin-1": b""}
+MARKED = {"utf-8": codecs.BOM_UTF8, "latin-1": b""}
 
 
 @pytest.mark.parametrize("encoding", MARKED)

@@ -165,7 +165,7 @@ def test_the_login_is_that_of_kafkas_jaas_file(tmp_path: Path) -> None:
     assert login_from({"KAFKA_OPTS": f"{options} -Dzookeeper.sasl.clientconfig=Other"}) is None
     assert login_from({"KAFKA_OPTS": "-Xmx1g"}) is None
     assert login_from({}) is None
-    file.write_text(CLIENT.replace("\n", "\r\n"), encoding="utf-16", newline="")
+    file.write_text(CLIENT.replace("\n", "\r\n"), encoding="utf-8-sig", newline="")
     assert login_from({"KAFKA_OPTS": options}) == Login("kafka", 'se"cret; }')
 
 

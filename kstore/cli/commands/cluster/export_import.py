@@ -31,7 +31,7 @@ def add_export(group: Commands) -> None:
         summary="save topics, group offsets, ACLs and quotas, for an import into a new cluster",
         description="Saves the topics with their settings, the groups, ACLs, quotas and the names of users as JSON. It"
         " replaces an\nearlier export of the same cluster, unless the cluster has lost data since, and keeps that one"
-        " in DIR/previous-export.\nRun it as a super user, because brokers hide what a user may not describe.",
+        " in DIR/previous-export.\nRun it as a super user, because it fails if a broker could hide a topic.",
         examples=EXPORT_EXAMPLES,
     )
     parser.add_argument(

@@ -7,7 +7,7 @@ from contextlib import closing
 from kstore.cli.clients.completers import add_topic
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.options import add_connection
-from kstore.cli.clients.reader import READER_CONFIG
+from kstore.cli.clients.reader import BATCH, READER_CONFIG
 from kstore.cli.terminal.arguments import Commands, add_command, add_json, integer
 from kstore.cli.terminal.errors import UsageError
 from kstore.cli.terminal.places import BEGINNING, RequestedOffset, parse_offset
@@ -25,6 +25,8 @@ kstore consume orders --group billing              as a member of a group, which
 kstore consume jobs --share-group workers          as one of many workers; accepts what it prints
 """
 FOLLOWING_WAIT_MS = 500
+# How much is fetched for each record if only a few are wanted.
+RECORD_BYTES = 1024
 
 
 def add_commands(commands: Commands) -> None:
@@ -136,7 +138,12 @@ def run(options: argparse.Namespace) -> int:
         from kstore.cli.clients.group_protocols import require_consumer_protocol
 
         require_consumer_protocol(options, options.group)
-    config = READER_CONFIG | ({"group.id": options.group, "enable.auto.commit": True} if options.group else {})
+    config = dict(READER_CONFIG)
+    if options.group:
+        config |= {"group.id": options.group, "enable.auto.commit": True, "auto.offset.reset": "error"}
+    if is_wanted is None and options.count is not None and options.count < BATCH:
+        # librdkafka unpacks all that it fetches, and a broker sends one whole batch even beyond this limit.
+        config |= {"max.partition.fetch.bytes": options.count * RECORD_BYTES, "queued.min.messages": options.count}
     if not options.exit_at_end and options.until is None:
         config["fetch.wait.max.ms"] = FOLLOWING_WAIT_MS
     consumer = connection.consumer(config)
@@ -154,5 +161,5 @@ def run(options: argparse.Namespace) -> int:
 def parse_pattern(text: str) -> re.Pattern[str]:
     try:
         return re.compile(text)
-    except re.error as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a regular expression: {error}") from None
+    except (re.error, OverflowError, RecursionError) as error:
+        raise argparse.ArgumentTypeError(f"{text!r:.100} is not a regular expression: {error}") from None

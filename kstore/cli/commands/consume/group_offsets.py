@@ -4,6 +4,7 @@ librdkafka commits each offset that is stored, in the background and when the co
 stored only after the records before it have left this process.
 """
 
+import shlex
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
@@ -14,7 +15,7 @@ from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.places import Key
 
 if TYPE_CHECKING:
-    from confluent_kafka import Consumer, Message
+    from confluent_kafka import Consumer, Message, TopicPartition
 
 
 class Place(NamedTuple):
@@ -33,6 +34,33 @@ class GroupOffsets:
         self._last_records: dict[Key, Message] = {}
         self._end_offsets: dict[Key, int] = {}
         self._stored: dict[Key, Place] = {}
+
+    def on_assigned(self, partitions: "list[TopicPartition]") -> None:
+        """Starts the partitions without a committed offset at their beginning.
+
+        `auto.offset.reset=earliest` would do that too, but it also skips the records that were deleted before the group
+        has read them. A user who sets that key has chosen both.
+        """
+        if not partitions or self._connection.own_option("auto.offset.reset") is not None:
+            return
+        connection, consumer = self._connection, self._consumer
+        found = connection.through_failover(consumer, lambda: consumer.committed(partitions, connection.timeout))
+        new = {(each.topic, each.partition) for each in found if each.error is None and each.offset < 0}
+        for each in partitions:
+            if (each.topic, each.partition) in new:
+                each.offset = connection.kafka.OFFSET_BEGINNING
+        is_incremental = "cooperative" in (connection.own_option("partition.assignment.strategy") or "")
+        is_incremental |= (connection.own_option("group.protocol") or "").lower() == "consumer"
+        with connection.errors(self._group):
+            (consumer.incremental_assign if is_incremental else consumer.assign)(partitions)
+
+    def lost_place_text(self, key: Key, offset: int) -> str:
+        topic, number = key
+        reset = f"kstore groups reset-offsets {shlex.quote(self._group)} --topic {topic}:{number} --to beginning"
+        return (
+            f"{self._group} cannot continue at offset {offset} of {topic}-{number}, because the records there were"
+            f" deleted; to accept that, run `{reset} --execute`"
+        )
 
     def on_record(self, key: Key, message: "Message") -> None:
         self._last_records[key] = message
@@ -103,8 +131,7 @@ class GroupOffsets:
         return failure and f"{failure}; the last offsets are not committed, so the next run prints some records again"
 
     def _commit(self) -> None:
-        is_turned_off = (self._connection.own_option("enable.auto.commit") or "").lower() in ("false", "f", "0")
-        if is_turned_off or not self._stored:
+        if not self._connection.own_flag("enable.auto.commit", default=True) or not self._stored:
             return
         kafka = self._connection.kafka
         try:

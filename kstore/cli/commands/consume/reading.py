@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 # Behind a slow reader, the group may drop this member before a batch is printed. It has to advance all the same.
 FLUSH_INTERVAL_S = 0.5
+LOST_PLACE = ("_AUTO_OFFSET_RESET", "_LOG_TRUNCATION")
 
 
 def selector(options: argparse.Namespace, decoding: Decoding) -> "Callable[[Message], bool] | None":
@@ -149,6 +150,8 @@ class Reading:
 
     def _assigned(self, consumer: "Consumer", partitions: "list[TopicPartition]") -> None:
         self._partitions.update((found.topic, found.partition) for found in partitions)
+        if self._offsets is not None:
+            self._offsets.on_assigned(partitions)
 
     def _revoked(self, consumer: "Consumer", partitions: "list[TopicPartition]") -> None:
         gone = {(found.topic, found.partition) for found in partitions}
@@ -231,6 +234,8 @@ class Reading:
             self._start([key])
         if message.error() is None:
             self._on_record(key, message)
+        elif self._offsets is not None and message.error().name() in LOST_PLACE:
+            raise CommandError(self._offsets.lost_place_text(key, message.offset()))
         elif self._reader.is_end(message):
             self._at_end.add(key)
             if self._offsets is not None:

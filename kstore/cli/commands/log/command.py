@@ -44,7 +44,7 @@ kstore log repair data/orders-0 --give-up --execute     lets readers pass record
 EXPORT_EXAMPLES = """
 kstore log export data --topic orders -o orders.parquet           a topic, for DuckDB, Polars or pandas
 kstore log export data/orders-0 --from -1000 -o last.csv          the last 1000 offsets, for a spreadsheet
-kstore log export data --topic orders --from 2026-05-01 | jq .value
+kstore log export data --topic orders --from 2026-05-01T00:00Z | jq .value
 """
 
 BACKUP_EXAMPLES = """
@@ -218,8 +218,8 @@ def add_export(group: Commands) -> None:
         type=parse_offset,
         default="beginning",
         metavar="PLACE",
-        help="where to start: an offset, -N for the last N offsets of each partition, or a time (UTC unless it has"
-        " a time zone)",
+        help="where to start: an offset, -N for the last N offsets of each partition, or a time such as -1h or"
+        " 2024-05-01T12:00Z",
     )
     export.add_argument(
         "--until",

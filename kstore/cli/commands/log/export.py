@@ -60,6 +60,17 @@ class ShownScan(Scan):
         self._progress.advance(max(0, offset - self._reached[partition]))
         self._reached[partition] = max(offset, self._reached[partition])
 
+    def require_no_loss(self, logs: list[ReadonlyLog]) -> None:
+        """After the scan. `logs` are in the order of its ranges."""
+        for log, wanted in zip(logs, self._ranges, strict=True):
+            for lost in log._lost_offsets:
+                if lost.start < wanted.until and lost.stop > wanted.offset:
+                    raise CommandError(
+                        f"the export is incomplete, because {log.topic}-{log.partition} lacks the offsets {lost.start}"
+                        f" to {lost.stop - 1}; repair it, or export it in parts with --until {lost.start} and --from"
+                        f" {lost.stop}"
+                    )
+
     def warn_of_open_transactions(self, logs: list[ReadonlyLog]) -> None:
         """After the scan. `logs` are in the order of its ranges."""
         for log, (_, offset, until, end_offset, *_) in zip(logs, self._ranges, strict=True):
@@ -90,6 +101,8 @@ def export(options: argparse.Namespace, archives: "Archives | None" = None) -> N
         with scan.showing_progress(), output as out:
             count = write(scan, out, decoders)
             out.flush()
+            if archives is None:
+                scan.require_no_loss(logs)
         if archives is None and not options.uncommitted:
             scan.warn_of_open_transactions(logs)
     except KstoreError as error:

@@ -1,4 +1,4 @@
 """`kstore produce`: reads records from files, and sends them.
 
-In dependency order: places, limits, streams, csv_rows, json_items, inputs, sending, command.
+In dependency order: places, limits, streams, json_items, inputs, stall_watch, first_records, sending, command.
 """

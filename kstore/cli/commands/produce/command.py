@@ -75,6 +75,11 @@ def add_commands(commands: Commands) -> None:
     parser.add_argument(
         "--columns", type=columns, metavar="A,B", help="with csv: the column names, if the file has no header"
     )
+    parser.add_argument(
+        "--has-header",
+        action="store_true",
+        help="with csv: the first row is a header, even if it looks like data; --columns then replaces it",
+    )
     parser.add_argument("--whole", action="store_true", help="write each file as one record")
     parser.add_argument("-k", "--key", metavar="KEY", help="use this key for all records")
     parser.add_argument("-K", "--key-separator", metavar="TEXT", help="the text that separates the key from the value")
@@ -90,6 +95,9 @@ def add_commands(commands: Commands) -> None:
     )
     parser.add_argument(
         "--keep-partitions", action="store_true", help="write each JSON record to the partition that it names"
+    )
+    parser.add_argument(
+        "--new-timestamps", action="store_true", help="give each record the current time instead of its own"
     )
     parser.add_argument("-z", "--compression", choices=COMPRESSION_NAMES, default="none")
     parser.add_argument(
@@ -122,10 +130,12 @@ def check(options: argparse.Namespace) -> None:
         raise UsageError("--whole cannot be used with --json or --key-separator, or with --input-format")
     if options.keep_partitions and (options.partition is not None or not (options.json or has_fields)):
         raise UsageError("--keep-partitions needs --json or an export, and cannot be used with --partition")
+    if options.new_timestamps and not (options.json or has_fields):
+        raise UsageError("--new-timestamps needs --json or an export, because other records have no timestamps")
     if options.key_field is not None and (not has_fields or options.json or options.key is not None):
         raise UsageError("--key-field needs --input-format csv or json, and cannot be used with --json or --key")
-    if (options.delimiter or options.columns) and options.input_format != "csv":
-        raise UsageError("--delimiter and --columns need --input-format csv")
+    if (options.delimiter or options.columns or options.has_header) and options.input_format != "csv":
+        raise UsageError("--delimiter, --columns and --has-header need --input-format csv")
     if has_fields and options.key_separator:
         raise UsageError(f"--key-separator is for lines; with {options.input_format}, use --key-field")
     if options.key is not None and (options.json or options.key_separator):
@@ -139,11 +149,15 @@ def run(options: argparse.Namespace) -> int:
     options.topic.encode()  # refuse invalid UTF-8 here, because it crashes the client library
     connection = Connection(options)
     limits = read_limits(connection, options.topic, options.compression)
+    is_idempotent = connection.own_flag("enable.idempotence", default=options.acks == "all")
     config = limits.client_config() | {
         "acks": options.acks,
-        "enable.idempotence": options.acks == "all",
+        "enable.idempotence": is_idempotent,
+        "enable.gapless.guarantee": is_idempotent,
+        # librdkafka logs the failure of a gapless producer at any level. This queue is never read.
+        "log.queue": connection.own_option("debug", "log_level") is None,
         "compression.type": options.compression,
-        "message.timeout.ms": round(connection.failover_timeout * 1000),
+        "message.timeout.ms": 0,  # see stall_watch.py
         "topic.metadata.propagation.max.ms": round(connection.timeout * 1000),
         # The partitioner of Java clients, so that a key gets the same partition.
         "partitioner": "murmur2_random",

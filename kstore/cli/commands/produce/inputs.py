@@ -4,21 +4,21 @@ import argparse
 import io
 import sys
 import zlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import nullcontext
 from functools import lru_cache, partial
 from typing import NamedTuple, cast
 
-from kstore.cli.commands.produce.csv_rows import read_rows, record_fields
 from kstore.cli.commands.produce.json_items import read_items
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place
-from kstore.cli.commands.produce.streams import MARGIN, TooLongError, hint_for_lines, text_lines, unpacked, watched
+from kstore.cli.commands.produce.streams import hint_for_lines, unpacked, watched
 from kstore.cli.terminal.errors import CommandError, UsageError
 from kstore.cli.terminal.output import warn
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.json_records import (
     ALL_FIELDS,
+    DECODER,
     KCAT_FIELDS,
     RecordToSend,
     has_record_fields,
@@ -30,14 +30,20 @@ from kstore.cli.values.json_records import (
     record_to_send,
     resembles_export,
 )
-from kstore.text_file import read_lines
+from kstore.csv_rows import Layout, Spelling, read_rows
+from kstore.model import JsonObject
+from kstore.text_file import MARGIN, TooLongError, read_lines, text_lines
 
 DEFAULT_LIMITS = Limits()
 AS_VALUE = (
     "all fields together are written as the value; add --json to use them as the key, value and headers of the record"
 )
 NOT_RESTORED = "each whole row is written as a plain value, and its key, headers and timestamp are not restored"
-EMPTY_CELL = 'a row without a value is a tombstone, which deletes its key in a compacted topic; "" is empty text'
+EMPTY_CELL = (
+    'the value is empty, which would delete the key in a compacted topic; write "" for empty text, or send a tombstone'
+    ' as JSON with "value": null'
+)
+SPELLING = Spelling("--delimiter", "--columns", "--has-header")
 
 
 class Input(NamedTuple):
@@ -92,7 +98,7 @@ def _read_file(file: io.BufferedReader, source: str, options: argparse.Namespace
         if not options.json and (hint := hint_for_lines(source, file.peek())):
             warn(f"{source}: {hint}")
         pieces = iter(partial((unpacked(file) if options.json else file).readline, longest + MARGIN), b"")
-        return _of_lines(read_lines(pieces, longest), source, options, longest)
+        return _of_lines(read_lines(pieces), source, options, longest)
     lines = text_lines(unpacked(file), longest)
     if options.input_format == "lines":
         return _of_lines((each.rstrip("\r\n").encode() for each in lines), source, options, longest)
@@ -129,18 +135,36 @@ def _split(line: bytes, separator: bytes, where: Place) -> RecordToSend:
 
 def _of_csv(lines: Iterator[str], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:
     was_export = False
-    rows = read_rows(lines, options.delimiter, options.columns, lambda text: warn(f"{source}: {text}"), longest)
+    layout = Layout(SPELLING, options.delimiter, options.columns, options.has_header)
+    rows = read_rows(lines, layout, lambda text: warn(f"{source}: {text}"), longest)
     for numbers, row in rows:
         with naming_errors(where := Place(source, numbers[0], numbers[-1])):
             if was_export and not (options.json or is_export(row)):
                 raise ValueError("the partition and the offset of an export must be whole numbers")
             was_export = is_export(row)
             is_record = options.json or was_export
-            fields = record_fields(row) if is_record else {name: cell or "" for name, cell in row.items()}
+            fields = _record_fields(row) if is_record else {name: cell or "" for name, cell in row.items()}
             record = _record_of_item(fields, options)
-            if record.value is None and has_record_fields(row) and not (was_export and "value_base64" in row):
-                record = record._replace(warnings=(*record.warnings, EMPTY_CELL))
+            if record.value is None and not (was_export and "value_base64" in row):
+                raise ValueError(EMPTY_CELL)
             yield Input(where, record)
+
+
+def _record_fields(row: Mapping[str, str | None]) -> JsonObject:
+    """A row whose columns are the fields of a record, with the types of its JSON. Raises ValueError."""
+    guard = "'" if is_export(row) else ""  # it keeps a spreadsheet from running the cell
+    fields: JsonObject = {name: cell and cell.removeprefix(guard) for name, cell in row.items()}
+    for name, cell in fields.items():
+        if not cell:
+            fields[name] = cell if name in ("key", "value", "payload") and not row.get(f"{name}_base64") else None
+        elif name in ("partition", "timestamp") and cell.strip().removeprefix("-").isdecimal():
+            fields[name] = int(cell)
+        elif name == "headers":
+            try:
+                fields[name] = DECODER.decode(cell)
+            except ValueError:
+                raise ValueError(f'headers must be JSON such as {{"h": "1"}}, not {cell!r:.60}') from None
+    return fields
 
 
 def _of_json(lines: Iterator[str], source: str, options: argparse.Namespace, longest: int) -> Iterator[Input]:

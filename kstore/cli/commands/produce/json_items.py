@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from itertools import chain, islice
 from typing import NamedTuple
 
-from kstore.cli.commands.produce.streams import TooLongError
 from kstore.cli.values.json_records import DECODER
+from kstore.text_file import TooLongError
 
 SPACE = re.compile(r"\s*")
 END_OF_LINE = re.compile(r"[^\S\n]*\n")

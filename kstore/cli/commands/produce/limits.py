@@ -1,8 +1,10 @@
-"""What a topic accepts. `kstore produce` fits its batches to it, and stops before a record that it would refuse.
+"""What a topic accepts. `kstore produce` fits its batches to it, and stops before a record that it would lose.
 
 A broker refuses a whole batch because of one record, so a check here spares the neighbours of that record.
 """
 
+import math
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -18,6 +20,15 @@ UNKNOWN_LIMIT_BYTES = 100_000_000
 # The values that librdkafka allows for its message.max.bytes.
 LOWEST_LIMIT_BYTES, HIGHEST_LIMIT_BYTES = 1000, 1_000_000_000
 SETTINGS_TIMEOUT_S = 3
+# The queue of librdkafka is long enough for full batches to many partitions, and short enough for a small machine.
+QUEUE_BYTES = 32 * 1024 * 1024
+SIZE_KEYS = ("max.message.bytes", "segment.bytes")
+POLICY, RETENTION, TIMESTAMP_TYPE = "cleanup.policy", "retention.ms", "message.timestamp.type"
+
+
+class Setting(NamedTuple):
+    value: str
+    origin: str
 
 
 class Limits(NamedTuple):
@@ -27,6 +38,8 @@ class Limits(NamedTuple):
     origin: str = "the default; -X message.max.bytes=N raises it"
     batch_bytes: int = JAVA_BATCH_BYTES
     needs_key: bool = False
+    # The age at which a record is deleted because of its own timestamp. None if it is unknown.
+    retention_ms: float | None = None
 
     @property
     def text_bytes(self) -> int:
@@ -40,13 +53,20 @@ class Limits(NamedTuple):
     def client_config(self) -> ClientConfig:
         """librdkafka applies message.max.bytes to batches too."""
         largest = min(max(self.record_bytes, self.batch_bytes, LOWEST_LIMIT_BYTES), HIGHEST_LIMIT_BYTES)
-        return {"message.max.bytes": largest, "batch.size": self.batch_bytes}
+        queue_kbytes = max(QUEUE_BYTES, largest) // 1024 + 1
+        return {
+            "message.max.bytes": largest,
+            "batch.size": self.batch_bytes,
+            "queue.buffering.max.kbytes": queue_kbytes,
+        }
 
 
 def read_limits(connection: Connection, topic: str, compression: str) -> Limits:
     """The defaults apply if the user may not read the settings. Raises CommandError if no broker responds."""
-    sizes, policy = _read_settings(connection, topic)
-    limits = Limits(needs_key="compact" in policy)
+    settings = _read_settings(connection, topic)
+    sizes = {settings[key].origin: int(settings[key].value) for key in SIZE_KEYS if key in settings}
+    values = {key: each.value for key, each in settings.items()}
+    limits = Limits(needs_key="compact" in values.get(POLICY, ""), retention_ms=_retention_ms(values))
     if sizes:
         origin = min(sizes, key=sizes.__getitem__)
         size = min(sizes[origin], HIGHEST_LIMIT_BYTES)
@@ -69,20 +89,29 @@ def _number(text: str) -> int:
     return HIGHEST_LIMIT_BYTES
 
 
-def _read_settings(connection: Connection, topic: str) -> tuple[dict[str, int], str]:
-    """The limits on a batch by their origin, and the cleanup policy. A missing topic will get a broker's defaults."""
+def _retention_ms(values: Mapping[str, str]) -> float | None:
+    if RETENTION not in values:
+        return None
+    counts_age = "delete" in values.get(POLICY, "") and values.get(TIMESTAMP_TYPE) != "LogAppendTime"
+    return int(values[RETENTION]) if counts_age and int(values[RETENTION]) >= 0 else math.inf
+
+
+def _read_settings(connection: Connection, topic: str) -> dict[str, Setting]:
+    """By the keys of topics. A missing topic will get a broker's defaults."""
+    from kstore.log.topic_keys import BROKER_SYNONYMS
+
     kinds, admin = connection.kafka.admin, connection.admin()
     metadata = connection.metadata(admin)
-    if topic in metadata.topics:
-        owner, name = "topic", topic
-        size_keys, policy_key = ("max.message.bytes", "segment.bytes"), "cleanup.policy"
-    else:
-        owner, name = "broker", str(min(metadata.brokers, default=0))
-        size_keys, policy_key = ("message.max.bytes", "log.segment.bytes"), "log.cleanup.policy"
+    owner, name = ("topic", topic) if topic in metadata.topics else ("broker", str(min(metadata.brokers, default=0)))
     resource = kinds.ConfigResource(owner, name)
     values: dict[str, str] = {}
     with suppress(CommandError), connection.errors():
         future = admin.describe_configs([resource], request_timeout=min(SETTINGS_TIMEOUT_S, connection.timeout))
         values = {key: entry.value for key, entry in future[resource].result().items() if entry.value}
-    sizes = {f"the {owner}'s {key}": int(values[key]) for key in size_keys if key in values}
-    return sizes, values.get(policy_key, "")
+    settings: dict[str, Setting] = {}
+    for key in (*SIZE_KEYS, POLICY, RETENTION, TIMESTAMP_TYPE):
+        for source, factor in BROKER_SYNONYMS[key] if owner == "broker" else ((key, 1),):
+            if source in values:
+                value = values[source] if factor == 1 else str(int(values[source]) * factor)
+                settings.setdefault(key, Setting(value, f"the {owner}'s {source}"))
+    return settings

@@ -1,9 +1,11 @@
 """Sends records, and remembers the place in the input of each one that no broker has acknowledged.
 
-The first failure ends the reading. The records that are queued by then are still sent, so that few are left to repeat.
+The first failure ends the reading, and drops the records that are still queued. So no partition gets a record after a
+gap, and the user can repeat the missing ones without changing the order of a key.
 """
 
 import argparse
+import math
 import sys
 import time
 from collections.abc import Callable
@@ -13,11 +15,13 @@ from typing import TYPE_CHECKING
 from kstore.cli.clients.librdkafka import Connection
 from kstore.cli.clients.offline import OfflinePartitions, offline_text
 from kstore.cli.clients.options import key_values
+from kstore.cli.commands.produce.first_records import FirstRecords
 from kstore.cli.commands.produce.limits import Limits
 from kstore.cli.commands.produce.places import Place, places_text
+from kstore.cli.commands.produce.stall_watch import StallWatch
 from kstore.cli.terminal.errors import CommandError
 from kstore.cli.terminal.held_signals import HeldSignals
-from kstore.cli.terminal.output import count_text, print_json, warn
+from kstore.cli.terminal.output import count_text, print_json, timestamp_text, warn
 from kstore.cli.terminal.places import Key
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.json_records import RecordToSend
@@ -27,6 +31,12 @@ if TYPE_CHECKING:
     from confluent_kafka.admin import ClusterMetadata
 
 RECORDS_PER_POLL = 32
+# confluent-kafka splits a longer wait into parts, and runs further callbacks while the exception of one is pending.
+WAIT_S = 0.1
+# If the retention cannot be read, older records get a warning.
+DOUBTFUL_AGE_MS = 3_600_000
+# The record was dropped because of another failure.
+PURGED = frozenset(("_PURGE_QUEUE", "_PURGE_INFLIGHT"))
 # A broker refuses a whole batch because of one record, and confluent-kafka does not tell which one it is.
 BAD_BATCH = frozenset(("INVALID_MSG", "INVALID_RECORD", "INVALID_TIMESTAMP", "_INVALID_DIFFERENT_RECORD"))
 TOO_LARGE = frozenset(("MSG_SIZE_TOO_LARGE", "RECORD_LIST_TOO_LARGE"))
@@ -39,8 +49,6 @@ class RecordFailedError(Exception):
 
 
 class Sending:
-    """`failure` names the first record that has failed, and the reason."""
-
     def __init__(
         self,
         connection: Connection,
@@ -70,29 +78,45 @@ class Sending:
         # The records that wait for a response or have failed, by their number in the order of sending.
         self._unacknowledged: dict[int, Place] = {}
         self._refused = 0
-        self.failure = ""
+        self._record_failure = self._producer_failure = ""
+        self._keeps_timestamps = not options.new_timestamps
+        has_own_timeout = connection.own_option("message.timeout.ms", "delivery.timeout.ms") is not None
+        self._watch = StallWatch(math.inf if has_own_timeout else connection.failover_timeout)
+        self._watched_s = 0.0
         self._offline = OfflinePartitions(connection, producer, "records for an offline partition wait for its leader")
         self._keys: list[Key] = []
+        self._first_records = FirstRecords(1)  # for a topic that the broker will create
+
+    @property
+    def failure(self) -> str:
+        """Names the first record that has failed, and the reason. Empty if none has."""
+        return self._record_failure or self._producer_failure
 
     def watch_leaders(self, metadata: "ClusterMetadata") -> None:
         numbers = metadata.topics[self._topic].partitions if self._topic in metadata.topics else ()
         self._keys = [(self._topic, each) for each in numbers if self._partition in (None, each)]
         self._offline.note(metadata, self._keys)
+        if numbers:
+            self._first_records = FirstRecords(len(numbers))
 
     def send(self, record: RecordToSend, place: Place) -> None:
         """Raises CommandError if this record cannot be sent, and RecordFailedError for an earlier one."""
         for warning in record.warnings:
-            if warning not in self._warned:
-                self._warned.add(warning)
-                self._progress.clear()
-                warn(f"{place}: {warning}")
+            self._warn_once(warning, place)
         key = record.key if self._key is None else self._key
         if key is None and self._limits.needs_key:
             raise CommandError(f"{place}: {self._topic}: the topic is compacted, so each record needs a key")
         partition = record.partition if self._keeps_partitions else self._partition
         arguments: dict[str, int] = {} if partition is None else {"partition": partition}
-        if record.timestamp is not None:
+        if record.timestamp and self._keeps_timestamps:
+            self._check_age(record.timestamp, place)
             arguments["timestamp"] = record.timestamp
+        for name, _ in record.headers:
+            if "\0" in name:
+                raise CommandError(f"{place}: the header name {name!r:.60} has a NUL, which librdkafka cannot send")
+        if (first := self._first_records.to_await(self.sent, key, partition)) is not None:
+            while first in self._unacknowledged:
+                self._wait(self._producer.flush)
         headers, delivered = [*record.headers, *self._headers], partial(self._delivered, self.sent)
         while True:
             try:
@@ -101,27 +125,58 @@ class Sending:
                 )
                 break
             except BufferError:
-                self._signals.raise_held()
-                self.poll(0.1)
-                self._offline.check(self._keys)
+                self._wait_for_room(place)
             except self._connection.kafka.KafkaException as error:
+                if error.args[0].name() == "_FATAL":
+                    self._on_producer_failure(error)
+                    raise RecordFailedError from None
                 is_too_large = error.args[0].name() in TOO_LARGE
                 reason = self._limits.too_large_text if is_too_large else self._connection.topic_error(error.args[0])
                 raise CommandError(f"{place}: {self._topic}: {reason}") from None
         self._unacknowledged[self.sent] = self._last_sent = place
         self.sent += 1
         if not self.sent % RECORDS_PER_POLL:
-            self.poll(0)
+            self.poll()
+
+    def _warn_once(self, warning: str, place: Place) -> None:
+        if warning not in self._warned:
+            self._warned.add(warning)
+            self._progress.clear()
+            warn(f"{place}: {warning}")
+
+    def _check_age(self, timestamp_ms: int, place: Place) -> None:
+        age_ms, retention_ms = 1000 * time.time() - timestamp_ms, self._limits.retention_ms
+        if retention_ms is None:
+            if age_ms > DOUBTFUL_AGE_MS:
+                self._warn_once(f"the retention of {self._topic} cannot be read, and may delete old records", place)
+        elif age_ms > retention_ms:
+            raise CommandError(
+                f"{place}: {self._topic}: retention.ms={retention_ms} would delete this record at once, because its"
+                f" timestamp is {timestamp_text(timestamp_ms)}; give the topic a longer retention with `kstore topics"
+                " create` or `alter` and -c retention.ms=-1, or add --new-timestamps"
+            )
+
+    def _wait_for_room(self, place: Place) -> None:
+        if not self._unacknowledged:
+            raise CommandError(f"{place}: the record does not fit into the queue; raise -X queue.buffering.max.kbytes")
+        self._wait(self._producer.poll)
+
+    def _wait(self, take: Callable[[float], int]) -> None:
+        self._signals.raise_held()
+        self._watch.on_input_held()
+        self._take_responses(take, WAIT_S)
+        self.poll()
+        self._offline.check(self._keys)
 
     def on_waiting_for_input(self) -> None:
         """Raises RecordFailedError, KeyboardInterrupt."""
         with self._signals.holding():
-            self.poll(0)
+            self.poll()
             sys.stdout.flush()
 
-    def poll(self, timeout_s: float) -> None:
+    def poll(self) -> None:
         """Takes the responses that have arrived. Raises RecordFailedError."""
-        self._take_responses(self._producer.poll, timeout_s)
+        self._take_responses(self._producer.poll, 0)
         self._progress.advance(0, f"{self.sent:,} records")
         if self.failure:
             raise RecordFailedError
@@ -131,7 +186,25 @@ class Sending:
             take(timeout_s)
         except (self._connection.kafka.KafkaException, SystemError) as error:
             # The producer has given up for good. If that ends a flush, confluent-kafka may lose the exception.
-            self.failure = self.failure or f"{self._topic}: the producer has failed: {error}"
+            self._on_producer_failure(error)
+        if (now_s := time.monotonic()) - self._watched_s >= WAIT_S:
+            self._watched_s = now_s
+            self._give_up_if_stalled(now_s)
+
+    def _on_producer_failure(self, error: Exception) -> None:
+        self._producer_failure = self._producer_failure or f"{self._topic}: the producer has failed: {error}"
+
+    def _give_up_if_stalled(self, now_s: float) -> None:
+        oldest, acknowledged = next(iter(self._unacknowledged), None), self.sent - len(self._unacknowledged)
+        if self._watch.is_stalled(now_s, oldest=oldest, sent=self.sent, acknowledged=acknowledged):
+            assert oldest is not None
+            reason = offline_text(self._offline.since_s) if self._offline.since_s else self._timeout_text()
+            self._record_failure = self._record_failure or f"{self._unacknowledged[oldest]}: {self._topic}: {reason}"
+            self._producer.purge(blocking=False)
+
+    def _timeout_text(self) -> str:
+        detail = self._connection.last_error or "a very slow link needs a longer --timeout or a lower -X batch.size"
+        return f"timed out, because no broker has acknowledged the record ({detail})"
 
     def _delivered(self, number: int, error: "KafkaError | None", message: "Message") -> None:
         if error is not None:
@@ -143,15 +216,15 @@ class Sending:
 
     def _on_failure(self, place: Place, error: "KafkaError", message: "Message") -> None:
         self._refused += error.name() in REFUSALS
-        if not self.failure:
-            self.failure = f"{place}: {self._topic}: {self._reason(error, (self._topic, message.partition()))}"
+        if not self._record_failure and error.name() not in PURGED:
+            self._record_failure = f"{place}: {self._topic}: {self._reason(error, (self._topic, message.partition()))}"
+            self._producer.purge(in_flight=False, blocking=False)
 
     def _reason(self, error: "KafkaError", key: Key) -> str:
         if key in self._offline.since_s:
             return offline_text([key])
         if error.name() == "_MSG_TIMED_OUT":
-            detail = f" ({self._connection.last_error})" if self._connection.last_error else ""
-            return f"timed out, because no broker has acknowledged the record{detail}"
+            return self._timeout_text()
         if error.name() in TOO_LARGE:
             return "the record or its batch is too large for the topic (only for a batch, a lower -X batch.size helps)"
         if error.name() in BAD_BATCH:
@@ -159,19 +232,20 @@ class Sending:
         return self._connection.topic_error(error)
 
     def finish(self) -> None:
-        """Waits until each record was acknowledged or has failed, at most for `message.timeout.ms`.
+        """Waits until each record was acknowledged or has failed.
 
         After a signal, it waits at most for `--timeout`.
         """
-        deadline, has_warned = float("inf"), False
+        deadline, warning_s = math.inf, time.monotonic() + 1
         while time.monotonic() < deadline:
-            self._take_responses(self._producer.flush, 1)
+            self._watch.on_input_held()
+            self._take_responses(self._producer.flush, WAIT_S)
             if not (waiting := len(self._producer)):
                 break
             if self._signals.is_asked:
                 deadline = min(deadline, time.monotonic() + self._connection.timeout)
-            if self.failure and not has_warned:
-                has_warned = True
+            if self.failure and time.monotonic() > warning_s:
+                warning_s = math.inf
                 self._progress.clear()
                 warn(f"{self.failure}; reading has stopped, but other records still wait for a response")
             self._offline.check(self._keys)

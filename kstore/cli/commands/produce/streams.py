@@ -1,15 +1,13 @@
-"""The bytes and the text of an input. All functions return data as it arrives, because the input may be a pipe."""
+"""The bytes of an input. All functions return data as it arrives, because the input may be a pipe."""
 
 import io
 import re
 import select
-from collections.abc import Callable, Iterator
-from functools import partial
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from kstore.cli.terminal.progress import Progress
 from kstore.cli.values.json_records import resembles_export
-from kstore.text_file import EncodingError, split_mark
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -17,21 +15,8 @@ if TYPE_CHECKING:
 GZIP_MAGIC = b"\x1f\x8b\x08"
 BUFFER_BYTES = 64 * 1024
 WAIT_S = 0.1
-# A line is read up to so much beyond its limit: a byte-order mark, CR LF, and one more to notice the excess.
-MARGIN = 6
-# The decoder puts surrogates in the place of invalid bytes.
-NO_TEXT = re.compile("[\udc80-\udcff]")
 # A name of a field of JSON, or a cell of a CSV header.
 NAME = re.compile(r'(?:^|(?<=[{,;\t])) ?"?(\w+)"?(?=[:,;\t\r]|$)')
-
-
-class TooLongError(Exception):
-    """The row or document that begins in `line` is longer than any record that can be sent."""
-
-    def __init__(self, line: int, hint: str = "") -> None:
-        super().__init__(line)
-        self.line = line
-        self.hint = hint
 
 
 class _Watched(io.RawIOBase):
@@ -67,35 +52,13 @@ def unpacked(file: io.BufferedReader) -> io.BufferedReader:
     return io.BufferedReader(gzip.GzipFile(fileobj=file)) if file.peek().startswith(GZIP_MAGIC) else file
 
 
-def text_lines(file: io.BufferedReader, longest: int) -> Iterator[str]:
-    """The lines with their ends, which may be LF, CR LF or CR. Raises EncodingError.
-
-    A line that is much longer than `longest` comes in several pieces, of which the first is too long as well.
-    """
-    rest, marked = split_mark(head := file.peek())
-    file.read(len(head) - len(rest))
-    encoding, number = marked or "utf-8", 1
-    try:
-        text = io.TextIOWrapper(file, encoding, "surrogateescape", newline="")
-        for line in iter(partial(text.readline, longest + MARGIN), ""):
-            if "\0" in line:
-                raise EncodingError(f"line {number} has a NUL character; if the file is UTF-16, save it as UTF-8")
-            if NO_TEXT.search(line):
-                raise UnicodeError
-            yield line
-            number += line[-1] in "\r\n"
-    except UnicodeError:
-        raise EncodingError(f"line {number} is not {encoding.upper()}; save the file as UTF-8") from None
-
-
 def hint_for_lines(name: str, head: bytes) -> str | None:
     """A notice for an input that is read as lines, but whose name or first bytes tell another format."""
     if head.startswith(GZIP_MAGIC):
         return "this is gzip, but its bytes are sent as lines; --input-format lines, csv or json unpacks it"
     if head.startswith((b"PAR1\x15", b"PK\x03\x04", b"Obj\x01", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"BZh91AY")):
         return "this is not text, but its bytes are sent as lines; convert it to CSV or JSON, or use --whole"
-    data, encoding = split_mark(head)
-    text, name = data.decode(encoding or "utf-8", "replace").lstrip(), name.lower()
+    text, name = head.decode("utf-8-sig", "replace").lstrip(), name.lower()
     if name.endswith((".csv", ".tsv")) or text.startswith(("partition,offset,timestamp,", "sep=")):
         return "this looks like CSV, but each line is sent as it is; --input-format csv reads its rows"
     if re.match(r'\{("topic":"[^"]*",)?"partition":\d+,"offset":', text):

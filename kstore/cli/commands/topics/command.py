@@ -4,6 +4,7 @@ import argparse
 import sys
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from kstore.cli.admin.min_isr import MIN_ISR, check_min_isr
@@ -18,16 +19,19 @@ from kstore.cli.terminal.arguments import Commands, add_command, add_group, add_
 from kstore.cli.terminal.errors import FAILED, CommandError, UsageError
 from kstore.cli.terminal.habits import with_topic_key_hint
 from kstore.cli.terminal.output import Column, count_text, heading, one_line, print_json, print_table, warn
-from kstore.cli.terminal.places import parse_topic, unknown_start_text
+from kstore.cli.terminal.places import parse_offset, parse_topic, unknown_start_text
 from kstore.cluster.topic_names import GROUPS_TOPIC, SHARE_GROUPS_TOPIC, TRANSACTIONS_TOPIC
 from kstore.units import size_text, without_units
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
 
-    from confluent_kafka.admin import AdminClient
+    from confluent_kafka.admin import AdminClient, ConfigEntry
 
 TIERED = "remote.storage.enable"
+POLICY = "cleanup.policy"
+# librdkafka sends no request for more.
+MAX_PARTITIONS = 100_000
 LIST_COLUMNS = (
     Column("TOPIC", "topic"),
     Column("PARTITIONS", "partitions", right=True),
@@ -55,6 +59,11 @@ CREATE_EXAMPLES = """
 kstore topics create orders --partitions 6
 kstore topics create events audit -p 12 -r 3 -c retention.ms=7d -c segment.bytes=100MiB
 kstore topics create orders --if-not-exists
+"""
+EMPTY_EXAMPLES = """
+kstore topics empty orders
+kstore topics empty orders:3 --until 1200            deletes the offsets below 1200 in one partition
+kstore topics empty orders --until 2026-05-01T00:00Z
 """
 ALTER_EXAMPLES = """
 kstore topics alter orders --partitions 12
@@ -97,7 +106,7 @@ def add_changes(group: Commands) -> None:
     create.add_argument(
         "-p",
         "--partitions",
-        type=integer(1, 2**31 - 1),
+        type=integer(1, MAX_PARTITIONS),
         metavar="N",
         help="the number of partitions (default: set by the broker)",
     )
@@ -117,20 +126,25 @@ def add_changes(group: Commands) -> None:
         metavar="KEY=VALUE",
         help="set a topic key; the value can have a unit, such as 7d or 1GiB; repeatable",
     )
-    create.add_argument("--if-not-exists", action="store_true", help="do not fail if the topic already exists")
+    create.add_argument(
+        "--if-not-exists", action="store_true", help="accept an existing topic, if it has the settings that you name"
+    )
     add_json(create)
     alter = add_command(
         group, "alter", run_alter, summary="add partitions or change the configuration", examples=ALTER_EXAMPLES
     )
     add_topic(alter)
     alter.add_argument(
-        "-p", "--partitions", type=integer(1, 2**31 - 1), metavar="N", help="the new number of partitions"
+        "-p", "--partitions", type=integer(1, MAX_PARTITIONS), metavar="N", help="the new number of partitions"
     )
     alter.add_argument(
         "-c", "--config", action=TopicOrClientConfig, default=[], metavar="KEY=VALUE", help="set this key; repeatable"
     )
     alter.add_argument(
         "--delete-config", action="append", default=[], metavar="KEY", help="reset this key to its default"
+    )
+    alter.add_argument(
+        "--force", action="store_true", help="add partitions even though the topic is compacted and has records"
     )
     add_json(alter)
     delete = add_command(
@@ -150,10 +164,17 @@ def add_changes(group: Commands) -> None:
         group,
         "empty",
         run_empty,
-        summary="delete all records of topics, but keep their configuration and offsets",
-        examples="kstore topics empty orders\nkstore topics empty orders:0,3",
+        summary="delete all records of topics, or the old ones, but keep their configuration and offsets",
+        examples=EMPTY_EXAMPLES,
     )
     add_topic(empty, nargs="+")
+    empty.add_argument(
+        "--until",
+        type=parse_offset,
+        default="end",
+        metavar="WHERE",
+        help="keep the records from this position on: an offset, -N for the last N, or a time such as -7d",
+    )
     add_json(empty)
 
 
@@ -211,13 +232,20 @@ def is_tiered(configs: Mapping[str, str]) -> bool:
 
 def own_configs(connection: Connection, admin: "AdminClient", topic: str) -> dict[str, str]:
     """The configuration of the topic itself, without inherited values."""
+    own = connection.kafka.admin.ConfigSource.DYNAMIC_TOPIC_CONFIG.value
+    entries = config_entries(connection, admin, topic)
+    return {name: entry.value for name, entry in sorted(entries.items()) if entry.source == own}
+
+
+def config_entries(connection: Connection, admin: "AdminClient", topic: str) -> "dict[str, ConfigEntry]":
     kinds = connection.kafka.admin
     resource = kinds.ConfigResource(kinds.ConfigResource.Type.TOPIC, topic)
-    with connection.errors(topic):
+    try:
         future = admin.describe_configs([resource], request_timeout=connection.timeout)[resource]
-        entries = connection.result(future)
-    own = kinds.ConfigSource.DYNAMIC_TOPIC_CONFIG.value
-    return {name: entry.value for name, entry in sorted(entries.items()) if entry.source == own}
+        entries: dict[str, ConfigEntry] = connection.result(future)
+    except connection.kafka.KafkaException as error:
+        raise CommandError(f"{topic}: {connection.topic_error(error.args[0])}") from None
+    return entries
 
 
 # --- create, alter, empty, delete ---
@@ -238,12 +266,28 @@ def run_create(options: argparse.Namespace) -> int:
     with connection.errors():
         futures = admin.create_topics(topics, request_timeout=connection.timeout, operation_timeout=connection.timeout)
     exists = connection.kafka.KafkaError.TOPIC_ALREADY_EXISTS if options.if_not_exists else None
+    check = partial(check_settings, connection, admin, options, configs)
     status = print_results(
-        connection, futures, "created", tolerated=exists, was="exists", as_json=options.json, keys=configs
+        connection, futures, "created", tolerated=exists, was="exists", as_json=options.json, keys=configs, check=check
     )
     created = [topic for topic, future in futures.items() if future.done() and not future.exception()]
     check_min_isr(connection, admin, created, configs.get(MIN_ISR), options.replicas)
     return status
+
+
+def check_settings(
+    connection: Connection, admin: "AdminClient", options: argparse.Namespace, configs: Mapping[str, str], topic: str
+) -> None:
+    from kstore.cli.admin.existing_topics import check_existing
+
+    def read() -> dict[str, object]:
+        partitions = partitions_of(connection.metadata(admin, topic).topics[topic])
+        entries = config_entries(connection, admin, topic) if configs else {}
+        sizes = {"partitions": len(partitions), "replicas": min((len(each.replicas) for each in partitions), default=0)}
+        return sizes | {key: entry.value for key, entry in entries.items()}
+
+    named = {"partitions": options.partitions, "replicas": options.replicas, **configs}
+    check_existing(topic, named, read, connection.timeout)
 
 
 def run_delete(options: argparse.Namespace) -> int:
@@ -259,7 +303,7 @@ def run_delete(options: argparse.Namespace) -> int:
 
 
 def run_empty(options: argparse.Namespace) -> int:
-    from kstore.cli.admin.changes import empty
+    from kstore.cli.admin.changes import delete_records, offsets_before
     from kstore.cli.clients.pool import Pool
     from kstore.cli.clients.survey import Survey
 
@@ -267,8 +311,9 @@ def run_empty(options: argparse.Namespace) -> int:
     with Pool.from_options(options) as pool:
         survey = Survey(pool, [topic for topic, _ in wanted])
         chosen = [survey.chosen(*each) for each in wanted]
-        for name, keys in zip(options.topics, chosen, strict=True):
-            count = empty(survey, keys)
+        ranges = [offsets_before(survey, keys, options.until) for keys in chosen]
+        for name, offsets in zip(options.topics, ranges, strict=True):
+            count = delete_records(survey, offsets)
             if options.json:
                 print_json({"topic": name, "result": "emptied", "offsets": count})
             else:
@@ -301,18 +346,26 @@ def print_results(
     was: str,
     as_json: bool,
     keys: Collection[str] = (),
+    check: Callable[[str], None] = lambda topic: None,
 ) -> int:
-    """Prints the result for each topic. The exit status is 1 if one was refused."""
+    """Prints the result for each topic. The exit status is 1 if one was refused.
+
+    `check` gets each topic with the `tolerated` error, and may still raise CommandError.
+    """
     status = 0
     for topic, future in futures.items():
         result = done
         try:
             connection.result(future)
         except connection.kafka.KafkaException as error:
-            if tolerated is None or error.args[0].code() != tolerated:
-                # Report the error and go on, so that the results of the other topics are printed too.
+            try:
+                if tolerated is None or error.args[0].code() != tolerated:
+                    raise CommandError(f"{topic}: {with_topic_key_hint(connection.topic_error(error.args[0]), keys)}")
+                check(topic)
+            except CommandError as failure:
+                # Report the error and continue, so that the results of the other topics are printed too.
                 status = FAILED
-                warn(f"{topic}: {with_topic_key_hint(connection.topic_error(error.args[0]), keys)}")
+                warn(str(failure))
                 continue
             result = was
         if as_json:
@@ -326,9 +379,13 @@ def run_alter(options: argparse.Namespace) -> int:
     configs = without_units(key_values(options.config, "--config"))
     if not configs and not options.delete_config and options.partitions is None:
         raise UsageError("nothing to alter: give --partitions, --config or --delete-config")
+    if options.force and options.partitions is None:
+        raise UsageError("--force needs --partitions")
     connection = Connection(options)
     admin = connection.admin()
-    connection.metadata(admin, options.topic)
+    count = len(connection.metadata(admin, options.topic).topics[options.topic].partitions)
+    if options.partitions is not None and options.partitions > count and not options.force:
+        check_compaction(connection, admin, options.topic, count, configs)
     if options.partitions is not None or TIERED in (*configs, *options.delete_config):
         check_tiering(connection, admin, options, configs)
     if options.partitions is not None:
@@ -347,6 +404,25 @@ def run_alter(options: argparse.Namespace) -> int:
     if MIN_ISR in (*configs, *options.delete_config):
         check_min_isr(connection, admin, [options.topic], configs.get(MIN_ISR))
     return 0
+
+
+def check_compaction(
+    connection: Connection, admin: "AdminClient", topic: str, count: int, configs: Mapping[str, str]
+) -> None:
+    """Raises CommandError if more partitions would separate keys from their old values."""
+    try:
+        policy = f"{config_entries(connection, admin, topic)[POLICY].value},{configs.get(POLICY, '')}"
+        state = "is compacted" if "compact" in policy else None
+    except CommandError as error:
+        state = f"may be compacted ({error})"
+    if state is None:
+        return
+    found = bounds(connection, admin, [(topic, number) for number in range(count)])
+    if len(found) < count or any(each.offset_count != 0 for each in found.values()):
+        raise CommandError(
+            f"{topic} has records and {state}. With more partitions most keys move, so their old values would never be"
+            " replaced or deleted; copy the records into a new topic, or add --force"
+        )
 
 
 def check_tiering(

@@ -138,11 +138,14 @@ def plan_of_options(state: State, keys: Collection[Key], options: argparse.Names
     current = {key: replicas for key, replicas in state.placement.items() if key in keys}
     if options.replicas:
         return Plan(state, {key: list(options.replicas) for key in current})
-    for broker in options.brokers:
+    # Without --brokers, a broker that is only restarting must not lose its replicas.
+    brokers = options.brokers or sorted({*state.brokers, *(each for own in current.values() for each in own)})
+    for broker in brokers:
         if broker not in state.brokers:
-            raise CommandError(not_live_text(broker, state.brokers))
+            hint = "" if options.brokers else "; start it, or choose the brokers with --brokers"
+            raise CommandError(not_live_text(broker, state.brokers) + hint)
     try:
-        return Plan(state, spread(current, options.brokers, state.survey.racks, copies=options.copies))
+        return Plan(state, spread(current, brokers, state.survey.racks, copies=options.copies))
     except ValueError as error:
         raise CommandError(str(error)) from None
 

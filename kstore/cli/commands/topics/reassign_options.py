@@ -10,7 +10,7 @@ from kstore.cli.terminal.errors import UsageError
 EXAMPLES = """
 kstore topics reassign orders events --brokers 1,2,3,4              shows the plan for four brokers
 kstore topics reassign orders events --brokers 1,2,3,4 --execute    does it
-kstore topics reassign orders --brokers 1,2,3 --copies 3 --execute    with another number of replicas
+kstore topics reassign orders --copies 3 --execute                  with another number of replicas
 kstore topics reassign orders:0,3 --replicas 3,1 --execute --wait 600
 kstore topics reassign orders --brokers 4,5,6 --execute --throttle 10MB --wait 3600
 kstore topics reassign --list
@@ -31,7 +31,7 @@ def add_reassign(group: Commands) -> None:
         examples=EXAMPLES,
     )
     reassign.add_argument("topics", nargs="*", metavar="TOPIC[:PARTITIONS]")
-    how = reassign.add_mutually_exclusive_group(required=True)
+    how = reassign.add_mutually_exclusive_group()
     how.add_argument(
         "--brokers",
         type=broker_ids,
@@ -62,7 +62,7 @@ def add_reassign(group: Commands) -> None:
         "--copies",
         type=integer(1, 2**15 - 1),
         metavar="N",
-        help="with --brokers: the number of replicas of each partition",
+        help="the number of replicas of each partition, on --brokers or else on all brokers",
     )
     add_execution(reassign)
 
@@ -76,16 +76,19 @@ def broker_ids(text: str) -> list[int]:
 
 def check(options: argparse.Namespace) -> None:
     """Raises UsageError for invalid combinations of options."""
-    plans = options.brokers or options.replicas
+    others = (options.replicas, options.file, options.list, options.cancel, options.unthrottle)
+    plans = options.brokers or options.replicas or options.copies
+    if not plans and not any(others):
+        raise UsageError("give one of --brokers, --copies, --replicas, --file, --list, --cancel and --unthrottle")
+    if options.copies is not None and any(others):
+        raise UsageError("--copies cannot be used with --replicas, --file, --list, --cancel or --unthrottle")
     if plans and not options.topics:
         raise UsageError("name the topics to move")
     if options.file and options.topics:
         raise UsageError("--file already lists the partitions to move: do not name any topics")
-    if options.copies is not None and not options.brokers:
-        raise UsageError("--copies requires --brokers")
     for name in ("execute", "throttle", "force"):
         if getattr(options, name) and not (plans or options.file):
-            raise UsageError(f"--{name} requires --brokers, --replicas or --file")
+            raise UsageError(f"--{name} requires --brokers, --copies, --replicas or --file")
     check_execution(options)
 
 
