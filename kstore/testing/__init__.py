@@ -10,7 +10,7 @@ znodes, node, node_config, memory_store, nodes, secured, archives, topics, coord
 ephemeral, web, control_api, pytest_plugin.
 """
 
-import sys
+from importlib import import_module
 
 from kstore.late_imports import load
 
@@ -38,5 +38,5 @@ def __getattr__(name: str) -> object:
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     load(module := f"{__name__}.{_MODULES[name]}")
-    value = globals()[name] = getattr(sys.modules[module], name)
+    value = globals()[name] = getattr(import_module(module), name)
     return value

@@ -4,6 +4,7 @@ With `process=True` the object is a stand-in for one in a child process (see `ch
 therefore imported only by the methods that need it.
 """
 
+import sys
 from collections.abc import Mapping
 from contextlib import ExitStack, suppress
 from functools import cache, cached_property
@@ -40,6 +41,9 @@ class Ephemeral(TopicHelpers):
         self, size: int | None, config: Mapping[str, str], as_version: str | None, tiered: bool, secure: bool
     ) -> None:
         """Starts a cluster in this process, or without `size` a single broker."""
+        # The broker's modules would import that fake, and keep it for all later tests.
+        if type(sys.modules["os"]).__module__.startswith("pyfakefs"):
+            raise ValueError("a broker needs real files, so under pyfakefs it must run in the child: pass process=True")
         load("kstore.testing.nodes", "kstore.testing.faults.dispatcher", "kstore.testing.snapshot")
         from kstore.testing.faults.dispatcher import FaultDispatcher
         from kstore.testing.faults.fault import FaultList

@@ -3,7 +3,9 @@
 import contextlib
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from importlib.abc import Loader
 from importlib.machinery import ModuleSpec, PathFinder
+from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -11,6 +13,7 @@ import pytest
 import kstore
 import kstore.testing.child
 from kstore import testing
+from kstore.late_imports import load
 
 if TYPE_CHECKING:
     from kstore.testing.ephemeral import Ephemeral, EphemeralBroker, EphemeralCluster
@@ -18,16 +21,37 @@ if TYPE_CHECKING:
 
 
 class PlainImports:
-    """Finds kstore's modules before pytest does.
+    """Finds kstore's modules before pytest does, and loads none of them twice.
 
     pytest rewrites the assertions of all modules in a package with a plugin, which would take seconds in each new
-    environment.
+    environment. `patch.dict(sys.modules)` and pyfakefs remove the modules that were imported while they were active.
+    A second copy would have other classes than the brokers that are still open.
     """
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
-        return PathFinder.find_spec(name, path) if name.startswith("kstore.") else None
+        if not name.startswith("kstore."):
+            return None
+        package, _, own_name = name.rpartition(".")
+        known = vars(sys.modules[package]).get(own_name) if package in sys.modules and target is None else None
+        if isinstance(known, ModuleType) and known.__name__ == name:
+            return ModuleSpec(name, KnownModule(known))
+        return PathFinder.find_spec(name, path)
 
 
+class KnownModule(Loader):
+    def __init__(self, module: ModuleType) -> None:
+        self._module, self._spec = module, module.__spec__
+
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        return self._module
+
+    def exec_module(self, module: ModuleType) -> None:
+        module.__spec__ = self._spec
+
+
+# The fixtures that lead to a broker, and the modules that they need in the test's process.
+FIXTURES = frozenset(("kstore_broker", "kstore_options"))
+MODULES = ("ephemeral", "child.process", "child.logs", "comparison.difference", "record_files")
 DEFAULTS: dict[str, Any] = {"process": True}
 
 # The open brokers of all fixtures, and among them the one of the session.
@@ -50,7 +74,11 @@ def pytest_configure(config: "pytest.Config") -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_setup() -> Iterator[None]:
+def pytest_runtest_setup(item: "pytest.Item") -> Iterator[None]:
+    # Under another fixture of the test, these modules could import a fake, such as the `os` of pyfakefs, and keep it.
+    if not FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+        for name in MODULES:
+            load(f"kstore.testing.{name}")
     for broker in _shared:
         broker._start_again()
     with _failing_if_the_child_dies():

@@ -66,3 +66,57 @@ def test_each_xdist_worker_has_a_broker(tmp_path):
     source = "def test_address(kstore_broker):\n    open(kstore_broker.bootstrap_servers, 'x').close()\n"
     output = run_pytest(tmp_path, source, "-n2", "--dist=each")
     assert len(list(tmp_path.glob("127.0.0.1:*"))) == 2, output
+
+
+RESTORING_SUITE = """
+import ctypes, logging, signal, sys
+from unittest import mock
+import pytest
+
+libc = ctypes.CDLL(None)
+libc.signal.argtypes, libc.signal.restype = (ctypes.c_int, ctypes.c_void_p), ctypes.c_void_p
+HANDLER = ctypes.cast(libc.abs, ctypes.c_void_p).value
+for number in (signal.SIGURG, signal.SIGWINCH):
+    libc.signal(number, HANDLER)
+
+@pytest.fixture
+def stub():
+    with mock.patch.dict(sys.modules, payments=mock.Mock()):
+        yield
+
+def use(broker):
+    broker.fill("t", ["a"])
+    broker.assert_topic("t", ["a"])
+    broker.restore(broker.snapshot())
+
+def test_first_use_by_name(stub, request):
+    use(request.getfixturevalue("kstore_broker"))
+
+def test_without_kstore(caplog):
+    caplog.set_level("INFO")
+
+@pytest.mark.kstore(process=False)
+def test_first_use_in_this_process(stub, kstore_broker):
+    use(kstore_broker)
+
+@pytest.mark.parametrize("process", [True, False])
+def test_later_use(new_kstore_broker, process):
+    use(new_kstore_broker(process=process))
+
+def test_asyncio_still_works():
+    import asyncio
+    with pytest.raises(TimeoutError):
+        asyncio.run(asyncio.wait_for(asyncio.Event().wait(), 0.001))
+
+def test_handlers_of_c_code_are_left(request):
+    assert libc.signal(signal.SIGURG, None) == HANDLER
+    def check():
+        assert libc.signal(signal.SIGWINCH, None) == HANDLER
+    request.addfinalizer(check)
+"""
+
+
+@pytest.mark.extended
+def test_fixtures_leave_later_tests_their_modules_and_signal_handlers(tmp_path):
+    output = run_pytest(tmp_path, RESTORING_SUITE)
+    assert output.splitlines()[-1].startswith("7 passed in"), output

@@ -42,8 +42,10 @@ class _LevelWatch(dict[int, bool]):
         super().clear()
         levels = Levels({each.name: each.level for each in _loggers() if each.level}, logging.root.manager.disable)
         if levels != self._known:
-            self._on_change(levels)
-            self._known = levels
+            # This runs within `setLevel` of any test, which must not fail because of a broker.
+            with suppress(Exception):
+                self._on_change(levels)
+                self._known = levels
 
 
 def watch_levels(on_change: Callable[[Levels], object]) -> None:

@@ -7,6 +7,7 @@ that runs at the same time as others. It exits when that socket is closed, or wh
 import _signal  # type: ignore[import-not-found]
 import _socket
 import atexit
+import ctypes
 import os
 import posix
 import sys
@@ -41,8 +42,11 @@ VALUE, OBJECT, ERROR = range(3)
 EXIT_TIMEOUT_S = 20.0
 # It has room for the report of a crash, which ends with a long list of the native modules.
 SHOWN_BYTES = 12_000
-# Processes ignore this signal by default, so a late one does no harm.
-DEATH_SIGNAL = _signal.SIGURG
+# Processes ignore this signal by default, so a late one does no harm. SIGURG is such a signal too, but Go needs it.
+DEATH_SIGNAL = _signal.SIGWINCH
+# Room for a `struct sigaction` of any system.
+ACTION_BYTES = 256
+_sigaction = ctypes.CDLL(None).sigaction
 
 
 class ChildError(Exception):
@@ -168,7 +172,7 @@ class Child:
     def interrupting(self, on_death: Callable[[str], object]) -> Iterator[None]:
         """Calls `on_death` in a signal handler if the child dies within the block, or at once if it is dead.
 
-        It does nothing outside the main thread, or if the program has its own handler for that signal.
+        It does nothing outside the main thread, or if the program has its own Python handler for that signal.
         """
 
         def handle(_number: int, _frame: object) -> None:
@@ -176,7 +180,9 @@ class Child:
             if self.end is not None and self._interrupted_thread is not None:
                 on_death(self.end)
 
-        if _signal.getsignal(DEATH_SIGNAL) == _signal.SIG_DFL:
+        # Python does not know a handler that C code has set, as readline does. So only libc can bring it back.
+        _sigaction(DEATH_SIGNAL, None, earlier := ctypes.create_string_buffer(ACTION_BYTES))
+        if _signal.getsignal(DEATH_SIGNAL) in (_signal.SIG_DFL, None):
             with suppress(ValueError):
                 _signal.signal(DEATH_SIGNAL, handle)
                 self._interrupted_thread = current_thread_id()
@@ -188,6 +194,7 @@ class Child:
             self._interrupted_thread = None
             if _signal.getsignal(DEATH_SIGNAL) is handle:
                 _signal.signal(DEATH_SIGNAL, _signal.SIG_DFL)
+                _sigaction(DEATH_SIGNAL, earlier, None)
 
     def _watch(self, output: int) -> None:
         """Passes the child's output on to our standard error until the child exits, and then cleans up."""

@@ -1,4 +1,4 @@
 """Compares the records of a topic with the expected ones.
 
-In dependency order: matchers, difference.
+In dependency order: matchers, pairing, difference.
 """

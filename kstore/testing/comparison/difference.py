@@ -9,10 +9,11 @@ import contextlib
 import difflib
 import json
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import takewhile
 
-from kstore.testing.comparison.matchers import filled, fits, has_matcher, pairing, plain, readings
+from kstore.testing.comparison.matchers import filled, fits, has_matcher, plain, readings
+from kstore.testing.comparison.pairing import Fact, Pairing, facts_of_json, find_candidates
 from kstore.testing.records import TopicRecord, header_pairs, is_json, to_bytes
 
 MAX_LINES = 60
@@ -27,12 +28,24 @@ def difference(expected: Sequence[TopicRecord], found: Sequence[TopicRecord], *,
     expected_lines, found_lines = arrange(map(line_of, expected)), arrange(map(line_of, found))
     if expected_lines == found_lines:
         return ""
-    lines = list(difflib.unified_diff(expected_lines, found_lines, "expected", "found", n=CONTEXT_LINES, lineterm=""))
+    lines = list((_ordered_changes if ordered else _unordered_changes)(expected_lines, found_lines))
     if len(lines) > MAX_LINES:
         lines[MAX_LINES:] = [f"and {len(lines) - MAX_LINES} more lines"]
     if sorted(expected_lines) == sorted(found_lines):
         lines.append("Only the order differs. Pass ordered=False if it does not matter.")
     return "\n".join(lines)
+
+
+def _ordered_changes(expected: list[str], found: list[str]) -> Iterator[str]:
+    return difflib.unified_diff(expected, found, "expected", "found", n=CONTEXT_LINES, lineterm="")
+
+
+def _unordered_changes(expected: list[str], found: list[str]) -> Iterator[str]:
+    """difflib would need quadratic time for many changes."""
+    missing, extra = Counter(expected) - Counter(found), Counter(found) - Counter(expected)
+    yield from ("--- expected", "+++ found")
+    for line in sorted({*missing, *extra}):
+        yield from [f"-{line}"] * missing[line] + [f"+{line}"] * extra[line]
 
 
 def _without_matchers(
@@ -61,7 +74,10 @@ def _without_matchers(
         has_value = any(fits(values[number], each) for each in found_values[place])
         return has_value and line_of(filled(expected[loose[number]], record)) == line
 
-    for number, place in pairing(len(loose), len(left), is_pair).items():
+    candidates = find_candidates(
+        (line_of.facts(expected[index]) for index in loose), (line_of.facts(each, is_found=True) for each, _ in left)
+    )
+    for number, place in Pairing(candidates, is_pair).partner.items():
         result[loose[number]] = left[place][0]
     return result
 
@@ -85,6 +101,26 @@ class LineFormat:
             )
         shown = shown._replace(key=_text(record.key, as_json=self._has_json_keys))
         return "  ".join([value, *(f"{name}={getattr(shown, name)}" for name in self._fields)])
+
+    def facts(self, record: TopicRecord, *, is_found: bool = False) -> Iterator[Fact]:
+        """An expected record can only fit a found one that has all its facts."""
+        data = {"value": (record.value, self._has_json_values)}
+        for name in self._fields:
+            value = getattr(record, name)
+            if name == "key":
+                data[name] = value, self._has_json_keys
+            elif name == "headers" and isinstance(value, Mapping | list | tuple):
+                data |= {f"header {number}": (each, False) for number, (_, each) in enumerate(header_pairs(record))}
+            elif isinstance(value, int):
+                yield name, value
+        for name, (value, as_json) in data.items():
+            if is_found:
+                yield name, _text(value, as_json=as_json)
+                yield from facts_of_json((name,), next(readings(value)))
+            elif has_matcher(wanted := plain(value)):
+                yield from facts_of_json((name,), wanted)
+            else:
+                yield name, _text(value, as_json=as_json)
 
 
 def _text(value: object, *, as_json: bool) -> str:

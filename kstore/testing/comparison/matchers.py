@@ -1,7 +1,7 @@
 """Expected records with objects that decide about equality themselves, such as `mock.ANY` and `pytest.approx`."""
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -73,28 +73,3 @@ def filled(expected: TopicRecord, found: TopicRecord) -> TopicRecord:
         elif wanted is not None and (wanted == there or (name == "headers" and wanted == dict(there))):
             fields[name] = there
     return expected._replace(**fields)  # type: ignore[arg-type]
-
-
-def pairing(expected_count: int, found_count: int, is_pair: Callable[[int, int], bool]) -> dict[int, int]:
-    """Expected index -> found index, for as many records as possible.
-
-    A greedy choice is not enough, because ANY could take the only record that fits a later one. Then the search goes on
-    from the owners of the fitting records, and all on its way take another one.
-    """
-    unused, owner, partner = dict.fromkeys(range(found_count)), dict[int, int](), dict[int, int]()
-    for start in range(expected_count):
-        reached_from, queue, last = dict[int, int](), [start], None
-        for expected in queue if unused else ():
-            if (last := next((each for each in unused if is_pair(expected, each)), None)) is not None:
-                reached_from[last] = expected
-                del unused[last]
-                break
-            taken = [each for each in owner if each not in reached_from and is_pair(expected, each)]
-            reached_from |= dict.fromkeys(taken, expected)
-            queue += [owner[each] for each in taken]
-        while last is not None:
-            expected = reached_from[last]
-            previous = partner.get(expected)
-            owner[last], partner[expected] = expected, last
-            last = previous
-    return partner

@@ -162,7 +162,7 @@ def test_waits_for_the_broker(pid, kstore_cluster):
     kstore_cluster.read("t", at_least=1, timeout_s=200)
 
 def test_ignores_the_error(pid, kstore_broker):
-    signal.signal(signal.SIGURG, signal.SIG_IGN)
+    signal.signal(signal.SIGWINCH, signal.SIG_IGN)
     os.kill(pid, signal.SIGKILL)
     with pytest.raises(Exception):
         kstore_broker.fill("t", [])
